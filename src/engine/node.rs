@@ -90,7 +90,7 @@ enum Phase {
 #[derive(Debug)]
 enum StorePhase {
     Idle,
-    Appending,
+    Appending { since: Instant },
     Folding,
     WriteBlocked { retry_at: Instant, wait: Duration },
     Rewriting { wait: Duration },
@@ -175,7 +175,7 @@ impl Node {
         let store = match self.store {
             StorePhase::Idle => [self.record_due(), self.fold_due()].into_iter().flatten().min(),
             StorePhase::WriteBlocked { retry_at, .. } => Some(retry_at),
-            StorePhase::Appending | StorePhase::Folding | StorePhase::Rewriting { .. } => None,
+            StorePhase::Appending { .. } | StorePhase::Folding | StorePhase::Rewriting { .. } => None,
         };
         let cut = match self.phase {
             Phase::None => self.cut_due(),
@@ -188,12 +188,17 @@ impl Node {
         self.go_on(now);
     }
 
+    /// When the node passed the append in flight to the store. No other append begins before its reply.
+    pub fn appending_since(&self) -> Option<Instant> {
+        if let StorePhase::Appending { since } = self.store { Some(since) } else { None }
+    }
+
     /// Whether shutdown is complete: after [`NodeInput::Stop`], all workers have stopped and the store is
     /// idle.
     pub fn is_stopped(&self) -> bool {
         let is_store_busy = match self.store {
             StorePhase::Idle | StorePhase::WriteBlocked { .. } => false,
-            StorePhase::Appending | StorePhase::Folding | StorePhase::Rewriting { .. } => true,
+            StorePhase::Appending { .. } | StorePhase::Folding | StorePhase::Rewriting { .. } => true,
         };
         !is_store_busy && self.have_workers_stopped()
     }
@@ -329,14 +334,14 @@ impl Node {
             }
         };
         if frame.is_some() || self.record_due().is_some_and(|due| due <= now) {
-            self.append(frame);
+            self.append(now, frame);
         } else if self.fold_due().is_some_and(|due| due <= now) {
             self.store = StorePhase::Folding;
             self.outputs.push_back(NodeOutput::Store(StoreCommand::Fold));
         }
     }
 
-    fn append(&mut self, frame: Option<LogEntry>) {
+    fn append(&mut self, now: Instant, frame: Option<LogEntry>) {
         let (has_frame, mut pending) = (frame.is_some(), Vec::with_capacity(self.records.len()));
         let mut entries = Vec::with_capacity(2);
         if !self.records.is_empty() {
@@ -353,7 +358,7 @@ impl Node {
         entries.extend(frame);
         self.entry += entries.len() as u64;
         self.proposed.push_back(Proposed { entry: self.entry, has_frame, records: pending });
-        self.store = StorePhase::Appending;
+        self.store = StorePhase::Appending { since: now };
         self.outputs.push_back(NodeOutput::Store(StoreCommand::Append(entries)));
     }
 

@@ -38,11 +38,6 @@ pub enum Event {
         number: OperationNumber,
         result: Result<TypedValue, String>,
     },
-    /// A broker connection has bytes to read.
-    Readable {
-        session: SessionIndex,
-        connection: ConnectionNumber,
-    },
     /// A broker connection was opened or closed.
     Network {
         session: SessionIndex,

@@ -1,9 +1,9 @@
 //! The connections to brokers: one socket for each connection that a session asks for.
 //!
-//! A task per connection opens the socket (TCP, then TLS) and posts an event whenever it is readable. Thread
-//! 0 then calls [`Network::receive`] and passes the bytes directly to the session. Writes are collected while
-//! thread 0 handles its events, and [`Network::flush`] writes them together; the task writes whatever would
-//! block. Each `Connect` is answered by at most one `Connected` and exactly one `Disconnected`.
+//! A task per connection opens the socket (TCP, then TLS). The shell itself waits for input
+//! ([`Network::poll_readable`]), reads it ([`Network::receive`]) and passes it to the session. Writes are
+//! collected during the shell's turn, and [`Network::flush`] writes them together; the task writes whatever
+//! would block. Each `Connect` is answered by at most one `Connected` and exactly one `Disconnected`.
 //!
 //! Bounds: reading pauses while the session's worker has `RECEIVED_BYTES_UNDER_WAY_MAX` unprocessed bytes. If
 //! more than [`OUTGOING_BYTES_MAX`] wait for the broker, the connection is closed and the session reconnects.
@@ -12,10 +12,11 @@ mod connection;
 
 pub(in crate::host) use self::connection::{open, read_password};
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Context;
 
 use bytes::Bytes;
 use smol::{LocalExecutor, Task};
@@ -36,12 +37,12 @@ pub struct Network {
     /// Reread for each connection, to pick up a corrected password.
     password_files: Vec<Option<PathBuf>>,
     executor: Rc<LocalExecutor<'static>>,
-    /// Watches the sockets for input. Without it smol's reactor does.
-    reactor: Option<Rc<Reactor>>,
     inbox: Arc<Inbox<Event>>,
     /// The shared read buffer. It holds no data between calls.
     buffer: Vec<u8>,
     entries: BTreeMap<(SessionIndex, ConnectionNumber), Entry>,
+    /// Entries that [`receive`](Self::receive) reads next.
+    readable: VecDeque<(SessionIndex, ConnectionNumber)>,
     /// Entries with bytes that [`flush`](Self::flush) has not yet written or acknowledged.
     touched: Vec<(SessionIndex, ConnectionNumber)>,
     /// Connections closed because they exceeded [`OUTGOING_BYTES_MAX`].
@@ -65,24 +66,20 @@ impl Network {
             sessions,
             password_files,
             executor,
-            reactor: None,
             inbox,
             buffer: vec![0; READ_BYTES],
             entries: BTreeMap::new(),
+            readable: VecDeque::new(),
             touched: Vec::new(),
             closed_for_not_reading: 0,
         }
-    }
-
-    pub fn with_reactor(self, reactor: Option<Rc<Reactor>>) -> Self {
-        Self { reactor, ..self }
     }
 
     pub fn connect(&mut self, session: SessionIndex, number: ConnectionNumber) {
         let Some(config) = self.sessions.get(session.0) else {
             unreachable!("a worker knows only sessions of the module")
         };
-        let connection = Rc::new(Connection::new(self.reactor.clone()));
+        let connection = Rc::new(Connection::default());
         let post = Poster { inbox: Arc::clone(&self.inbox), session, number };
         let password_file = self.password_files.get(session.0).cloned().flatten();
         let drive = connection::drive(Rc::clone(&connection), config.broker.clone(), password_file, post);
@@ -90,14 +87,28 @@ impl Network {
         self.entries.insert((session, number), Entry { connection, _task: task });
     }
 
-    /// Reads from the socket after an [`Event::Readable`]. Returns `None` if there is no data after all.
-    pub fn receive(&mut self, session: SessionIndex, number: ConnectionNumber) -> Option<Bytes> {
-        let connection = &self.entries.get(&(session, number))?.connection;
-        let bytes = connection.receive(&mut self.buffer)?;
-        if connection.touch() {
-            self.touched.push((session, number));
+    /// Returns whether a connection has input. If not, input wakes the caller: through `reactor`, or else
+    /// through smol's reactor.
+    pub fn poll_readable(&mut self, context: &mut Context<'_>, reactor: Option<&Reactor>) -> bool {
+        for (name, entry) in &self.entries {
+            if !self.readable.contains(name) && entry.connection.poll_readable(context, reactor) {
+                self.readable.push_back(*name);
+            }
         }
-        Some(bytes)
+        !self.readable.is_empty()
+    }
+
+    /// Returns the next input that [`poll_readable`](Self::poll_readable) has found: one read per connection.
+    pub fn receive(&mut self) -> Option<(SessionIndex, ConnectionNumber, Bytes)> {
+        loop {
+            let name = self.readable.pop_front()?;
+            let Some(Entry { connection, .. }) = self.entries.get(&name) else { continue };
+            let Some(bytes) = connection.receive(&mut self.buffer) else { continue };
+            if connection.touch() {
+                self.touched.push(name);
+            }
+            return Some((name.0, name.1, bytes));
+        }
     }
 
     /// Queues bytes for [`flush`](Self::flush). Does nothing if the connection is closed.

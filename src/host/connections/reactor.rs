@@ -9,16 +9,16 @@
 //! Invariants:
 //! - No wake-up is lost: the thread sleeps only if no waker has fired since it began to poll its future.
 //! - A waker makes a system call only if the thread sleeps.
-//! - A future that is always ready to run does not starve the sockets.
+//! - Neither a future that is always ready to run nor deferred input starves the sockets.
 
 use std::cell::{Cell, RefCell};
-use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -31,25 +31,26 @@ const BUSY_TIME_MAX: Duration = Duration::from_micros(500);
 
 pub struct Reactor {
     sleeper: Arc<Sleeper>,
-    /// At most one per connection. A reader whose task was dropped is removed at the next wait.
-    readers: RefCell<Vec<Weak<Reader>>>,
+    /// At most one per connection. A closed socket is removed at the next wait.
+    sockets: RefCell<Vec<Watched>>,
     timeout: Cell<Option<Duration>>,
+    deferral: Cell<Option<Duration>>,
 }
 
-/// A task that waits for a socket to become readable.
-struct Reader {
-    stream: Rc<Stream>,
-    waker: Cell<Option<Waker>>,
-    is_ready: Cell<bool>,
+struct Watched {
+    stream: Weak<Stream>,
+    is_readable: Cell<bool>,
 }
 
 impl Reactor {
+    /// Creates the reactor of the calling thread.
     pub fn new() -> io::Result<Self> {
-        let sleeper = Arc::new(Sleeper { state: AtomicU8::new(RUNNING), bell: Bell::new()? });
-        Ok(Self { sleeper, readers: RefCell::default(), timeout: Cell::new(None) })
+        let (state, thread) = (AtomicU8::new(RUNNING), std::thread::current());
+        let sleeper = Arc::new(Sleeper { state, bell: Bell::new()?, thread });
+        Ok(Self { sleeper, sockets: RefCell::default(), timeout: Cell::new(None), deferral: Cell::new(None) })
     }
 
-    /// Runs `future` to completion on this thread.
+    /// Runs `future` to completion.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         let waker = Waker::from(Arc::clone(&self.sleeper));
         let (mut future, state) = (pin!(future), &self.sleeper.state);
@@ -59,13 +60,18 @@ impl Reactor {
             if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
                 return output;
             }
-            let timeout = self.timeout.take();
-            if state.compare_exchange(RUNNING, ASLEEP, Ordering::SeqCst, Ordering::SeqCst).is_ok() {
-                self.wait(timeout);
-            } else if BUSY_TIME_MAX <= waited.elapsed() {
+            let (timeout, deferral) = (self.timeout.take(), self.deferral.take());
+            let sleep = if deferral.is_some() { PARKED } else { POLLING };
+            if state.compare_exchange(RUNNING, sleep, Ordering::SeqCst, Ordering::SeqCst).is_err() {
+                if waited.elapsed() < BUSY_TIME_MAX {
+                    continue;
+                }
+                self.wait(Some(Duration::ZERO));
+            } else if let Some(deferral) = deferral {
+                std::thread::park_timeout(timeout.map_or(deferral, |timeout| timeout.min(deferral)));
                 self.wait(Some(Duration::ZERO));
             } else {
-                continue;
+                self.wait(timeout);
             }
             waited = Instant::now();
         }
@@ -76,23 +82,34 @@ impl Reactor {
         self.timeout.set(Some(timeout));
     }
 
-    /// Waits until a read of `stream` would return bytes, its end, or an error.
-    pub(super) async fn readable(&self, stream: &Rc<Stream>) {
-        let reader =
-            Rc::new(Reader { stream: Rc::clone(stream), waker: Cell::new(None), is_ready: Cell::new(false) });
-        self.readers.borrow_mut().push(Rc::downgrade(&reader));
-        poll_fn(|context| {
-            reader.waker.set(Some(context.waker().clone()));
-            if reader.is_ready.get() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
+    /// Keeps input on sockets from ending the next sleep, which lasts `time_max` at most. A waker still ends
+    /// it, and the future then sees the wake-up and the input in one poll.
+    pub fn defer_input(&self, time_max: Duration) {
+        self.deferral.set(Some(time_max));
+    }
+
+    /// Returns whether a read of `stream` would return bytes, its end, or an error. If not, input makes
+    /// [`block_on`](Self::block_on) poll its future again.
+    pub(super) fn poll_readable(&self, stream: &Rc<Stream>) -> bool {
+        let mut sockets = self.sockets.borrow_mut();
+        match sockets.iter().position(|socket| socket.stream.as_ptr() == Rc::as_ptr(stream)) {
+            Some(at) if sockets[at].is_readable.get() => {
+                sockets.swap_remove(at);
+                return true;
+            }
+            Some(_) => {}
+            None => sockets.push(Watched { stream: Rc::downgrade(stream), is_readable: Cell::new(false) }),
+        }
+        false
     }
 
     fn wait(&self, timeout: Option<Duration>) {
-        let mut waiting = self.readers.borrow_mut();
-        let readers: Vec<_> = waiting.drain(..).filter_map(|reader| reader.upgrade()).collect();
-        let sockets = readers.iter().map(|reader| PollFd::new(&*reader.stream, PollFlags::IN));
-        let mut files: Vec<_> = sockets.chain([PollFd::new(&*self.sleeper.bell, PollFlags::IN)]).collect();
+        let mut sockets = self.sockets.borrow_mut();
+        sockets.retain(|socket| 0 < socket.stream.strong_count());
+        let unread = sockets.iter().filter(|socket| !socket.is_readable.get());
+        let watched: Vec<_> = unread.filter_map(|socket| Some((socket.stream.upgrade()?, socket))).collect();
+        let streams = watched.iter().map(|(stream, _)| PollFd::new(&**stream, PollFlags::IN));
+        let mut files: Vec<_> = streams.chain([PollFd::new(&*self.sleeper.bell, PollFlags::IN)]).collect();
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         // After a signal no file is marked as ready, and the caller's loop waits again.
         let _interrupted = poll(&mut files, timeout.as_ref());
@@ -100,13 +117,8 @@ impl Reactor {
         if files.last().is_some_and(|bell| !bell.revents().is_empty()) {
             self.sleeper.bell.reset();
         }
-        for (reader, file) in readers.iter().zip(&files) {
-            if file.revents().is_empty() {
-                waiting.push(Rc::downgrade(reader));
-            } else if let Some(waker) = reader.waker.take() {
-                reader.is_ready.set(true);
-                waker.wake();
-            }
+        for ((_, socket), file) in watched.iter().zip(&files) {
+            socket.is_readable.set(!file.revents().is_empty());
         }
     }
 }
@@ -115,23 +127,30 @@ impl Reactor {
 struct Sleeper {
     state: AtomicU8,
     bell: Arc<Bell>,
+    thread: Thread,
 }
 
 const RUNNING: u8 = 0;
-const ASLEEP: u8 = 1;
+/// The thread sleeps in `ppoll`.
+const POLLING: u8 = 1;
+/// The thread sleeps without watching its sockets.
+const PARKED: u8 = 2;
 /// The thread polls its future again before it sleeps.
-const WOKEN: u8 = 2;
+const WOKEN: u8 = 3;
 
 impl Wake for Sleeper {
     fn wake(self: Arc<Self>) {
-        if self.state.swap(WOKEN, Ordering::SeqCst) == ASLEEP {
-            self.bell.wake_by_ref();
+        match self.state.swap(WOKEN, Ordering::SeqCst) {
+            POLLING => self.bell.wake_by_ref(),
+            PARKED => self.thread.unpark(),
+            _ => {}
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
     use std::io::{Read, Write};
     use std::os::fd::OwnedFd;
     use std::os::unix::net::UnixStream;
@@ -145,12 +164,20 @@ mod tests {
         (Rc::new(Stream::plain(smol::Async::new(OwnedFd::from(own).into()).unwrap())), peer)
     }
 
+    async fn readable(reactor: &Reactor, stream: &Rc<Stream>) {
+        poll_fn(|_| if reactor.poll_readable(stream) { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
     #[test]
     fn no_wake_up_by_another_thread_is_lost() {
         let (sender, receiver) = smol::channel::bounded(1);
         std::thread::spawn(move || (0..5_000).for_each(|number| sender.send_blocking(number).unwrap()));
-        Reactor::new().unwrap().block_on(async {
+        let reactor = Reactor::new().unwrap();
+        reactor.block_on(async {
             for number in 0..5_000 {
+                if number % 3 == 0 {
+                    reactor.defer_input(Duration::from_secs(3_600));
+                }
                 assert_eq!(receiver.recv().await, Ok(number));
             }
         });
@@ -161,7 +188,7 @@ mod tests {
         let (reactor, (stream, mut peer)) = (Reactor::new().unwrap(), connected());
         peer.write_all(b"x").unwrap();
         let start = Instant::now();
-        reactor.block_on(or(reactor.readable(&stream), async {
+        reactor.block_on(or(readable(&reactor, &stream), async {
             loop {
                 assert!(start.elapsed() < Duration::from_secs(60));
                 yield_now().await;
@@ -170,11 +197,21 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_reader_does_not_keep_its_socket_open() {
+    fn a_watched_socket_closes_when_it_is_dropped() {
         let (reactor, (stream, mut peer)) = (Reactor::new().unwrap(), connected());
-        assert_eq!(reactor.block_on(poll_once(reactor.readable(&stream))), None);
+        assert_eq!(reactor.block_on(poll_once(readable(&reactor, &stream))), None);
         drop(stream);
         assert_eq!(peer.read(&mut [0]).unwrap(), 0);
+    }
+
+    #[test]
+    fn deferred_input_is_reported_when_the_sleep_ends() {
+        let (reactor, (stream, mut peer)) = (Reactor::new().unwrap(), connected());
+        peer.write_all(b"x").unwrap();
+        let (start, deferral) = (Instant::now(), Duration::from_millis(20));
+        reactor.defer_input(deferral);
+        reactor.block_on(readable(&reactor, &stream));
+        assert!(deferral <= start.elapsed());
     }
 
     #[test]

@@ -179,8 +179,9 @@ impl Stream {
         Ok(())
     }
 
-    pub(in crate::host) async fn readable(&self) -> io::Result<()> {
-        self.socket.readable().await
+    /// Returns whether a read would return bytes, the end, or an error. If not, input wakes the task.
+    pub(in crate::host) fn poll_readable(&self, context: &mut Context<'_>) -> bool {
+        self.socket.poll_readable(context).is_ready()
     }
 
     pub(in crate::host) async fn writable(&self) -> io::Result<()> {

@@ -1,20 +1,19 @@
 //! Thread 0: passes events to worker 0 and the node, and executes their outputs.
 //!
-//! One turn: take the pending events → handle each input and its outputs → timeouts → invoke → write to
-//! sockets → wait for the next event or timeout. The shell never inspects the content of a message.
+//! One turn: handle the pending events → read from sockets → timeouts → invoke → write to sockets → wait for
+//! the next event, input or timeout. The shell never inspects the content of a message.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::future::poll_fn;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use embassy_time::Instant;
 use smol::LocalExecutor;
 use smol::channel::Sender;
 
+use self::wait::{KeptTimer, Work};
 use super::threads::{StoreJob, StorePath, invoke_for_a_turn};
 use super::watchdog::Watchdog;
 use super::{operations, snapshot};
@@ -164,7 +163,6 @@ impl Shell {
         let network = Network::new(sessions, password_files, Rc::clone(&executor), Arc::clone(inbox));
         let is_mqtt_only = application.endpoints.is_empty() && application.http.is_empty();
         let reactor = is_mqtt_only.then(Reactor::new).and_then(Result::ok).map(Rc::new);
-        let network = network.with_reactor(reactor.clone());
         let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
         let secrets = application.endpoints.iter().map(|endpoint| {
             let endpoint = endpoint.has_secrets().then(|| endpoint.clone())?;
@@ -278,7 +276,7 @@ impl Shell {
 
     async fn turn_until_stopped(&mut self) {
         let mut events = VecDeque::new();
-        let mut timer = None;
+        let mut timer = KeptTimer::default();
         self.drain(self.clock.now());
         loop {
             self.paths.main.take(&mut events);
@@ -287,63 +285,25 @@ impl Shell {
                 self.on_event(now, event);
                 self.drain(now);
             }
+            while let Some((session, connection, bytes)) = self.network.receive() {
+                self.on_network(now, session, connection, SessionInput::Received { connection, bytes });
+                self.drain(now);
+            }
             self.on_timeouts(now);
-            let more = self.invoke(now);
+            let work = if self.invoke(now) { Work::Runnable } else { Work::Done };
             self.drain(now);
             self.network.flush();
             self.say_ready();
             if self.failure.is_some() || self.is_stopped() {
                 return;
             }
-            if more {
-                smol::future::yield_now().await;
-            } else {
-                self.wait(&mut timer).await;
-            }
+            self.wait(work, &mut timer).await;
         }
     }
 
     fn invoke(&mut self, now: Instant) -> bool {
         let _busy = self.watchdog.busy(0);
         invoke_for_a_turn(|invocations| self.board.run(now, invocations), now, || self.clock.now())
-    }
-
-    /// Waits for an event or a timeout. Keeps a timer that fires too early, because resetting it costs more
-    /// than a spurious wake-up.
-    async fn wait(&self, kept: &mut Option<(u64, smol::Timer)>) {
-        let inbox = &self.paths.main;
-        let (clock, own) = (&self.clock, self.next_timeout());
-        poll_fn(|context| {
-            let due = [own, clock::turn_timers(context.waker())].into_iter().flatten().min();
-            if inbox.is_ready(context.waker()) {
-                return Poll::Ready(());
-            }
-            let Some(due) = due else { return Poll::Pending };
-            let (due, now) = (due.as_micros(), clock.now().as_micros());
-            if due <= now {
-                return Poll::Ready(());
-            }
-            if let Some(reactor) = &self.reactor {
-                reactor.poll_again_within(Duration::from_micros(due - now));
-                return Poll::Pending;
-            }
-            if kept.as_ref().is_none_or(|(at, _)| *at <= now || due < *at) {
-                *kept = Some((due, smol::Timer::after(Duration::from_micros(due - now))));
-            }
-            let Some((_, timer)) = kept else { return Poll::Pending };
-            let polled = std::future::Future::poll(std::pin::Pin::new(timer), context).map(drop);
-            if polled.is_ready() {
-                *kept = None;
-            }
-            polled
-        })
-        .await;
-    }
-
-    fn next_timeout(&self) -> Option<Instant> {
-        let timeouts =
-            [self.board.poll_timeout(), self.alarms.poll_timeout(), self.clock_proof_due, self.stop_deadline];
-        timeouts.into_iter().flatten().min()
     }
 
     fn on_timeouts(&mut self, now: Instant) {
@@ -384,11 +344,6 @@ impl Shell {
             Event::Member(told) => self.on_member(now, told),
             Event::Operated { worker, number, result } => {
                 self.deliver(now, Delivery::Worker(worker, WorkerInput::Operated { number, result }));
-            }
-            Event::Readable { session, connection } => {
-                if let Some(bytes) = self.network.receive(session, connection) {
-                    self.on_network(now, session, connection, SessionInput::Received { connection, bytes });
-                }
             }
             Event::Network { session, connection, input } => self.on_network(now, session, connection, input),
             Event::Called { worker, call, outcome } => {
@@ -688,6 +643,7 @@ pub(in crate::host) fn to_ticks(duration: Duration) -> embassy_time::Duration {
 }
 
 mod status;
+mod wait;
 pub(in crate::host) use status::common_status;
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,7 +38,6 @@ pub(super) const RECEIVED_BYTES_UNDER_WAY_MAX: usize = 4 * READ_BYTES;
 /// The state shared by the event loop and the connection's task, which both run on thread 0.
 #[derive(Default)]
 pub(super) struct Connection {
-    reactor: Option<Rc<Reactor>>,
     stream: RefCell<Option<Rc<Stream>>>,
     outgoing: RefCell<VecDeque<Bytes>>,
     outgoing_bytes: Cell<usize>,
@@ -51,10 +50,8 @@ pub(super) struct Connection {
     /// The error or end of stream that ended reading.
     end: Cell<Option<io::Error>>,
     ending: Cell<Ending>,
-    write_wanted: Signal,
-    room: Signal,
-    /// Set when the event loop has handled the `Readable` event.
-    looked: Signal,
+    /// Wakes the task to write, or to end the connection.
+    task_wanted: Signal,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -67,10 +64,6 @@ enum Ending {
 }
 
 impl Connection {
-    pub(super) fn new(reactor: Option<Rc<Reactor>>) -> Self {
-        Self { reactor, ..Self::default() }
-    }
-
     /// Marks the connection for the next flush. Returns whether the mark is new.
     pub(super) fn touch(&self) -> bool {
         !self.touched.replace(true)
@@ -98,7 +91,7 @@ impl Connection {
         }
         if !matches!(self.try_write(), Ok(true)) {
             // On an error, the task's own write fails too and reports it.
-            self.write_wanted.set();
+            self.task_wanted.set();
         }
     }
 
@@ -106,14 +99,24 @@ impl Connection {
         if self.ending.get() == Ending::Open {
             self.ending.set(Ending::WhenWritten);
         }
-        self.write_wanted.set();
+        self.task_wanted.set();
     }
 
     /// Aborts the connection to a broker that is not reading. Returns false if it was already aborted.
     pub(super) fn give_up(&self) -> bool {
         let news = self.ending.replace(Ending::Now) != Ending::Now;
-        self.write_wanted.set();
+        self.task_wanted.set();
         news
+    }
+
+    /// Returns whether [`receive`](Self::receive) has work. If not, input wakes the caller, unless reading is
+    /// paused.
+    pub(super) fn poll_readable(&self, context: &mut Context<'_>, reactor: Option<&Reactor>) -> bool {
+        let is_paused = self.held.get() || RECEIVED_BYTES_UNDER_WAY_MAX <= self.under_way.get();
+        let stream = self.stream.borrow();
+        let Some(stream) = stream.as_ref().filter(|_| !is_paused) else { return false };
+        self.has_more.get()
+            || reactor.map_or_else(|| stream.poll_readable(context), |reactor| reactor.poll_readable(stream))
     }
 
     /// Reads up to one buffer. Returns `None` if there is no data, or if the stream has ended, which the task
@@ -122,7 +125,6 @@ impl Connection {
         let stream = self.stream.borrow().clone()?;
         let read = stream.try_read(buffer);
         self.has_more.set(false);
-        self.looked.set();
         let error = match read {
             Ok(0) => io::Error::new(ErrorKind::UnexpectedEof, "closed by the broker"),
             Ok(count) => {
@@ -138,23 +140,16 @@ impl Connection {
             Err(error) => error,
         };
         self.end.set(Some(error));
+        self.task_wanted.set();
         None
     }
 
     pub(super) fn taken(&self, bytes: usize) {
         self.under_way.set(self.under_way.get().saturating_sub(bytes));
-        self.room.set();
     }
 
     pub(super) fn hold(&self, is_held: bool) {
         self.held.set(is_held);
-        self.room.set();
-    }
-
-    async fn readable(&self, stream: &Rc<Stream>) -> io::Result<()> {
-        let Some(reactor) = &self.reactor else { return stream.readable().await };
-        reactor.readable(stream).await;
-        Ok(())
     }
 
     fn try_write(&self) -> io::Result<bool> {
@@ -177,7 +172,7 @@ impl Connection {
     }
 }
 
-/// Opens the socket and moves bytes until either side ends it.
+/// Opens the socket and keeps it until either side ends the connection.
 pub(super) async fn drive(
     connection: Rc<Connection>,
     broker: Broker,
@@ -192,7 +187,7 @@ pub(super) async fn drive(
             let stream = Rc::new(stream);
             *connection.stream.borrow_mut() = Some(Rc::clone(&stream));
             post.post(|connection| SessionInput::Connected { connection });
-            smol::future::or(write(&connection, &stream), announce(&connection, &stream, &post)).await
+            write(&connection, &stream).await
         }
         Err(error) => error,
     };
@@ -231,10 +226,6 @@ pub(super) struct Poster {
 }
 
 impl Poster {
-    fn announce(&self) {
-        self.inbox.push(Event::Readable { session: self.session, connection: self.number });
-    }
-
     fn post(&self, input: impl FnOnce(ConnectionNumber) -> SessionInput) {
         self.inbox.push(Event::Network {
             session: self.session,
@@ -244,29 +235,12 @@ impl Poster {
     }
 }
 
-/// Posts an event whenever the socket is readable and reading is not paused. [`Connection::receive`] reads
-/// it.
-async fn announce(connection: &Connection, stream: &Rc<Stream>, post: &Poster) -> io::Error {
+/// Writes the bytes that [`Connection::flush`] left. Returns the reason when the connection must end.
+async fn write(connection: &Connection, stream: &Stream) -> io::Error {
     loop {
-        while connection.held.get() || RECEIVED_BYTES_UNDER_WAY_MAX <= connection.under_way.get() {
-            connection.room.wait().await;
-        }
-        if !connection.has_more.get()
-            && let Err(error) = connection.readable(stream).await
-        {
-            return error;
-        }
-        post.announce();
-        connection.looked.wait().await;
         if let Some(error) = connection.end.take() {
             return error;
         }
-    }
-}
-
-/// Writes the bytes that [`Connection::flush`] left, and closes the connection on request.
-async fn write(connection: &Connection, stream: &Stream) -> io::Error {
-    loop {
         match (connection.ending.get(), connection.try_write()) {
             (_, Err(error)) => return error,
             (Ending::Now, _) => {
@@ -276,12 +250,12 @@ async fn write(connection: &Connection, stream: &Stream) -> io::Error {
                 stream.finish();
                 return io::Error::new(ErrorKind::ConnectionAborted, "closed by this node");
             }
-            (Ending::Open, Ok(true)) => connection.write_wanted.wait().await,
+            (Ending::Open, Ok(true)) => connection.task_wanted.wait().await,
             (_, Ok(false)) => {
                 let writable = async { stream.writable().await.err() };
                 // A request to close or abort also ends the wait.
                 let wanted = async {
-                    connection.write_wanted.wait().await;
+                    connection.task_wanted.wait().await;
                     None
                 };
                 if let Some(error) = smol::future::or(writable, wanted).await {

@@ -75,33 +75,28 @@ fn talk(
     let mut events = VecDeque::new();
     smol::block_on(executor.run(async {
         loop {
-            std::future::poll_fn(|context| match inbox.is_ready(context.waker()) {
-                true => std::task::Poll::Ready(()),
-                false => std::task::Poll::Pending,
+            smol::future::yield_now().await;
+            std::future::poll_fn(|context| {
+                match network.poll_readable(context, None) || inbox.is_ready(context.waker()) {
+                    true => std::task::Poll::Ready(()),
+                    false => std::task::Poll::Pending,
+                }
             })
             .await;
             inbox.take(&mut events);
             for event in events.drain(..) {
-                let input = match event {
-                    Event::Readable { session, connection } => {
-                        let bytes = network.receive(session, connection);
-                        let Some(bytes) = bytes else { continue };
-                        SessionInput::Received { connection, bytes }
-                    }
-                    Event::Network { input, .. } => input,
-                    _ => unreachable!(),
-                };
+                let Event::Network { input, .. } = event else { unreachable!() };
                 match input {
                     SessionInput::Connected { .. } => {
                         network.transmit(CONNECTION.0, CONNECTION.1, Bytes::copy_from_slice(send));
                     }
-                    SessionInput::Received { bytes, .. } => {
-                        network.taken(CONNECTION.0, CONNECTION.1, bytes.len());
-                        got.extend_from_slice(&bytes);
-                    }
                     SessionInput::Disconnected { cause, .. } => return (got, Some(cause)),
                     _ => unreachable!(),
                 }
+            }
+            while let Some((session, connection, bytes)) = network.receive() {
+                network.taken(session, connection, bytes.len());
+                got.extend_from_slice(&bytes);
             }
             if enough(&got) {
                 return (got, None);

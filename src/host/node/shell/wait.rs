@@ -1,0 +1,86 @@
+//! The end of a turn: thread 0 sleeps until an event, input from a broker, or a timeout.
+//!
+//! While the store appends, input from brokers does not wake the thread. The next epoch cannot be cut before
+//! the append returns, so one turn can then handle the commit and all input, with one read and one write per
+//! socket (docs/decisions/0017-one-turn-per-commit.md).
+
+use std::future::{Future as _, poll_fn};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use embassy_time::{Duration as Ticks, Instant};
+
+use super::Shell;
+use crate::host::process::clock;
+
+/// How long after the start of an append input may stay unread. Chosen: above a sync on a solid-state disk,
+/// and short beside one on an SD card, during which the thread should invoke functions.
+const INPUT_DEFERRED_MAX: Ticks = Ticks::from_millis(1);
+
+/// The timer in smol's reactor, and its deadline. It is kept if it fires too early, because resetting it
+/// costs more than a spurious wake-up.
+#[derive(Default)]
+pub(super) struct KeptTimer(Option<(Instant, smol::Timer)>);
+
+impl Shell {
+    /// Waits for the next turn. With `Work::Runnable` it only lets the executor's tasks run.
+    pub(super) async fn wait(&mut self, work: Work, timer: &mut KeptTimer) {
+        let timeout = self.next_timeout();
+        let mut has_yielded = false;
+        poll_fn(|context| {
+            let is_readable = self.network.poll_readable(context, self.reactor.as_deref());
+            let has_work = is_readable || work == Work::Runnable;
+            if !std::mem::replace(&mut has_yielded, true) && has_work {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let due = [timeout, clock::turn_timers(context.waker())].into_iter().flatten().min();
+            let now = self.clock.now();
+            if has_work || self.paths.main.is_ready(context.waker()) || due.is_some_and(|due| due <= now) {
+                return Poll::Ready(());
+            }
+            let Some(reactor) = &self.reactor else {
+                return due.map_or(Poll::Pending, |due| timer.poll(context, now, due));
+            };
+            if let Some(due) = due {
+                reactor.poll_again_within(between(now, due));
+            }
+            let deferred_until = self.board.node.appending_since().map(|since| since + INPUT_DEFERRED_MAX);
+            if let Some(until) = deferred_until.filter(|until| now < *until) {
+                reactor.defer_input(between(now, until));
+            }
+            Poll::Pending
+        })
+        .await;
+    }
+
+    fn next_timeout(&self) -> Option<Instant> {
+        let timeouts =
+            [self.board.poll_timeout(), self.alarms.poll_timeout(), self.clock_proof_due, self.stop_deadline];
+        timeouts.into_iter().flatten().min()
+    }
+}
+
+/// Whether a turn has left invocations for the next one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Work {
+    Runnable,
+    Done,
+}
+
+impl KeptTimer {
+    fn poll(&mut self, context: &mut Context<'_>, now: Instant, due: Instant) -> Poll<()> {
+        self.0.take_if(|(at, _)| *at <= now || due < *at);
+        let (_, timer) = self.0.get_or_insert_with(|| (due, smol::Timer::after(between(now, due))));
+        let polled = Pin::new(timer).poll(context).map(drop);
+        if polled.is_ready() {
+            self.0 = None;
+        }
+        polled
+    }
+}
+
+fn between(now: Instant, later: Instant) -> Duration {
+    Duration::from_micros((later - now).as_micros())
+}
