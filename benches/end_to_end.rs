@@ -25,7 +25,7 @@ use support::echo;
 use support::load::Load;
 use support::relay::{Kind, Relay};
 use support::storage::sync_time;
-use support::system_calls::SystemCalls;
+use support::system_calls::{SystemCalls, switches_per_commit};
 use support::{is_wanted, median, runs};
 
 /// Records of a throughput run, after the warm-up.
@@ -75,11 +75,12 @@ fn main() {
 /// `board` is the text of the node's board file.
 fn throughput(kinds: &[Kind], runs: usize, cases: impl Iterator<Item = (Tuning, Qos)>, board: Option<&str>) {
     println!(
-        "\n{:<8}{:<5}{:<6}{:>10}{:>14}{:>8}{:>12}  {}",
+        "\n{:<8}{:<5}{:<6}{:>10}{:>8}{:>14}{:>8}{:>12}  {}",
         "broker",
         "QoS",
         "relay",
         "records/s",
+        "ratio",
         "CPU/record",
         "ratio",
         "anonymous",
@@ -89,7 +90,6 @@ fn throughput(kinds: &[Kind], runs: usize, cases: impl Iterator<Item = (Tuning, 
         let mut rates = vec![Vec::new(); kinds.len()];
         let mut costs = vec![Vec::new(); kinds.len()];
         let mut loaded = vec![Vec::new(); kinds.len()];
-        let mut ratios = Vec::new();
         for _ in 0..runs {
             for (index, kind) in kinds.iter().enumerate() {
                 let Some(broker) = Mosquitto::start(tuning) else {
@@ -100,24 +100,24 @@ fn throughput(kinds: &[Kind], runs: usize, cases: impl Iterator<Item = (Tuning, 
                 rates[index].push(RECORDS as f64 / took.as_secs_f64());
                 costs[index].push(cpu.as_secs_f64() * 1e6 / RECORDS as f64);
             }
-            if let [echo, node] = rates.as_slice() {
-                ratios.push(node.last().unwrap() / echo.last().unwrap());
-            }
         }
         for (index, kind) in kinds.iter().enumerate() {
-            let ratio = match kind {
-                Kind::Node | Kind::Remote(_) | Kind::Program(_) => format!("{:.2}", median(&mut ratios)),
-                Kind::Echo => "1".to_owned(),
-            };
-            let (rate, cost) = (median(&mut rates[index]), median(&mut costs[index]));
+            let ((rate, rate_ratio), (cost, cost_ratio)) = (compare(&rates, index), compare(&costs, index));
             let loaded = median(&mut loaded[index]);
             let (tuning, kind) = (format!("{tuning:?}"), format!("{kind:?}"));
             println!(
-                "{tuning:<8}{:<5}{kind:<6}{rate:>10.0}{cost:>11.2} µs{ratio:>8}{loaded:>9.0} kB",
+                "{tuning:<8}{:<5}{kind:<6}{rate:>10.0}{rate_ratio:>8.2}{cost:>11.2} µs{cost_ratio:>8.2}\
+                 {loaded:>9.0} kB",
                 qos as u8
             );
         }
     }
+}
+
+/// Returns the median of one relay's figures, and the median of their ratios to the echo's in the same run.
+fn compare(figures: &[Vec<f64>], relay: usize) -> (f64, f64) {
+    let mut ratios: Vec<f64> = figures[relay].iter().zip(&figures[0]).map(|(own, echo)| own / echo).collect();
+    (median(&mut figures[relay].clone()), median(&mut ratios))
 }
 
 /// Returns the elapsed time, the relay's CPU time, and its anonymous memory in kB after the last record.
@@ -138,8 +138,12 @@ fn throughput_once(
 /// Counts system calls under full load, in separate runs because strace slows the node down.
 fn system_calls(runs: usize) {
     println!(
-        "\n{:<5}{:>14}{:>22}{:>16}{:>28}",
-        "QoS", "calls/commit", "calls/1,000 records", "records/commit", "switches/commit, untraced"
+        "\n{:<5}{:>14}{:>22}{:>16}{:>46}",
+        "QoS",
+        "calls/commit",
+        "calls/1,000 records",
+        "records/commit",
+        "switches/commit: thread 0, store, preempted"
     );
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
         let count = |_| SystemCalls::count(&Mosquitto::start(Tuning::Tuned)?, qos, RECORDS, UNDER_WAY);
@@ -147,26 +151,19 @@ fn system_calls(runs: usize) {
             return println!("not counted: strace is not installed, or may not attach to a process");
         };
         let of = |figure: fn(&SystemCalls) -> f64| median(&mut counts.iter().map(figure).collect::<Vec<_>>());
+        let switch =
+            |_| Some(switches_per_commit(&Mosquitto::start(Tuning::Tuned)?, qos, RECORDS, UNDER_WAY));
+        let switches: Vec<_> = (0..runs).filter_map(switch).collect();
+        let [first, store, preempted] =
+            [0, 1, 2].map(|kind| median(&mut switches.iter().map(|run| run[kind]).collect::<Vec<_>>()));
         println!(
-            "{:<5}{:>14.1}{:>22.0}{:>16.1}{:>28.1}",
+            "{:<5}{:>14.1}{:>22.0}{:>16.1}{first:>28.1}{store:>7.1}{preempted:>11.1}",
             qos as u8,
             of(|calls| calls.per_commit),
             of(|calls| calls.per_thousand_records),
             of(|calls| calls.records_per_commit),
-            median(&mut (0..runs).filter_map(|_| switches_per_commit(qos)).collect::<Vec<_>>())
         );
     }
-}
-
-/// How often the node's threads leave a CPU for each commit under full load.
-fn switches_per_commit(qos: Qos) -> Option<f64> {
-    let broker = Mosquitto::start(Tuning::Tuned)?;
-    let relay = Relay::start(Kind::Node, &broker, qos);
-    let mut load = Load::connect(broker.port, qos);
-    load.closed_loop(WARM_UP, UNDER_WAY);
-    let (syncs, switches) = (relay.marks().syncs, relay.switches());
-    load.closed_loop(RECORDS, UNDER_WAY);
-    Some((relay.switches() - switches) as f64 / (relay.marks().syncs - syncs) as f64)
 }
 
 fn latency(kinds: &[Kind], runs: usize) {
@@ -221,8 +218,11 @@ fn storage(kinds: &[Kind]) {
             };
             measure(&mut load, "new directory");
             if let Relay::Node(node) = &relay {
-                // A new segment is filled with zeros first. From the first fold on, the log reuses segments.
-                while node.status().0["node"]["store"]["spares"].as_u64() < Some(3) {
+                // A new segment is filled with zeros first. After a fold, the next segment is a spare.
+                let spares = || node.status().0["node"]["store"]["spares"].as_u64().unwrap();
+                let mut most = 0;
+                while most <= spares() {
+                    most = most.max(spares());
                     load.closed_loop(WARM_UP, UNDER_WAY);
                 }
                 measure(&mut load, "reused segments");

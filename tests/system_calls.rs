@@ -1,8 +1,5 @@
 //! Promise: the system calls of a commit do not grow unnoticed. On a small board they are most of a record's
 //! cost.
-//!
-//! One record is in flight at a time, so the counts hardly depend on the machine's speed or load.
-//! `benches/end_to_end.rs` counts them under full load.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests say failure by a panic")]
 
@@ -11,6 +8,9 @@ mod bench;
 #[path = "support/mod.rs"]
 mod rig;
 
+use std::time::Duration;
+
+use bench::storage::sync_time;
 use bench::system_calls::SystemCalls;
 use rig::mosquitto::{Mosquitto, Tuning};
 use rig::wire::Qos;
@@ -18,8 +18,11 @@ use rig::wire::Qos;
 /// Measured medians: calls per commit, and per 1,000 records.
 const MEDIANS: [(Qos, f64, f64); 2] =
     [(Qos::AtLeastOnce, 14.2, 14_200.0), (Qos::ExactlyOnce, 13.6, 27_100.0)];
+/// The measured median of calls per commit under full load, with QoS 1.
+const LOADED_MEDIAN: f64 = 12.0;
 const MARGIN: f64 = 1.25;
 
+/// With one record in flight, the counts hardly depend on the machine's speed or load.
 #[test]
 fn a_commit_needs_few_system_calls() {
     for (qos, per_commit, per_thousand_records) in MEDIANS {
@@ -31,4 +34,26 @@ fn a_commit_needs_few_system_calls() {
         println!("{qos:?}: {commit:.1} per commit, {thousand:.0} per 1,000 records\n{}", calls.table);
         assert!(commit <= MARGIN * per_commit && thousand <= MARGIN * per_thousand_records);
     }
+}
+
+/// Another process that takes the disk or a core raises the count, so the best of several runs counts. Calls
+/// per record are not checked here: they follow the size of the epochs, which varies threefold between runs.
+#[test]
+fn a_commit_needs_few_system_calls_under_full_load() {
+    let mut table = String::new();
+    for _ in 0..10 {
+        let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
+        let Some(calls) = SystemCalls::count(&broker, Qos::AtLeastOnce, 10_000, 500) else {
+            return rig::skipped::skipped("strace is not installed, or may not attach to a process");
+        };
+        println!("full load: {:.1} per commit", calls.per_commit);
+        if calls.per_commit <= MARGIN * LOADED_MEDIAN {
+            return;
+        }
+        table = calls.table;
+    }
+    if Duration::from_micros(500) < sync_time(rig::scratch("sync").path()) {
+        return rig::skipped::skipped("a sync takes so long here that the node reads during it");
+    }
+    panic!("{table}");
 }

@@ -100,15 +100,18 @@ impl Relay {
         }
     }
 
-    /// How often the threads have left a CPU so far, by waiting or by being preempted.
-    pub fn switches(&self) -> u64 {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid())).expect("the relay runs");
-        let of_task = |task: std::fs::DirEntry| {
-            let file = format!("task/{}/status", task.file_name().display());
-            ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"]
-                .map(|field| of_process(self.pid(), &file, field))
-        };
-        tasks.flatten().flat_map(of_task).sum()
+    /// How often the threads have left a CPU so far: the first thread to wait, the others to wait, and all of
+    /// them by preemption.
+    pub fn switches(&self) -> [u64; 3] {
+        let mut switches = [0; 3];
+        for task in std::fs::read_dir(format!("/proc/{}/task", self.pid())).expect("the relay runs").flatten()
+        {
+            let task = task.file_name().display().to_string();
+            let count = |field| of_process(self.pid(), &format!("task/{task}/status"), field);
+            switches[usize::from(task != self.pid().to_string())] += count("voluntary_ctxt_switches");
+            switches[2] += count("nonvoluntary_ctxt_switches");
+        }
+        switches
     }
 
     /// Time on a CPU so far, of all threads.

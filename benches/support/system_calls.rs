@@ -1,4 +1,4 @@
-//! Counts the system calls of a running node with `strace -c -f`.
+//! Counts the system calls of a running node with `strace -c -f`, and its thread switches without strace.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Stdio};
@@ -44,6 +44,17 @@ impl SystemCalls {
             table,
         })
     }
+}
+
+/// Sends `records` through a new node, `under_way` at a time. Returns [`Relay::switches`] per commit.
+pub fn switches_per_commit(broker: &Mosquitto, qos: Qos, records: u64, under_way: u64) -> [f64; 3] {
+    let relay = Relay::start(Kind::Node, broker, qos);
+    let mut load = Load::connect(broker.port, qos);
+    load.closed_loop(WARM_UP, under_way);
+    let (syncs, before) = (relay.marks().syncs, relay.switches());
+    load.closed_loop(records, under_way);
+    let (after, commits) = (relay.switches(), relay.marks().syncs - syncs);
+    [0, 1, 2].map(|kind| (after[kind] - before[kind]) as f64 / commits as f64)
 }
 
 fn traced(pid: u32, work: impl FnOnce()) -> Option<String> {
