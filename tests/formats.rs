@@ -11,10 +11,11 @@ use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, take_record};
 use fogfun::state::key::{Direction, Key};
 use fogfun::store::part::Part;
-use fogfun::store::{LogEntry, Store, StoreLimits};
+use fogfun::store::{Compression, LogEntry, Store, StoreLimits};
 use fogfun::store::{LogFill, StoreCommand, StoreEvent};
 
-const LIMITS: StoreLimits = StoreLimits { segment_bytes: 8192, log_bytes_max: 100_000, fold_keys: 10 };
+const LIMITS: StoreLimits =
+    StoreLimits { segment_bytes: 8192, log_bytes_max: 100_000, fold_keys: 10, compression: Compression::Lz4 };
 
 /// The entropy for a new store's identity. It uses all 64 bits.
 const IDENTITY: u64 = 0xbdd7_3226_2feb_6e95;
@@ -75,6 +76,38 @@ fn the_log_of_version_1_is_written_and_read_as_ever() {
     assert_eq!(recovered.time.proven, Some((1200, 1_700_000_000_000)));
     assert_eq!(values.len(), 4);
     assert_eq!(values[&Key::Session { id: "old" }.to_vec()], None);
+}
+
+/// Compares only what is read: another version of the LZ4 library may write other bytes.
+#[test]
+fn a_compressed_frame_is_read_as_ever() {
+    let ids: Vec<String> = (0..200).map(|id| id.to_string()).collect();
+    let (mut builder, mut expected) = (FrameBuilder::default(), BTreeMap::new());
+    for id in &ids {
+        let key = Key::State { id, function_type: "shop/fridge", name: "sum", subkey: b"" };
+        builder.put(&key, |out| out.extend(id.as_bytes()));
+        expected.insert(key.to_vec(), Some(id.as_bytes().to_vec()));
+    }
+    let mut sections = Vec::new();
+    builder.finish(&mut sections);
+    let frame_bytes = sections.len();
+    let frame =
+        LogEntry::Frame { view: 1, epoch: Epoch(1), time: TimeStamp::default(), sections: vec![sections] };
+    let (disk, old) = (SimDisk::default(), SimDisk::default());
+    let ignore = &mut |_: &[u8], _: Option<&[u8]>| ();
+    let (mut store, _) = Store::open(disk.clone(), SimBase::new(&disk), LIMITS, IDENTITY, ignore).unwrap();
+    store.handle(StoreCommand::Append(vec![frame]));
+    for name in disk.names() {
+        let bytes = golden(&format!("v1-compressed-{name}"), &disk.bytes(&name).unwrap());
+        assert!(bytes.len() < 4_096 + frame_bytes, "{name} holds a compressed frame");
+        old.put(&name, &bytes);
+    }
+    let mut values = BTreeMap::new();
+    Store::open(old.clone(), SimBase::new(&old), LIMITS, 43, &mut |key, value| {
+        values.insert(key.to_vec(), value.map(<[u8]>::to_vec));
+    })
+    .unwrap();
+    assert_eq!(values, expected);
 }
 
 #[test]

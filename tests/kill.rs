@@ -40,14 +40,16 @@ struct Case {
     broker_restarts: u32,
     /// The failpoints to use, in turn. Every third round adds a kill at a random time.
     points: &'static [Failpoint],
-    /// Whether the log is so small that it is folded constantly.
     log: Log,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Log {
     OfTheBoard,
+    /// So small that it is folded constantly.
     Tiny,
+    /// The settings of the Raspberry Pi 3B+, whose frames are large and compressed.
+    Compressed,
 }
 
 const COMMIT: &[Failpoint] =
@@ -86,6 +88,11 @@ fn a_clean_restart_of_the_broker_under_way_changes_nothing() {
 #[test]
 fn a_death_during_a_fold_or_at_a_segments_release_changes_nothing() {
     run(Case { points: &[Failpoint::DuringFold, Failpoint::AtSegmentRelease], log: Log::Tiny, ..QOS_2 });
+}
+
+#[test]
+fn a_compressed_log_loses_and_doubles_nothing() {
+    run(Case { log: Log::Compressed, ..QOS_2 });
 }
 
 #[test]
@@ -236,10 +243,13 @@ fn node_of(case: Case, port: u16) -> Node {
     };
     let workers = case.workers.to_string();
     let mut node = Node::new(&node::example("counting"), &module.text(), &["--workers", &workers]);
-    if case.log == Log::Tiny {
-        let board = node.write_file("board.toml", TINY_LOG);
-        node.set_arguments(&["--workers", &workers, "--board", board.to_str().unwrap()]);
-    }
+    let board = match case.log {
+        Log::OfTheBoard => return node,
+        Log::Tiny => TINY_LOG,
+        Log::Compressed => include_str!("../boards/rpi3bplus.toml"),
+    };
+    let board = node.write_file("board.toml", board);
+    node.set_arguments(&["--workers", &workers, "--board", board.to_str().unwrap()]);
     node
 }
 

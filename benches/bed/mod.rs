@@ -83,6 +83,7 @@ pub fn store_limits(board: &module::BoardProfile) -> StoreLimits {
         segment_bytes: u32::try_from(board.segment_bytes).unwrap(),
         log_bytes_max: board.log_bytes_max,
         fold_keys: usize::try_from(board.fold_keys).unwrap(),
+        compression: board.log_compression(),
     }
 }
 

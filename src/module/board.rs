@@ -11,6 +11,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{LoadErrors, Place, Report, Source};
 use super::suggest;
 use crate::limits::{VALUE_BYTES_MAX, WORKERS_MAX};
+use crate::store::Compression;
 
 /// Generates the struct, its defaults and the parser's field table from one list, so that they cannot
 /// diverge.
@@ -183,6 +184,11 @@ impl BoardProfile {
 
     pub fn epoch_age(&self) -> Duration {
         Duration::from_micros(self.epoch_age_us)
+    }
+
+    /// How the log writes frames. A board that pauses between epochs does so to spare its storage.
+    pub fn log_compression(&self) -> Compression {
+        if self.epoch_pause_ms == 0 { Compression::None } else { Compression::Lz4 }
     }
 
     pub fn invocation_max(&self) -> Duration {

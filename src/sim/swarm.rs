@@ -13,7 +13,7 @@ use super::broker::BrokerSettings;
 use super::simulation::sabotage::Sabotage;
 use super::simulation::{Faults, Plan, below};
 use crate::compute::Mode;
-use crate::store::StoreLimits;
+use crate::store::{Compression, StoreLimits};
 use crate::worker::{WorkerLimits, channel_bytes_max};
 
 /// A kind of fault that a seed may draw.
@@ -222,6 +222,7 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
             segment_bytes: [4 * 1024, 64 * 1024][below(&mut random, 2)],
             log_bytes_max: [8 * 1024, 256 * 1024][below(&mut random, 2)],
             fold_keys: [3, 2000][below(&mut random, 2)],
+            compression: if seed.is_multiple_of(2) { Compression::Lz4 } else { Compression::None },
         },
         pause: Duration::from_millis([0, 0, 20][below(&mut random, 3)]),
         crash_one_in: [0, 300, 3_000][below(&mut random, 3)],
@@ -301,7 +302,12 @@ fn leave_out(plan: &mut Plan, trouble: Trouble) {
             plan.limits.memory_bytes = LARGE_BYTES;
             plan.limits.epoch_bytes = 1024 * 1024;
             plan.limits.channel_bytes = 64 * 1024;
-            plan.store = StoreLimits { segment_bytes: 64 * 1024, log_bytes_max: 256 * 1024, fold_keys: 2000 };
+            plan.store = StoreLimits {
+                segment_bytes: 64 * 1024,
+                log_bytes_max: 256 * 1024,
+                fold_keys: 2000,
+                ..plan.store
+            };
         }
         Trouble::ManyWorkers => plan.workers = 1..=1,
         Trouble::Cable => faults.cables_fail_one_in = 0,

@@ -7,7 +7,7 @@
 //! 16  entry number            u64 LE     the previous entry's plus one
 //! 24  synced up to            u64 LE     all entries up to this number were synced before this write
 //! 32  kind                    u8         0 ballot, 1 frame, 2 session entries, 3 a leader's first,
-//!                                        4 members, 5 checkpoint
+//!                                        4 members, 5 checkpoint, 6 compressed frame
 //! 33  term                    7 bytes LE 0 on a single board
 //! 40  payload
 //!     zeros up to the next multiple of 8
@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::epoch::{Epoch, TimeStamp};
 use crate::state::frame::{MalformedFrame, encode_record, read_records, read_sections};
 
+use super::compression::{Compression, compress, decompress};
 use super::{LogEntry, Mark};
 
 pub(super) const ENTRY_HEADER_BYTES: usize = 40;
@@ -87,7 +88,7 @@ impl Entry {
         self.content().and_then(|content| content.visit(|_, _| ())).is_ok()
     }
 
-    /// Bytes in the file, padding included.
+    /// Bytes in the file without compression, padding included.
     pub(super) fn size(&self) -> u64 {
         size_of_payload(self.payload.len()) as u64
     }
@@ -176,6 +177,18 @@ impl<'a> Stored<'a> {
         size_of_payload(self.payload.len())
     }
 
+    /// Returns the entry as it was appended. A compressed frame is decompressed into `buffer`.
+    pub(super) fn decompressed<'b>(self, buffer: &'b mut Vec<u8>) -> Result<Stored<'b>, MalformedFrame>
+    where
+        'a: 'b,
+    {
+        if self.kind != KIND_COMPRESSED_FRAME {
+            return Ok(self);
+        }
+        *buffer = decompress(self.payload)?;
+        Ok(Stored { kind: Entry::FRAME, payload: buffer, ..self })
+    }
+
     /// The term and vote, if this is a ballot.
     pub(super) fn ballot(&self) -> Option<Ballot> {
         let vote = self.payload.first_chunk().copied().map(u64::from_le_bytes)?;
@@ -246,11 +259,17 @@ pub(super) fn size_of_payload(length: usize) -> usize {
 }
 
 /// Appends entries that follow the entry `synced`. Returns the number of the last one.
-pub(super) fn encode_entries(out: &mut Vec<u8>, random: u64, synced: u64, entries: &[Entry]) -> u64 {
+pub(super) fn encode_entries(
+    out: &mut Vec<u8>,
+    random: u64,
+    synced: u64,
+    entries: &[Entry],
+    compression: Compression,
+) -> u64 {
     let mut number = synced;
     for Entry { term, kind, payload } in entries {
         number += 1;
-        encode_one(out, Stored { number, term: *term, synced, kind: *kind, payload }, random);
+        encode_one(out, Stored { number, term: *term, synced, kind: *kind, payload }, random, compression);
     }
     number
 }
@@ -259,12 +278,20 @@ pub(super) fn encode_entries(out: &mut Vec<u8>, random: u64, synced: u64, entrie
 pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: Ballot) {
     let payload = &ballot.vote.to_le_bytes();
     let stored = Stored { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
-    encode_one(out, stored, random);
+    encode_one(out, stored, random, Compression::None);
 }
 
-fn encode_one(out: &mut Vec<u8>, stored: Stored<'_>, random: u64) {
-    let Stored { number, term, synced, kind, payload } = stored;
+fn encode_one(out: &mut Vec<u8>, stored: Stored<'_>, random: u64, compression: Compression) {
+    let Stored { number, term, synced, mut kind, payload } = stored;
     assert!(term <= TERM_MAX, "a term has 56 bits");
+    let start = out.len();
+    out.extend_from_slice(&[0; ENTRY_HEADER_BYTES]);
+    if kind == Entry::FRAME && compression == Compression::Lz4 && compress(out, payload) {
+        kind = KIND_COMPRESSED_FRAME;
+    } else {
+        out.extend_from_slice(payload);
+    }
+    let payload = &out[start + ENTRY_HEADER_BYTES..];
     let Ok(length) = u32::try_from(payload.len()) else {
         unreachable!("an epoch is bounded far below 4 GiB")
     };
@@ -276,9 +303,8 @@ fn encode_one(out: &mut Vec<u8>, stored: Stored<'_>, random: u64) {
     header[32..].copy_from_slice(&(term << 8 | u64::from(kind)).to_le_bytes());
     let checksum = checksum(&header, payload);
     header[4..8].copy_from_slice(&checksum.to_le_bytes());
-    out.extend_from_slice(&header);
-    out.extend_from_slice(payload);
-    out.resize(out.len() + size_of_payload(payload.len()) - ENTRY_HEADER_BYTES - payload.len(), 0);
+    out.resize(start + size_of_payload(payload.len()), 0);
+    out[start..start + ENTRY_HEADER_BYTES].copy_from_slice(&header);
 }
 
 fn checksum(header: &[u8; ENTRY_HEADER_BYTES], payload: &[u8]) -> u32 {
@@ -291,6 +317,8 @@ fn number_at<const OFFSET: usize>(header: &[u8; ENTRY_HEADER_BYTES]) -> Option<u
 }
 
 const KIND_BALLOT: u8 = 0;
+/// A frame in the form of [`compression`](super::compression). No [`Entry`] has this kind.
+const KIND_COMPRESSED_FRAME: u8 = 6;
 const TERM_MAX: u64 = (1 << 56) - 1;
 /// At most six varints of ten bytes each, and one tag byte.
 const FRAME_HEAD_BYTES_MAX: usize = 61;

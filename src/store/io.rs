@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use super::{Ballot, BaseError, Entry, LogEntry};
+use super::{Ballot, BaseError, Compression, Entry, LogEntry};
 use crate::state::epoch::Epoch;
 
 #[derive(Debug)]
@@ -71,11 +71,13 @@ pub struct StoreLimits {
     /// Bytes of a segment. Smaller segments cost more files and directory syncs; larger ones cost more
     /// memory, because the store reads a segment whole. A larger append gets a segment of its own.
     pub segment_bytes: u32,
-    /// Bytes of unfolded entries at which a fold is due. At twice this size the log is full. A smaller bound
-    /// causes more folds and more writes per record; a larger one costs start time and memory.
+    /// Bytes of unfolded entries, before compression, at which a fold is due. At twice this size the log is
+    /// full. A smaller bound causes more folds and more writes per record; a larger one costs start time and
+    /// memory.
     pub log_bytes_max: u64,
     /// Keys of one step of a fold. LMDB keeps every page that it touches on the heap.
     pub fold_keys: usize,
+    pub compression: Compression,
 }
 
 impl StoreLimits {

@@ -88,7 +88,13 @@ impl<D: Disk> Log<D> {
         if is_new_ballot {
             encode_ballot(&mut self.buffer, active.segment.random, follows, ballot);
         }
-        let last = encode_entries(&mut self.buffer, active.segment.random, follows, entries);
+        let last = encode_entries(
+            &mut self.buffer,
+            active.segment.random,
+            follows,
+            entries,
+            self.limits.compression,
+        );
         let bytes = self.buffer.len() as u64;
         let end = active.segment.end + bytes;
         let bound = u64::from(self.limits.segment_bytes);
@@ -160,7 +166,7 @@ impl<D: Disk> Log<D> {
         let header =
             SegmentHeader { format: FORMAT, number, random, follows, identity: self.identity, ballot };
         header.encode(&mut self.buffer);
-        let last = encode_entries(&mut self.buffer, random, follows, entries);
+        let last = encode_entries(&mut self.buffer, random, follows, entries, self.limits.compression);
         let end = self.buffer.len() as u64;
         extend_with_zeros(&mut self.buffer, end, length, u64::from(self.limits.segment_bytes));
         self.disk.write(&mut file, 0, &self.buffer)?;

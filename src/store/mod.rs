@@ -10,6 +10,7 @@
 //! - An unreadable entry is corruption only if a later write proves that it had been synced.
 
 pub mod audit;
+mod compression;
 mod entry;
 mod fold;
 pub mod io;
@@ -26,6 +27,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+pub use self::compression::Compression;
 pub use self::entry::{Ballot, Entry};
 pub use self::io::{LogFill, OpenError, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
 pub use manifest::{Degraded, found, set_aside};

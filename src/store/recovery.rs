@@ -245,6 +245,8 @@ impl Walk {
             return Ok(());
         }
         let malformed = |_| OpenError::Malformed { entry: entry.number };
+        let mut frame = Vec::new();
+        let entry = &entry.decompressed(&mut frame).map_err(malformed)?;
         let content = entry.content().map_err(malformed)?;
         if self.hole.is_some() {
             return self.behind_hole(&content).map_err(malformed);

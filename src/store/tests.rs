@@ -21,7 +21,12 @@ use crate::value::key_group::KeyGroup;
 type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 type SimStore = Store<SimDisk, SimBase>;
 
-const TINY: StoreLimits = StoreLimits { segment_bytes: 4096 + 1200, log_bytes_max: 2000, fold_keys: 3 };
+const TINY: StoreLimits = StoreLimits {
+    segment_bytes: 4096 + 1200,
+    log_bytes_max: 2000,
+    fold_keys: 3,
+    compression: Compression::Lz4,
+};
 
 /// The state that a node sees after a start: the log applied over the base.
 struct Seen {
@@ -50,7 +55,8 @@ fn progress_key() -> Vec<u8> {
     key.to_vec()
 }
 
-/// The frame of an epoch: every epoch writes its number under `epoch`, and some state.
+/// The frame of an epoch: every epoch writes its number under `epoch`, and some state. Every 13th frame is
+/// large enough to be compressed.
 fn frame(epoch: u64) -> LogEntry {
     let mut builder = FrameBuilder::default();
     builder.put(&Key::Counter { group: group(0) }, |out| out.extend(epoch.to_be_bytes()));
@@ -61,7 +67,8 @@ fn frame(epoch: u64) -> LogEntry {
         if epoch % 5 == 4 && number == epoch {
             builder.delete(&key);
         } else {
-            let length = usize::try_from(epoch * 37 % 90).unwrap();
+            let length =
+                if epoch.is_multiple_of(13) { 4_500 } else { usize::try_from(epoch * 37 % 90).unwrap() };
             builder.put(&key, |out| out.extend(vec![u8::try_from(epoch % 251).unwrap(); length]));
         }
     }
@@ -235,6 +242,16 @@ fn what_was_appended_is_there_after_a_restart() {
         assert!(!seen.recovered.created && seen.recovered.degraded.is_none());
         check(&seen);
     }
+}
+
+#[test]
+fn a_compressed_frame_counts_towards_the_next_fold_with_its_full_size() {
+    let (disk, base, store) = written(13);
+    let log_bytes = store.status().log_bytes;
+    let on_disk: usize = entries(&disk).iter().map(|(_, _, size, _)| size).sum();
+    assert!(on_disk < 3_000 && 9_000 < log_bytes, "{on_disk} B on disk, {log_bytes} B unfolded");
+    drop(store);
+    assert_eq!(open(&disk, &base, 2).unwrap().0.status().log_bytes, log_bytes);
 }
 
 #[test]

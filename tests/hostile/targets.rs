@@ -26,7 +26,9 @@ use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::FrameBuilder;
 use fogfun::state::{key::Key, value};
 use fogfun::store::sealed::{HEAD_BYTES, length};
-use fogfun::store::{Base, BaseError, Disk, LogEntry, Mark, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun::store::{
+    Base, BaseError, Compression, Disk, LogEntry, Mark, Store, StoreCommand, StoreEvent, StoreLimits,
+};
 
 use fogfun::function::testing::Harness;
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
@@ -64,7 +66,7 @@ pub fn epoch_log(data: &[u8]) {
         unreachable!("a store has a log")
     };
     let (end, random, last) = entries_end(bytes);
-    match mode % 3 {
+    match mode % 4 {
         0 => {
             let Some((at, rest)) = rest.split_first_chunk::<2>() else { return };
             let at = usize::from(u16::from_le_bytes(*at)) % end;
@@ -72,7 +74,8 @@ pub fn epoch_log(data: &[u8]) {
             bytes[at..until].copy_from_slice(&rest[..until - at]);
         }
         kind => {
-            let entry = sealed(rest, random, last, kind);
+            const COMPRESSED_FRAME: u8 = 6;
+            let entry = sealed(rest, random, last, if kind == 3 { COMPRESSED_FRAME } else { kind });
             bytes.resize(bytes.len().max(end + entry.len()), 0);
             bytes[end..end + entry.len()].copy_from_slice(&entry);
         }
@@ -407,8 +410,12 @@ fn make_right(mut blocks: &mut [u8]) {
     }
 }
 
-const LIMITS: StoreLimits =
-    StoreLimits { segment_bytes: 1_048_576, log_bytes_max: 4_194_304, fold_keys: 100 };
+const LIMITS: StoreLimits = StoreLimits {
+    segment_bytes: 1_048_576,
+    log_bytes_max: 4_194_304,
+    fold_keys: 100,
+    compression: Compression::Lz4,
+};
 const SEGMENT_HEADER_BYTES: usize = 4096;
 const ENTRY_HEADER_BYTES: usize = 40;
 

@@ -15,7 +15,9 @@ use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, read_records, read_sections};
 use fogfun::state::key::Key;
 use fogfun::state::value::decode_state;
-use fogfun::store::{BaseRead as _, LogEntry, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun::store::{
+    BaseRead as _, Compression, LogEntry, Recovered, Store, StoreCommand, StoreEvent, StoreLimits,
+};
 
 use crate::disk::Disk;
 use crate::trace::Event;
@@ -343,8 +345,12 @@ fn is_accepted(key: &[u8], value: &[u8], packet_id: u16) -> bool {
 }
 
 /// The limits of the recorded node's board file.
-const LIMITS: StoreLimits =
-    StoreLimits { segment_bytes: 1_048_576, log_bytes_max: 4_194_304, fold_keys: 100 };
+const LIMITS: StoreLimits = StoreLimits {
+    segment_bytes: 1_048_576,
+    log_bytes_max: 4_194_304,
+    fold_keys: 100,
+    compression: Compression::None,
+};
 const MAP_BYTES: usize = 64 * 1024 * 1024;
 
 const SEGMENT_HEADER_BYTES: usize = 4096;

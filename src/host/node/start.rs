@@ -368,6 +368,7 @@ fn store_limits(board: &module::BoardProfile) -> StoreLimits {
         segment_bytes: u32::try_from(board.segment_bytes).unwrap_or(u32::MAX),
         log_bytes_max: board.log_bytes_max,
         fold_keys: usize::try_from(fold_keys).unwrap_or(usize::MAX),
+        compression: board.log_compression(),
     }
 }
 

@@ -10,11 +10,15 @@ use super::files::{DirectoryError, FileDisk};
 use crate::state::epoch::{Epoch, TimeStamp};
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
-use crate::store::{Base, BaseError, BaseRead, LogEntry, Mark, Recovered, Store, StoreLimits};
+use crate::store::{Base, BaseError, BaseRead, Compression, LogEntry, Mark, Recovered, Store, StoreLimits};
 use crate::store::{StoreCommand, StoreEvent};
 
-const LIMITS: StoreLimits =
-    StoreLimits { segment_bytes: 256 * 1024, log_bytes_max: 1024 * 1024, fold_keys: 50 };
+const LIMITS: StoreLimits = StoreLimits {
+    segment_bytes: 256 * 1024,
+    log_bytes_max: 1024 * 1024,
+    fold_keys: 50,
+    compression: Compression::Lz4,
+};
 
 fn open(path: &Path) -> (Store<FileDisk, LmdbBase>, LmdbReader, Recovered, usize) {
     let disk = FileDisk::open(&path.join("log")).unwrap();

@@ -1,0 +1,82 @@
+//! Compresses large frames in the log, because each byte wears an SD card.
+//!
+//! ```text
+//! length of the frame u32 LE │ the frame as one LZ4 block
+//! ```
+//! Type names and key prefixes repeat in each record, so a frame of counters shrinks to about a quarter. Only
+//! the segment holds the compressed form: the store, Raft and other boards see the frame.
+
+use lz4_flex::block;
+
+use crate::state::frame::MalformedFrame;
+
+/// How the log writes large frames. It reads both forms, so the choice may change at any start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Compression {
+    None,
+    /// Costs CPU time on the store's thread, and saves writes.
+    Lz4,
+}
+
+/// Appends the compressed frame and returns `true`, or leaves `out` unchanged if compression gains nothing.
+pub(super) fn compress(out: &mut Vec<u8>, frame: &[u8]) -> bool {
+    let (Ok(length), FRAME_BYTES_MIN..) = (u32::try_from(frame.len()), frame.len()) else { return false };
+    let start = out.len();
+    out.extend_from_slice(&length.to_le_bytes());
+    let block_start = out.len();
+    out.resize(block_start + block::get_maximum_output_size(frame.len()), 0);
+    let end = block::compress_into(frame, &mut out[block_start..]).map(|bytes| block_start + bytes);
+    let end = end.ok().filter(|end| end - start < frame.len());
+    out.truncate(end.unwrap_or(start));
+    end.is_some()
+}
+
+pub(super) fn decompress(payload: &[u8]) -> Result<Vec<u8>, MalformedFrame> {
+    let (length, block) = payload.split_first_chunk().ok_or(MalformedFrame)?;
+    let length = usize::try_from(u32::from_le_bytes(*length)).map_err(|_| MalformedFrame)?;
+    if block.len().saturating_mul(RATIO_MAX) < length {
+        return Err(MalformedFrame);
+    }
+    block::decompress(block, length).ok().filter(|frame| frame.len() == length).ok_or(MalformedFrame)
+}
+
+/// A frame below one page stays as it is: a sync writes whole pages, so compression would seldom save one.
+const FRAME_BYTES_MIN: usize = 4096;
+/// One byte of an LZ4 block stands for at most this many. A longer claim is refused before it takes memory.
+const RATIO_MAX: usize = 255;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn compressed(frame: &[u8]) -> Option<Vec<u8>> {
+        let mut out = vec![7];
+        let is_compressed = compress(&mut out, frame);
+        assert_eq!((out[0], 1 < out.len()), (7, is_compressed));
+        is_compressed.then(|| out.split_off(1))
+    }
+
+    #[test]
+    fn a_frame_comes_back_even_at_the_highest_ratio() {
+        for frame in [b"io.statefun.types/long".repeat(200), vec![0; 8 * 1024 * 1024]] {
+            assert!(decompress(&compressed(&frame).unwrap()).unwrap() == frame);
+        }
+    }
+
+    #[test]
+    fn small_and_random_frames_stay_as_they_are() {
+        let mut noise = vec![0; 3 * FRAME_BYTES_MIN];
+        fastrand::Rng::with_seed(1).fill(&mut noise);
+        assert_eq!(compressed(&noise), None);
+        assert_eq!(compressed(&[0; FRAME_BYTES_MIN - 1]), None);
+    }
+
+    #[test]
+    fn a_wrong_length_or_a_cut_block_is_malformed() {
+        let payload = compressed(&[3; 5_000]).unwrap();
+        for length in [0, 4_999, 5_001, u32::MAX] {
+            assert!(decompress(&[&length.to_le_bytes(), &payload[4..]].concat()).is_err(), "{length}");
+        }
+        assert!((0..payload.len()).all(|end| decompress(&payload[..end]).is_err()));
+    }
+}
