@@ -6,6 +6,8 @@
 //! wakes their tasks through the bell. That costs a thread switch per event, so the shell uses this reactor
 //! only if no record travels over HTTP.
 //!
+//! After [`Reactor::defer_input`] the thread parks instead, and looks at the sockets when it wakes.
+//!
 //! Invariants:
 //! - No wake-up is lost: the thread sleeps only if no waker has fired since it began to poll its future.
 //! - A waker makes a system call only if the thread sleeps.

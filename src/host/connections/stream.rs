@@ -179,9 +179,9 @@ impl Stream {
         Ok(())
     }
 
-    /// Returns whether a read would return bytes, the end, or an error. If not, input wakes the task.
-    pub(in crate::host) fn poll_readable(&self, context: &mut Context<'_>) -> bool {
-        self.socket.poll_readable(context).is_ready()
+    /// Is ready when a read would return bytes, the end, or an error.
+    pub(in crate::host) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.poll_readable(context)
     }
 
     pub(in crate::host) async fn writable(&self) -> io::Result<()> {

@@ -115,8 +115,13 @@ impl Connection {
         let is_paused = self.held.get() || RECEIVED_BYTES_UNDER_WAY_MAX <= self.under_way.get();
         let stream = self.stream.borrow();
         let Some(stream) = stream.as_ref().filter(|_| !is_paused) else { return false };
-        self.has_more.get()
-            || reactor.map_or_else(|| stream.poll_readable(context), |reactor| reactor.poll_readable(stream))
+        if self.has_more.get() {
+            return true;
+        }
+        if let Some(reactor) = reactor {
+            return reactor.poll_readable(stream);
+        }
+        stream.poll_readable(context).map_err(|error| self.end_with(error)) == Poll::Ready(Ok(()))
     }
 
     /// Reads up to one buffer. Returns `None` if there is no data, or if the stream has ended, which the task
@@ -139,9 +144,13 @@ impl Connection {
             }
             Err(error) => error,
         };
+        self.end_with(error);
+        None
+    }
+
+    fn end_with(&self, error: io::Error) {
         self.end.set(Some(error));
         self.task_wanted.set();
-        None
     }
 
     pub(super) fn taken(&self, bytes: usize) {

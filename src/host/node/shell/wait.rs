@@ -1,8 +1,8 @@
 //! The end of a turn: thread 0 sleeps until an event, input from a broker, or a timeout.
 //!
-//! While the store appends, input from brokers does not wake the thread. The next epoch cannot be cut before
-//! the append returns, so one turn can then handle the commit and all input, with one read and one write per
-//! socket (docs/decisions/0017-one-turn-per-commit.md).
+//! In the thread's own reactor, input from brokers does not end the sleep during the first millisecond of an
+//! append. The next epoch cannot be written before the append returns, so one turn can then handle both the
+//! commit and the input (docs/decisions/0017-one-turn-per-commit.md).
 
 use std::future::{Future as _, poll_fn};
 use std::pin::Pin;
@@ -14,8 +14,8 @@ use embassy_time::{Duration as Ticks, Instant};
 use super::Shell;
 use crate::host::process::clock;
 
-/// How long after the start of an append input may stay unread. Chosen: above a sync on a solid-state disk,
-/// and short beside one on an SD card, during which the thread should invoke functions.
+/// How long after the start of an append input may stay unread. Chosen: longer than a sync on an SSD. A sync
+/// on an SD card takes much longer, and the thread invokes functions meanwhile.
 const INPUT_DEFERRED_MAX: Ticks = Ticks::from_millis(1);
 
 /// The timer in smol's reactor, and its deadline. It is kept if it fires too early, because resetting it
