@@ -159,6 +159,7 @@ fn run(case: Case) {
     assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), node.log_tail());
     counts_are_right(&node, &expected);
     node.stop();
+    assert_eq!(has_compressed_frame(&node), case.log == Log::Compressed);
     counts_are_right(
         &node,
         &BTreeMap::from_iter(expected.iter().take(3).map(|(topic, n)| (topic.clone(), *n))),
@@ -251,6 +252,18 @@ fn node_of(case: Case, port: u16) -> Node {
     let board = node.write_file("board.toml", board);
     node.set_arguments(&["--workers", &workers, "--board", board.to_str().unwrap()]);
     node
+}
+
+/// Whether a segment of the node's log has an entry of kind 6 (docs/formats/storage.md).
+fn has_compressed_frame(node: &Node) -> bool {
+    let files = std::fs::read_dir(node.data().join("log")).unwrap().flatten();
+    files.filter(|file| file.file_name().to_string_lossy().starts_with("log-")).any(|file| {
+        let segment = std::fs::read(file.path()).unwrap();
+        let entries = segment.get(4096..).unwrap_or_default();
+        // Every entry repeats the segment's random number.
+        let random = entries.get(8..16).filter(|random| *random != [0; 8]);
+        entries.windows(40).step_by(8).any(|header| header.get(8..16) == random && header[32] == 6)
+    })
 }
 
 /// The smallest log that a board may have, folded in the smallest transactions.

@@ -109,7 +109,7 @@ const CONTROL: &[Row<NodeStatus>] = &[
 const STORE: &[Row<StoreSummary>] = &[
     ("fogfun_syncs_total", |of| of.syncs, "Syncs of the log."),
     ("fogfun_store_bytes_written_total", |of| of.bytes_written, "Bytes of pages written to log and base."),
-    ("fogfun_log_bytes", |of| of.log_bytes, "Size of the log, which a start has to read."),
+    ("fogfun_log_bytes", |of| of.log_bytes, "Size of the log that a start replays, uncompressed."),
     ("fogfun_log_segments", |of| of.segments as u64, "Segments of the log."),
 ];
 

@@ -59,7 +59,8 @@ board! {
     /// functions. Too small: functions wait for each other. Too large: more context switches, smaller shares.
     workers: u16 = 1, 1 ..= 64;
     /// The minimum time between two cuts, in milliseconds. Too small: more syncs, more wear of an SD card.
-    /// Too large: every record waits that much longer to be acknowledged and published.
+    /// Too large: every record waits that much longer to be acknowledged and published. Above 0, the log also
+    /// compresses large frames.
     epoch_pause_ms: u64 = 0, 0 ..= 10_000;
     /// Microseconds after which an epoch is cut even if the node is not idle. Too small: a chain of messages
     /// is split across epochs. Too large: a busy node commits late.

@@ -18,9 +18,12 @@ pub enum Compression {
     Lz4,
 }
 
-/// Appends the compressed frame and returns `true`, or leaves `out` unchanged if compression gains nothing.
+/// Appends the compressed frame and returns `true`, or leaves `out` unchanged if the frame is to stay plain.
 pub(super) fn compress(out: &mut Vec<u8>, frame: &[u8]) -> bool {
-    let (Ok(length), FRAME_BYTES_MIN..) = (u32::try_from(frame.len()), frame.len()) else { return false };
+    let length = u32::try_from(frame.len()).unwrap_or(u32::MAX);
+    if !(FRAME_BYTES_MIN..=FRAME_BYTES_MAX).contains(&frame.len()) {
+        return false;
+    }
     let start = out.len();
     out.extend_from_slice(&length.to_le_bytes());
     let block_start = out.len();
@@ -34,7 +37,7 @@ pub(super) fn compress(out: &mut Vec<u8>, frame: &[u8]) -> bool {
 pub(super) fn decompress(payload: &[u8]) -> Result<Vec<u8>, MalformedFrame> {
     let (length, block) = payload.split_first_chunk().ok_or(MalformedFrame)?;
     let length = usize::try_from(u32::from_le_bytes(*length)).map_err(|_| MalformedFrame)?;
-    if block.len().saturating_mul(RATIO_MAX) < length {
+    if FRAME_BYTES_MAX < length {
         return Err(MalformedFrame);
     }
     block::decompress(block, length).ok().filter(|frame| frame.len() == length).ok_or(MalformedFrame)
@@ -42,8 +45,9 @@ pub(super) fn decompress(payload: &[u8]) -> Result<Vec<u8>, MalformedFrame> {
 
 /// A frame below one page stays as it is: a sync writes whole pages, so compression would seldom save one.
 const FRAME_BYTES_MIN: usize = 4096;
-/// One byte of an LZ4 block stands for at most this many. A longer claim is refused before it takes memory.
-const RATIO_MAX: usize = 255;
+/// A larger frame stays as it is, which bounds the memory that a start needs to decompress one. It is part of
+/// the format and must never shrink. Chosen: some 5,000 records of one epoch.
+const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -57,18 +61,19 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_comes_back_even_at_the_highest_ratio() {
-        for frame in [b"io.statefun.types/long".repeat(200), vec![0; 8 * 1024 * 1024]] {
+    fn a_frame_comes_back_as_it_was() {
+        for frame in [b"io.statefun.types/long".repeat(200), vec![0; FRAME_BYTES_MAX]] {
             assert!(decompress(&compressed(&frame).unwrap()).unwrap() == frame);
         }
     }
 
     #[test]
-    fn small_and_random_frames_stay_as_they_are() {
+    fn small_large_and_random_frames_stay_as_they_are() {
         let mut noise = vec![0; 3 * FRAME_BYTES_MIN];
         fastrand::Rng::with_seed(1).fill(&mut noise);
         assert_eq!(compressed(&noise), None);
         assert_eq!(compressed(&[0; FRAME_BYTES_MIN - 1]), None);
+        assert_eq!(compressed(&vec![0; FRAME_BYTES_MAX + 1]), None);
     }
 
     #[test]

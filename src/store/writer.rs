@@ -84,7 +84,7 @@ pub struct StoreStatus {
     pub segments: usize,
     /// Files that wait to become segments.
     pub spares: usize,
-    /// Bytes of entries that the base does not hold.
+    /// Bytes of entries that the base does not hold, before compression.
     pub log_bytes: u64,
     pub epoch: Epoch,
     /// The last epoch that is wholly in the base.
