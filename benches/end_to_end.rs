@@ -143,7 +143,7 @@ fn system_calls(runs: usize) {
         "calls/commit",
         "calls/1,000 records",
         "records/commit",
-        "switches/commit: thread 0, store, preempted"
+        "switches/commit: thread 0, others, preempted"
     );
     for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
         let count = |_| SystemCalls::count(&Mosquitto::start(Tuning::Tuned)?, qos, RECORDS, UNDER_WAY);
@@ -154,10 +154,10 @@ fn system_calls(runs: usize) {
         let switch =
             |_| Some(switches_per_commit(&Mosquitto::start(Tuning::Tuned)?, qos, RECORDS, UNDER_WAY));
         let switches: Vec<_> = (0..runs).filter_map(switch).collect();
-        let [first, store, preempted] =
+        let [first, others, preempted] =
             [0, 1, 2].map(|kind| median(&mut switches.iter().map(|run| run[kind]).collect::<Vec<_>>()));
         println!(
-            "{:<5}{:>14.1}{:>22.0}{:>16.1}{first:>28.1}{store:>7.1}{preempted:>11.1}",
+            "{:<5}{:>14.1}{:>22.0}{:>16.1}{first:>27.1}{others:>8.1}{preempted:>11.1}",
             qos as u8,
             of(|calls| calls.per_commit),
             of(|calls| calls.per_thousand_records),

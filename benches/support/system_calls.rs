@@ -17,6 +17,8 @@ pub struct SystemCalls {
     pub per_commit: f64,
     pub per_thousand_records: f64,
     pub records_per_commit: f64,
+    /// Wake-ups of thread 0 by another thread while it watched its sockets. Each is one `read` of an eventfd.
+    pub bells_per_commit: f64,
     /// The summary that strace printed.
     pub table: String,
 }
@@ -33,14 +35,18 @@ impl SystemCalls {
             load.closed_loop(records, under_way);
         })?;
         let calls_of = |name: &str| -> f64 {
-            let row = table.lines().find(|row| row.ends_with(name));
-            row.and_then(|row| row.split_whitespace().nth(3)?.parse().ok()).expect(&table)
+            let row = table.lines().find(|row| row.split_whitespace().last() == Some(name));
+            row.map_or(0.0, |row| {
+                row.split_whitespace().nth(3).and_then(|calls| calls.parse().ok()).expect(&table)
+            })
         };
         let (calls, commits, records) = (calls_of("total"), calls_of("fdatasync"), records as f64);
+        assert!(0.0 < calls && 0.0 < commits, "{table}");
         Some(Self {
             per_commit: calls / commits,
             per_thousand_records: 1_000.0 * calls / records,
             records_per_commit: records / commits,
+            bells_per_commit: calls_of("read") / commits,
             table,
         })
     }
