@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use support::connection::Connection;
 use support::node::{self, Node, PATIENCE};
 use support::publisher::{Pace, Published, publish};
+use support::segments;
 use support::small_disk::{SmallDisk, fill};
 use support::trouble::{Rig, message, script, session_in, sessions};
 use support::wait_until;
@@ -510,24 +511,10 @@ fn a_loss_is_said_until_a_person_accepts_it() {
 
 /// Flips a bit in the newest segment's fourth frame from the end. Later frames prove that it was synced.
 fn flip_a_bit_of_a_proven_entry(log: &std::path::Path) {
-    const HEADER_BYTES: usize = 40;
-    let names = std::fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path());
-    let is_segment =
-        |path: &std::path::PathBuf| path.file_name().unwrap().to_str().unwrap().starts_with("log-");
-    let path = names.filter(is_segment).max().expect("there is a segment");
+    let path = segments::paths(log).max().expect("there is a segment");
     let mut bytes = std::fs::read(&path).unwrap();
-    let (mut at, mut frames) = (4096, Vec::new());
-    while let Some(length) = bytes.get(at..at + 4).map(|bytes| u32::from_le_bytes(bytes.try_into().unwrap()))
-    {
-        if length == 0 {
-            break;
-        }
-        if bytes[at + 32] == 1 {
-            frames.push(at);
-        }
-        at += (HEADER_BYTES + length as usize).next_multiple_of(8);
-    }
+    let frames = segments::payloads(&bytes, segments::KIND_FRAME);
     assert!(4 <= frames.len(), "a few epochs");
-    bytes[frames[frames.len() - 4] + HEADER_BYTES] ^= 1;
+    bytes[frames[frames.len() - 4]] ^= 1;
     std::fs::write(&path, bytes).unwrap();
 }

@@ -20,6 +20,7 @@ use support::module_yaml::{MESSAGE_ID_PROPERTY, ModuleYaml, NODE_MESSAGE_ID_PROP
 use support::mosquitto::{Mosquitto, Tuning};
 use support::node::{self, Failpoint, Node};
 use support::publisher::{Pace, ToPublish, publish};
+use support::segments;
 use support::subscriber::Subscriber;
 use support::wire::{Qos, Version};
 use support::{Seeded, nightly, wait_until};
@@ -254,16 +255,9 @@ fn node_of(case: Case, port: u16) -> Node {
     node
 }
 
-/// Whether a segment of the node's log has an entry of kind 6 (docs/formats/storage.md).
 fn has_compressed_frame(node: &Node) -> bool {
-    let files = std::fs::read_dir(node.data().join("log")).unwrap().flatten();
-    files.filter(|file| file.file_name().to_string_lossy().starts_with("log-")).any(|file| {
-        let segment = std::fs::read(file.path()).unwrap();
-        let entries = segment.get(4096..).unwrap_or_default();
-        // Every entry repeats the segment's random number.
-        let random = entries.get(8..16).filter(|random| *random != [0; 8]);
-        entries.windows(40).step_by(8).any(|header| header.get(8..16) == random && header[32] == 6)
-    })
+    let mut files = segments::paths(&node.data().join("log")).map(|path| std::fs::read(path).unwrap());
+    files.any(|segment| !segments::payloads(&segment, segments::KIND_COMPRESSED_FRAME).is_empty())
 }
 
 /// The smallest log that a board may have, folded in the smallest transactions.

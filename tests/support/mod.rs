@@ -40,6 +40,7 @@ pub mod mosquitto;
 pub mod network;
 pub mod node;
 pub mod publisher;
+pub mod segments;
 pub mod skipped;
 pub mod small_disk;
 pub mod subscriber;
