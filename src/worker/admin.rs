@@ -205,8 +205,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Err(format!("{address} lives on another worker"));
         }
         let at = self.instances.find_or_insert(&address);
-        // A helper's response would overwrite this change with a result of the old state.
+        // The result of a call in flight rests on the old state, and would overwrite this change.
         self.offload.discard_response(at);
+        self.remote.outdate(at);
         let has_room = self.is_at_rest || self.fits(0);
         let (mut deletes, mut is_complete) = (Deletes::default(), true);
         let states = &mut self.instances.at(at).states;

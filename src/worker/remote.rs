@@ -16,6 +16,7 @@
 //!   fails, another address takes over.
 //! - A *probe* is a request without messages. An SDK answers it without running the function.
 //! - A reply is scheduled like an invocation, so a full epoch delays it.
+//! - If the operator changes a state during a call, the reply is discarded and the call is repeated.
 //! - The request body and the largest possible reply count against the memory account during the call, up to
 //!   `call_bytes_max`.
 //!
@@ -29,8 +30,7 @@ use embassy_time::{Duration, Instant};
 use foldhash::fast::FixedState;
 
 use crate::admin::EndpointStatus;
-use crate::function::effects::{Effects, StateAccess};
-use crate::function::{Context, FunctionError};
+use crate::function::effects::StateAccess;
 use crate::module::Application;
 use crate::remote::breaker::{CircuitBreaker, Ended};
 use crate::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex};
@@ -38,7 +38,6 @@ use crate::remote::config::EndpointConfig;
 use crate::remote::health::Health;
 use crate::remote::outcome::{Verdict, judge};
 use crate::remote::permits::{Pace, Permits};
-use crate::remote::reply::{Reply, apply_reply};
 use crate::remote::request::{encode_request, invocation_bytes};
 use crate::remote::size::BatchSize;
 use crate::remote::specs::Specs;
@@ -48,7 +47,6 @@ use crate::value::TypeName;
 
 use super::functions::RemoteIndex;
 use super::instances::{Instance, InstanceIndex, Status};
-use super::invoke::{Unapplied, check_tokens};
 use super::io::ShellRequest;
 use super::mailbox::Waiting;
 use super::states::StateView;
@@ -57,6 +55,7 @@ use failures::Failure;
 
 mod again;
 mod failures;
+mod replies;
 
 #[derive(Default)]
 pub(crate) struct Remote {
@@ -121,6 +120,8 @@ struct Batch {
     timed_out_since: Option<Instant>,
     /// How many states were in the request.
     states_sent: usize,
+    /// Whether the operator has changed a state since the request was built.
+    is_outdated: bool,
     /// The pace under which the batch holds a permit of its function, if it holds one.
     permit: Option<Pace>,
     /// Whether the circuit breaker has admitted the call and counts it as in flight.
@@ -144,13 +145,6 @@ enum Holds {
     Request(usize),
     /// A reply that waits to be applied.
     Reply(Bytes),
-}
-
-enum Read {
-    /// The reply was decoded into effects.
-    Effects,
-    /// The reply declared the function's states.
-    Learnt,
 }
 
 impl Remote {
@@ -199,6 +193,13 @@ impl Remote {
         let batch = batch_of(&mut self.batches, at);
         self.memory_bytes += holds.memory_bytes();
         self.memory_bytes -= std::mem::replace(&mut batch.holds, holds).memory_bytes();
+    }
+
+    /// Makes an address repeat its current call instead of applying the reply.
+    pub(super) fn outdate(&mut self, at: InstanceIndex) {
+        if let Some(batch) = self.batches.get_mut(&at) {
+            batch.is_outdated = true;
+        }
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -257,7 +258,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Runs an address whose function is remote: applies the reply if there is one, or else makes a call.
     pub(crate) fn turn_remote(&mut self, now: Instant, at: InstanceIndex, function: RemoteIndex) {
         let new = || Batch::new(function, now);
-        match &self.remote.batches.entry(at).or_insert_with(new).holds {
+        let batch = self.remote.batches.entry(at).or_insert_with(new);
+        match &batch.holds {
+            Holds::Reply(_) if batch.is_outdated => {
+                self.discard_reply(at);
+                self.ask(now, at);
+            }
             Holds::Reply(body) => {
                 let body = body.clone();
                 let mut effects = std::mem::take(&mut self.effects);
@@ -474,7 +480,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for spec in specs.iter() {
             values.push((spec.name.as_str(), view.entry(&spec.name, &[]).map_err(text)?.cloned()));
         }
-        batch.states_sent = values.len();
+        (batch.states_sent, batch.is_outdated) = (values.len(), false);
         let envelopes = mailbox.in_memory().take(batch.envelopes as usize).map(|waiting| &waiting.envelope);
         let named = values.iter().map(|(name, value)| (*name, value.as_ref()));
         let body = encode_request(address, named, envelopes);
@@ -483,99 +489,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Err(format!("the request has {bytes} bytes, `payload_max_bytes` is {bound}"));
         }
         Ok(body)
-    }
-
-    fn apply_remote(&mut self, now: Instant, at: InstanceIndex, body: &Bytes, effects: &mut Effects) {
-        let read = self.read_reply(now, at, body, effects);
-        let batch = self.remote.batch(at);
-        let (envelopes, function, began) = (batch.envelopes, batch.function, batch.began);
-        let applied = match read {
-            Ok(Read::Effects) => {
-                self.calls.took_us = Some((now - began).as_micros());
-                self.apply(now, at, envelopes, effects).map(|()| self.queue_next(at))
-            }
-            Ok(Read::Learnt) => {
-                self.remote.hold(at, Holds::Nothing);
-                self.requeue(at);
-                self.learnt(function);
-                return;
-            }
-            Err(error) => Err(Unapplied::Failed(error)),
-        };
-        if let Err(Unapplied::NoRoom(mut bytes)) = applied {
-            if self.forgets_reply(at) {
-                bytes += body.len();
-            }
-            self.wait_for_memory(at, bytes);
-            return;
-        }
-        self.remote.hold(at, Holds::Nothing);
-        match applied {
-            Err(Unapplied::Failed(error)) => self.fail_remote(now, at, Failure::Error(error.to_string())),
-            _ => {
-                self.note_answer(now, at, function, envelopes);
-                self.finish_batch(at, envelopes);
-                self.learnt(function);
-            }
-        }
-    }
-
-    /// Decodes a reply into effects, or registers the states that it reports as missing.
-    fn read_reply(
-        &mut self,
-        now: Instant,
-        at: InstanceIndex,
-        body: &Bytes,
-        effects: &mut Effects,
-    ) -> Result<Read, FunctionError> {
-        let Self { instances, base, logged, remote, scratch, config, delayed, .. } = self;
-        let Remote { types, batches, .. } = remote;
-        let batch = batch_of(batches, at);
-        let specs = &mut types[batch.function.0].specs;
-        let Instance { address, states, .. } = instances.at(at);
-        effects.clear();
-        let base = &Behind { logged, base };
-        let account_bytes = self.account.limit();
-        let mut view = StateView { states, address, base, now_ms: now.as_millis(), scratch, account_bytes };
-        let application = &*config.application;
-        let mut context = Context::new(address, None, None, now.as_millis(), effects, &mut view, application);
-        let reply = apply_reply(body, specs, &mut context);
-        match reply.map_err(|error| FunctionError::new(error.to_string()))? {
-            Reply::Done => {
-                check_tokens(effects, |token| delayed.recall(base.base, address.id(), token))?;
-                Ok(Read::Effects)
-            }
-            Reply::Missing(missing) => {
-                let new = specs.register(missing).map_err(|error| FunctionError::new(error.to_string()))?;
-                if new == 0 && specs.len() == batch.states_sent {
-                    return Err(FunctionError::new("it asks for states that it was sent"));
-                }
-                Ok(Read::Learnt)
-            }
-        }
-    }
-
-    fn note_answer(&mut self, now: Instant, at: InstanceIndex, function: RemoteIndex, envelopes: u32) {
-        let function = &mut self.remote.types[function.0];
-        let breaker = function.breaker;
-        function.size.fits(envelopes);
-        if let Some(time) = function.health.answered(now) {
-            let name = self.instances.at(at).address.function_type();
-            let name = format!("{name} at {}", self.remote.breakers[breaker].url);
-            self.tell_up(&name, breaker, time);
-        }
-    }
-
-    /// Discards an address's reply if another address already waits for memory, and returns whether it did.
-    /// If all kept their replies, they could deadlock. The address calls again when there is room.
-    pub(super) fn forgets_reply(&mut self, at: InstanceIndex) -> bool {
-        let forgets = !self.memory_waiters.is_empty() && 0 < self.instances.at(at).called_envelopes;
-        if forgets {
-            self.remote.batch(at).envelopes = 0;
-            self.instances.at(at).called_envelopes = 0;
-            self.remote.hold(at, Holds::Nothing);
-        }
-        forgets
     }
 
     /// Ends a batch whose `envelopes` messages were consumed or became dead letters.
@@ -653,6 +566,7 @@ impl Batch {
             began: now,
             timed_out_since: None,
             states_sent: 0,
+            is_outdated: false,
             permit: None,
             is_granted: false,
             probe: None,

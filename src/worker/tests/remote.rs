@@ -88,6 +88,30 @@ fn one_request_per_address_is_out_and_what_comes_meanwhile_is_the_next_batch() {
 }
 
 #[test]
+fn a_state_that_the_operator_changes_during_a_call_is_not_overwritten() {
+    use crate::admin::{AdminRequest, AdminValue};
+    use crate::value::Value;
+    let place = || ("remote/a".to_owned(), "x".to_owned(), "count".to_owned());
+    let (function_type, id, name) = place();
+    let value = AdminValue::new(i64::TYPENAME, &10_i64.encode());
+    let set = AdminRequest::StateSet { function_type, id, name, value, expected: None };
+    let (function_type, id, name) = place();
+    for (change, expected) in [(set, 11), (AdminRequest::StateDelete { function_type, id, name }, 1)] {
+        let (mut bench, mut endpoint) = (bench(&Ear::default(), 1), endpoint());
+        bench.send(&address("remote/a", "x"), "count");
+        bench.settle();
+        answer_all(&mut bench, &mut endpoint);
+        bench.send(&address("remote/a", "x"), "count");
+        bench.settle();
+        bench.ask("x", change);
+        bench.live();
+        assert!(bench.answer().is_some() && bench.calls.len() == 1);
+        let batches = answer_all(&mut bench, &mut endpoint);
+        assert_eq!((count(&mut bench, "x"), batches), (long(expected), vec![1, 1]));
+    }
+}
+
+#[test]
 fn an_answer_that_comes_behind_the_time_to_stop_holds_up_no_stop() {
     let (mut bench, mut endpoint) = (bench(&Ear::default(), 1), endpoint());
     bench.send(&address("remote/a", "x"), "count");
