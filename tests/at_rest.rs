@@ -8,9 +8,12 @@ mod support;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
+use fogfun::state::key::Key;
 use support::module_yaml;
 use support::node::Node;
 use support::small_disk::{SmallDisk, fill};
@@ -141,28 +144,32 @@ fn a_full_disk_answers() {
     assert!(node.log().contains("No space left"), "{}", node.log_tail());
 }
 
-#[test]
-fn a_key_that_storage_changed_is_told_until_accepted() {
+/// Returns a stopped node whose base has the id `kitchen`.
+fn node_with_base() -> Node {
     let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
     let board = "segment_bytes = 1_048_576\nlog_bytes_max = 4_194_304\nbase_bytes = 16_777_216\n";
     let board = node.write_file("board.toml", board);
     node.set_arguments(&["--board", board.to_str().unwrap()]);
     node.start();
-    let large = "x".repeat(100_000);
-    let fold = |node: &Node| {
-        let folds = || node.status().0["node"]["control"]["folds"].as_u64().unwrap();
-        let before = folds();
-        support::wait_until("a fold", support::node::PATIENCE, || {
-            answer(
-                node,
-                &["state", "set", "a/f", "large", "text", &large, "--type", "io.statefun.types/string"],
-            );
-            before < folds()
-        });
-    };
     answer(&node, &["state", "set", "a/f", "kitchen", "n", "1", "--type", "io.statefun.types/long"]);
     fold(&node);
     node.stop();
+    node
+}
+
+fn fold(node: &Node) {
+    let large = "x".repeat(100_000);
+    let folds = || node.status().0["node"]["control"]["folds"].as_u64().unwrap();
+    let before = folds();
+    support::wait_until("a fold", support::node::PATIENCE, || {
+        answer(node, &["state", "set", "a/f", "large", "text", &large, "--type", "io.statefun.types/string"]);
+        before < folds()
+    });
+}
+
+#[test]
+fn a_key_that_storage_changed_is_told_until_accepted() {
+    let mut node = node_with_base();
     let doctor = |node: &Node| {
         let output = node.command(&["doctor", "--json"]);
         let findings: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -186,4 +193,51 @@ fn a_key_that_storage_changed_is_told_until_accepted() {
     answer(&node, &["doctor", "--accept"]);
     assert_eq!(doctor(&node), "ok");
     assert_eq!(node.status().1, Some(0));
+}
+
+/// In a page of LMDB, four `u16` precede each key: the two halves of the value's size, flags, and the key's
+/// size.
+#[test]
+fn a_page_that_makes_lmdb_fault_is_an_error_with_advice() {
+    let mut node = node_with_base();
+    let key = Key::State { id: "kitchen", function_type: "a/f", name: "n", subkey: b"" }.to_vec();
+    let file = node.data().join("base/data.mdb");
+    let whole = std::fs::read(&file).unwrap();
+    let places: Vec<usize> = (0..whole.len()).filter(|&at| whole[at..].starts_with(&key)).collect();
+    assert!(!places.is_empty());
+    let assert_advice = |status: ExitStatus, text: &str| {
+        assert_eq!(status.code(), Some(1), "{status}: {text}");
+        assert!(text.contains("base/data.mdb") && text.contains("restore a snapshot"), "{text}");
+    };
+    // The value ends behind the file (SIGBUS); the key claims to have several values (SIGSEGV).
+    for (before_key, bit) in [(6, 0x80), (4, 0x04)] {
+        let mut bytes = whole.clone();
+        places.iter().for_each(|&place| bytes[place - before_key] ^= bit);
+        std::fs::write(&file, bytes).unwrap();
+        let get = ["state", "get", "a/f", "kitchen", "n"];
+        for question in [&get[..], &["state", "list", "a/f"], &["doctor"], &["doctor", "--accept"]] {
+            let output = node.command(question);
+            assert_advice(output.status, &String::from_utf8_lossy(&output.stderr));
+        }
+        let before = node.log().len();
+        node.start_with(&[]);
+        support::wait_until("the node ends", support::node::PATIENCE, || {
+            node.command(&get);
+            let ended = node.wait_end(Duration::from_millis(100));
+            ended.inspect(|status| assert_advice(*status, &node.log()[before..])).is_some()
+        });
+    }
+}
+
+#[test]
+fn a_fault_elsewhere_is_not_blamed_on_the_base() {
+    let mut node = node(Path::new(BINARY));
+    let process = rustix::process::Pid::from_raw(node.pid().unwrap().try_into().unwrap()).unwrap();
+    // The handler of std consumes the first signal, and expects the fault to repeat.
+    support::wait_until("the node ends", support::node::PATIENCE, || {
+        rustix::process::kill_process(process, rustix::process::Signal::SEGV).unwrap();
+        let ended = node.wait_end(Duration::from_millis(100));
+        ended.inspect(|status| assert_eq!(status.signal(), Some(libc::SIGSEGV))).is_some()
+    });
+    assert!(!node.log().contains("data.mdb"), "{}", node.log_tail());
 }

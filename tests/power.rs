@@ -126,7 +126,9 @@ fn a_sync_that_does_nothing_is_noticed() {
         let walked = recording.walk(Some(lie), &places, |cut, disk, books| {
             if found.is_none() && cut.number % 2 == 1 {
                 let directory = in_memory();
-                let loss = [Loss::Everything, Loss::Sectors][usize::try_from(cut.number / 2 % 2).unwrap()];
+                // A torn base may end the process that opens it, so the next test gives it to a child.
+                let is_torn = cut.number / 2 % 2 == 1 && lie != Lie::Base;
+                let loss = if is_torn { Loss::Sectors } else { Loss::Everything };
                 disk.leave(directory.path(), loss, &mut seeded).unwrap();
                 found = books.check(&directory.path().join("data"), true).err();
             }
@@ -134,6 +136,31 @@ fn a_sync_that_does_nothing_is_noticed() {
         walked.expect("nothing leaves before it is durable");
         say(&format!("{lie:?}: {}", found.unwrap_or_else(|| panic!("{lie:?} was not noticed"))));
     }
+}
+
+#[test]
+fn a_base_that_a_lying_disk_has_torn_is_reported() {
+    use std::os::unix::process::ExitStatusExt as _;
+    let Some(recording) = recording() else { return };
+    let mut seeded = Seeded::from_environment(0x0F06_F010);
+    let mut reported = 0;
+    let walked = recording.walk(Some(Lie::Base), &recording.places(200), |cut, disk, _| {
+        let directory = in_memory();
+        let loss = [Loss::Sectors, Loss::Pages, Loss::Writes][usize::try_from(cut.number % 3).unwrap()];
+        disk.leave(directory.path(), loss, &mut seeded).unwrap();
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_fogfun"));
+        command.args(["state", "list", "counting/count", "--max", "1000", "--data"]);
+        let output = command.arg(directory.path().join("data")).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        // Only a debug build has LMDB's assertions.
+        let is_assertion = output.status.signal() == Some(libc::SIGABRT) && text.contains("failed in mdb_");
+        let what = format!("cut {} behind event {}, {loss:?}", cut.number, cut.event);
+        assert!(output.status.code().is_some() || is_assertion, "{what}: {}\n{text}", output.status);
+        assert!(!text.contains("Permission denied"), "{what}: {text}");
+        reported += u32::from(output.status.code() == Some(1) && text.contains("restore"));
+    });
+    walked.expect("nothing leaves before it is durable");
+    assert!(0 < reported, "no command found a torn base");
 }
 
 /// An instant at which the power is cut.

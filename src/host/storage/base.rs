@@ -19,6 +19,7 @@ use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use rustix::fs::{StatVfs, statvfs};
 
+use self::guard::Guard;
 use self::upgrade::{Progress, remember_first_version};
 pub use self::upgrade::{is_of_first_version, under_way};
 use super::files::{allocate, create_directory, private, sync_directory};
@@ -29,6 +30,7 @@ use crate::state::value::encode;
 use crate::store::audit::{Audit, seal, show, unseal};
 use crate::store::{Base, BaseError, BaseRead, Mark};
 
+mod guard;
 mod upgrade;
 
 /// Map sizes are multiples of this many bytes: the largest page size of any board.
@@ -96,6 +98,7 @@ impl LmdbBase {
         map_bytes: usize,
         tell: &mut Tell<'_>,
     ) -> Result<(Self, LmdbReader), BaseError> {
+        let _guard = Guard::enter();
         let failed = |error: io::Error| BaseError::Failed(error.to_string());
         create_directory(directory).map_err(failed)?;
         if !directory.join(DATA).try_exists().map_err(failed)? {
@@ -130,6 +133,7 @@ impl LmdbBase {
 
     /// Opens the environment in `directory` read-only. The caller must exclude writers.
     pub fn open_read_only(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
+        let _guard = Guard::enter();
         // Without a lock file: it would have to be made and written.
         let flags = EnvFlags::NO_READ_AHEAD | EnvFlags::READ_ONLY | EnvFlags::NO_LOCK;
         let env = environment(directory, map_bytes, flags)?;
@@ -176,6 +180,7 @@ impl LmdbBase {
         mark: Option<&Mark>,
     ) -> Result<(), BaseError> {
         failpoint::pass(Point::DuringFold);
+        let _guard = Guard::enter();
         let shared = Arc::clone(&self.shared);
         let mut transaction = shared.env.write_txn().map_err(base_error)?;
         let mut audit = self.audit.clone();
@@ -292,6 +297,7 @@ fn cut_off(length: u64, full_length: u64) -> BaseError {
 }
 
 fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<WithoutTls>, BaseError> {
+    guard::install();
     let mut options = EnvOpenOptions::new().read_txn_without_tls();
     options
         .map_size(map_bytes.max(MAP_ALIGNMENT).next_multiple_of(MAP_ALIGNMENT))
@@ -343,6 +349,10 @@ fn open_databases(env: &Env<WithoutTls>) -> heed::Result<(Values, Values)> {
     if let Some(both) = opened.commit() {
         return Ok(both);
     }
+    if env.flags()?.is_some_and(|flags| flags.contains(EnvFlags::READ_ONLY)) {
+        // A base gets its name only once it has both databases.
+        return Err(MdbError::Corrupted.into());
+    }
     let transaction = env.write_txn()?;
     let created = env.create_databases_and_commit(transaction, |create, transaction| -> heed::Result<_> {
         let values = create.create_database(transaction, Some(VALUES))?;
@@ -368,6 +378,7 @@ impl Base for LmdbBase {
     }
 
     fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
+        let _guard = Guard::enter();
         let transaction = self.shared.env.read_txn().map_err(base_error)?;
         let found =
             self.shared.values.get_greater_than_or_equal_to(&transaction, from).map_err(base_error)?;
@@ -380,6 +391,7 @@ impl Base for LmdbBase {
     }
 
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError> {
+        let _guard = Guard::enter();
         self.add_up(&mut |_, _| ())?;
         let transaction = self.shared.env.read_txn().map_err(base_error)?;
         let from = self.audit.from();
@@ -397,6 +409,7 @@ impl Base for LmdbBase {
     }
 
     fn take_out_damaged(&mut self) -> Result<(), BaseError> {
+        let _guard = Guard::enter();
         let shared = Arc::clone(&self.shared);
         let mut transaction = shared.env.write_txn().map_err(base_error)?;
         let mut audit = Audit::default();
@@ -443,6 +456,7 @@ impl LmdbReader {
     }
 
     fn read<T>(&self, read: impl FnOnce(&RoTxn<'_>) -> Result<T, BaseError>) -> Result<T, BaseError> {
+        let _guard = Guard::enter();
         let Some(moment) = &self.moment else {
             return read(&*self.shared.env.read_txn().map_err(base_error)?);
         };
@@ -484,6 +498,7 @@ pub(in crate::host) fn decode_mark(bytes: &[u8]) -> Option<Mark> {
 
 impl BaseRead for LmdbReader {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
+        let _guard = Guard::enter();
         value.clear();
         let transaction = self.shared.env.read_txn().map_err(base_error)?;
         let stored = self.shared.values.get(&transaction, key).map_err(base_error)?;
@@ -536,6 +551,9 @@ fn base_error(error: heed::Error) -> BaseError {
     let text = error.to_string();
     match error {
         heed::Error::Mdb(MdbError::MapFull) => full(),
+        heed::Error::Mdb(
+            MdbError::Corrupted | MdbError::PageNotFound | MdbError::CursorFull | MdbError::BadTxn,
+        ) => BaseError::Failed(format!("{text}; {}", guard::ADVICE)),
         heed::Error::Io(error)
             if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
         {
