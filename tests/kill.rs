@@ -160,7 +160,7 @@ fn run(case: Case) {
     assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), node.log_tail());
     counts_are_right(&node, &expected);
     node.stop();
-    assert_eq!(has_compressed_frame(&node), case.log == Log::Compressed);
+    assert_eq!(segments::has_compressed_frame(&node.data().join("log")), case.log == Log::Compressed);
     counts_are_right(
         &node,
         &BTreeMap::from_iter(expected.iter().take(3).map(|(topic, n)| (topic.clone(), *n))),
@@ -253,11 +253,6 @@ fn node_of(case: Case, port: u16) -> Node {
     let board = node.write_file("board.toml", board);
     node.set_arguments(&["--workers", &workers, "--board", board.to_str().unwrap()]);
     node
-}
-
-fn has_compressed_frame(node: &Node) -> bool {
-    let mut files = segments::paths(&node.data().join("log")).map(|path| std::fs::read(path).unwrap());
-    files.any(|segment| !segments::payloads(&segment, segments::KIND_COMPRESSED_FRAME).is_empty())
 }
 
 /// The smallest log that a board may have, folded in the smallest transactions.

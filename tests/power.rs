@@ -1,10 +1,11 @@
 //! Promise: after a power failure at any instant, the node restarts with everything that it has confirmed.
 //!
 //! A real node runs with a real Mosquitto, a publisher and a subscriber. Its log is so small that folds and
-//! the recycling of segments happen constantly. The node is stopped once and killed once, while strace
-//! records its writes, syncs, renames and sends in order. The test then cuts the power at points throughout
-//! that recording. For each cut it writes the files that a disk could hold if it honoured syncs and nothing
-//! more, starts a store on them and checks the content. On some of these files it starts a real node.
+//! the recycling of segments happen constantly. The node runs four times: the second run is killed, and
+//! the last one compresses its log. strace records its writes, syncs, renames and sends in order. The test
+//! then cuts the power at points throughout that recording. For each cut it writes the files that a disk
+//! could hold if it honoured syncs and nothing more, starts a store on them and checks the content. On some
+//! of these files it starts a real node.
 //!
 //! The nightly form (`FOGFUN_NIGHTLY=1`) runs longer and cuts 15,000 times instead of 500. `SEED` repeats a
 //! run's choice of losses.
@@ -21,7 +22,8 @@ mod support;
 mod trace;
 
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use books::Books;
 use disk::{Disk, Lie, Loss};
@@ -29,6 +31,7 @@ use support::module_yaml::ModuleYaml;
 use support::mosquitto::{Mosquitto, Tuning, free_port};
 use support::node::{self, Node};
 use support::publisher::{Pace, ToPublish, publish};
+use support::segments;
 use support::skipped::skipped;
 use support::subscriber::Subscriber;
 use support::wire::{Qos, Version};
@@ -41,7 +44,7 @@ const BOARD: &str = "segment_bytes = 1_048_576\nlog_bytes_max = 4_194_304\nfold_
 const PAYLOAD_BYTES: usize = 3_000;
 const IDS: u64 = 400;
 
-/// Messages per second, seconds of recording, cuts in total, and cuts that start a real node.
+/// Messages per second, seconds of the first three phases, cuts in total, and cuts that start a real node.
 fn length() -> (u32, u64, u64, u64) {
     if nightly() { (300, 20, 15_000, 200) } else { (500, 9, 500, 10) }
 }
@@ -249,20 +252,27 @@ fn record() -> Option<Recording> {
     node.set_arguments(&["--board", board.to_str().unwrap()]);
     let root = node.data().parent().unwrap().to_owned();
     let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
-    let pace = Pace { window: 200, ..Pace::new(broker.port, per_second) };
-    let messages = u64::from(per_second) * seconds;
+    let per_phase = u64::from(per_second) * seconds / 3;
+    let allowance = Arc::new(AtomicUsize::new(usize::try_from(3 * per_phase).unwrap()));
+    let pace =
+        Pace { window: 200, allowance: Some(Arc::clone(&allowance)), ..Pace::new(broker.port, per_second) };
     let mut publishing = None;
     let (mut events, mut disk) = (Vec::new(), Disk::new(None));
-    for phase in 1..=3 {
+    for phase in 1..=4 {
+        if phase == 4 {
+            // A board with a pause compresses its frames.
+            node.write_file("board.toml", &format!("{BOARD}epoch_pause_ms = 10\n"));
+            allowance.store(usize::MAX, Ordering::Relaxed);
+        }
         let trace = scripts.path().join(format!("trace-{phase}"));
         node.start_with(&[("FOGFUN_TRACE", trace.to_str().unwrap())]);
         node.wait_ready();
         let process = node.pid().unwrap();
         if publishing.is_none() {
             wait_until("it is subscribed", node::PATIENCE, || broker.has_subscription("counting-in", "in/+"));
-            publishing = Some(publish(pace.clone(), script(messages)));
+            publishing = Some(publish(pace.clone(), script(4 * per_phase)));
         }
-        let due = usize::try_from(messages * phase / 3).unwrap();
+        let due = usize::try_from(per_phase * phase).unwrap();
         wait_until("records come out", node::PATIENCE * 4, || due <= subscriber.count());
         match phase {
             2 => node.kill(),
@@ -280,6 +290,7 @@ fn record() -> Option<Recording> {
     let released = |event: &&Event| matches!(event, Event::Rename { to, .. } if to.contains("/spare-"));
     let released = events.iter().filter(released).count();
     assert!(3 <= released, "the log is folded and its segments are used again, and not {released} times");
+    assert!(segments::has_compressed_frame(&node.data().join("log")));
     let rare = (0..events.len()).filter(|index| is_rare(&events[*index])).collect();
     let notes = std::fs::read(node.data().join("notes")).unwrap();
     Some(Recording { events, rare, notes })

@@ -20,6 +20,7 @@ use fogfun::store::{
 };
 
 use crate::disk::Disk;
+use crate::support::segments::{KIND_COMPRESSED_FRAME, KIND_FRAME};
 use crate::trace::Event;
 
 /// Keys and values; deletes are absent.
@@ -214,6 +215,9 @@ impl Books {
 
 impl Entry {
     fn read(kind: u8, payload: &[u8]) -> Option<Self> {
+        if kind == KIND_COMPRESSED_FRAME {
+            return Self::read(KIND_FRAME, &lz4_flex::block::decompress_size_prepended(payload).ok()?);
+        }
         let mut records = Vec::new();
         let mut take = |key: &[u8], value: Option<&[u8]>| records.push((key.to_vec(), value.map(Arc::from)));
         let epoch = if kind == KIND_FRAME {
@@ -355,6 +359,5 @@ const MAP_BYTES: usize = 64 * 1024 * 1024;
 
 const SEGMENT_HEADER_BYTES: usize = 4096;
 const ENTRY_HEADER_BYTES: usize = 40;
-const KIND_FRAME: u8 = 1;
 const PUBLISH: u8 = 3;
 const PUBREC: u8 = 5;

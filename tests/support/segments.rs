@@ -14,6 +14,10 @@ pub fn paths(log: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     files.filter(|file| file.file_name().to_string_lossy().starts_with("log-")).map(|file| file.path())
 }
 
+pub fn has_compressed_frame(log: &Path) -> bool {
+    paths(log).any(|path| !payloads(&std::fs::read(path).unwrap(), KIND_COMPRESSED_FRAME).is_empty())
+}
+
 /// The offset of the payload of each entry of this kind.
 pub fn payloads(segment: &[u8], kind: u8) -> Vec<usize> {
     let header_at = |at: usize| segment.get(at..at + ENTRY_HEADER_BYTES);
