@@ -74,12 +74,15 @@ fn a_message_that_fails_or_ends_it_is_a_dead_letter_that_says_why() {
     let Some(mut stage) = Stage::new() else { return };
     stage.start();
     let out = stage.subscriber();
-    let bad = [("a", "raise"), ("b", "end"), ("a", "count"), ("b", "count")];
-    // Other messages succeed, which shows the node that the program itself works.
-    let good = (0..GOOD).map(|_| record("c", "count"));
-    let script = bad.map(|(id, text)| record(id, text)).into_iter().chain(good).collect();
-    publish(Pace::new(stage.broker.port, 50), script).join().unwrap();
-    assert_eq!(out.wait_for(2 + GOOD, Duration::from_secs(60), Duration::ZERO).len(), 2 + GOOD);
+    // One after the other, because the program's end could break every attempt of the message that raises.
+    for (round, (id, bad)) in (1..).zip([("a", "raise"), ("b", "end")]) {
+        // Other messages succeed, which shows the node that the program itself works.
+        let good = (0..GOOD).map(|_| record("c", "count"));
+        let script = [record(id, bad), record(id, "count")].into_iter().chain(good).collect();
+        publish(Pace::new(stage.broker.port, 50), script).join().unwrap();
+        let total = round * (1 + GOOD);
+        assert_eq!(out.wait_for(total, Duration::from_secs(60), Duration::ZERO).len(), total);
+    }
     let letters: BTreeMap<String, String> =
         stage.node.dead_letters().into_iter().map(|letter| (letter.id, letter.reason)).collect();
     let (raised, ended) = (&letters["a"], &letters["b"]);

@@ -134,6 +134,8 @@ struct Batch {
     failed_again: Option<Instant>,
     /// Failed attempts that were blamed on the first message alone.
     failed: u32,
+    /// The function's error in the latest of these attempts that it answered.
+    error: Option<String>,
     holds: Holds,
 }
 
@@ -497,7 +499,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let batch = self.remote.batch(at);
         batch.alone = batch.alone.saturating_sub(envelopes);
         batch.envelopes = 0;
-        (batch.tries, batch.failed_again, batch.failed) = (0, None, 0);
+        (batch.tries, batch.failed_again, batch.failed, batch.error) = (0, None, 0, None);
         if batch.alone == 0 {
             self.remote.batches.remove(&at);
         }
@@ -573,6 +575,7 @@ impl Batch {
             tries: 0,
             failed_again: None,
             failed: 0,
+            error: None,
             holds: Holds::Nothing,
         }
     }

@@ -94,7 +94,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(function) = self.instances.at(at).function {
             self.functions.counts(function).failures += 1;
         }
-        let (policy, text) = self.told(now, at, reason);
+        let (policy, mut text) = self.told(now, at, reason);
         let batch = self.remote.batch(at);
         batch.note_failure(now);
         if 1 < batch.envelopes {
@@ -105,6 +105,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
         batch.failed = batch.failed.saturating_add(1);
+        match (failure, &batch.error) {
+            (Failure::Error(error), _) => batch.error = Some(error.clone()),
+            // Another address may have ended the endpoint, which says nothing about this message.
+            (_, Some(error)) => text = format!("{text}; an earlier attempt: {error}"),
+            (_, None) => {}
+        }
         let is_last = policy.retry.attempts_max.max(attempts_min) <= batch.failed;
         if !is_last || policy.on_failure == OnFailure::Block {
             self.event("invocation-failed", text);
