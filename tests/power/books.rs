@@ -20,6 +20,7 @@ use fogfun::store::{
 };
 
 use crate::disk::Disk;
+use crate::support::node::PATIENCE;
 use crate::support::segments::{KIND_COMPRESSED_FRAME, KIND_FRAME};
 use crate::trace::Event;
 
@@ -255,7 +256,8 @@ struct Opened {
 impl Opened {
     /// Opens the store, and also returns the keys and values of base and log combined.
     fn start(data: &Path) -> Result<(Self, Values), String> {
-        let disk = FileDisk::open(&data.join("log")).map_err(|error| error.to_string())?;
+        // A child that another test is just starting holds a copy of the previous lock until its `exec`.
+        let disk = FileDisk::open_waiting(&data.join("log"), PATIENCE).map_err(|error| error.to_string())?;
         let opened = LmdbBase::open(&data.join("base"), MAP_BYTES);
         let (base, reader) = opened.map_err(|error| error.to_string())?;
         let mut replayed = Vec::new();
