@@ -21,7 +21,7 @@ use fogfun::store::{
 
 use crate::disk::Disk;
 use crate::support::node::PATIENCE;
-use crate::support::segments::{KIND_COMPRESSED_FRAME, KIND_FRAME};
+use crate::support::segments::{ENTRY_HEADER_BYTES, KIND_COMPRESSED_FRAME, KIND_FRAME, SEGMENT_HEADER_BYTES};
 use crate::trace::Event;
 
 /// Keys and values; deletes are absent.
@@ -359,7 +359,5 @@ const LIMITS: StoreLimits = StoreLimits {
 };
 const MAP_BYTES: usize = 64 * 1024 * 1024;
 
-const SEGMENT_HEADER_BYTES: usize = 4096;
-const ENTRY_HEADER_BYTES: usize = 40;
 const PUBLISH: u8 = 3;
 const PUBREC: u8 = 5;

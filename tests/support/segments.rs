@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 pub const KIND_FRAME: u8 = 1;
 pub const KIND_COMPRESSED_FRAME: u8 = 6;
 
-const SEGMENT_HEADER_BYTES: usize = 4096;
-const ENTRY_HEADER_BYTES: usize = 40;
+pub const SEGMENT_HEADER_BYTES: usize = 4096;
+pub const ENTRY_HEADER_BYTES: usize = 40;
 
 /// The segments in the directory `log`, in no order. A newer segment has a greater path.
 pub fn paths(log: &Path) -> impl Iterator<Item = PathBuf> + use<> {
