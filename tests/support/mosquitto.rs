@@ -1,9 +1,10 @@
 //! A real broker that a test starts itself, on a free port, in a directory of its own.
 
 use std::fmt::Write as _;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -162,7 +163,16 @@ impl Drop for Mosquitto {
     }
 }
 
-/// A port that was free a moment ago; the system does not give it out again soon.
+/// A free port that stays free while its server restarts.
+///
+/// The kernel gives no port of this range to other sockets by itself, and this process gives each one once.
+/// Processes begin at different places in the range.
 pub fn free_port() -> u16 {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port()
+    const PORTS: std::ops::Range<u32> = 20_000..32_000;
+    static GIVEN: AtomicU32 = AtomicU32::new(0);
+    let first = std::process::id().wrapping_mul(0x9E37_79B9) >> 16;
+    let next = || PORTS.start + (first + GIVEN.fetch_add(1, Ordering::Relaxed)) % (PORTS.end - PORTS.start);
+    // A trial listener would live on in the children that other threads are starting, so this connects.
+    let is_free = |port: &u16| TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).is_err();
+    PORTS.map(|_| u16::try_from(next()).unwrap()).find(is_free).expect("a port is free")
 }

@@ -343,8 +343,9 @@ pub fn example(name: &str) -> PathBuf {
         for (name, _) in std::env::vars().filter(|(name, _)| is_of_the_test(name)) {
             command.env_remove(name);
         }
+        // `cargo bench` writes to this directory too, and its node must be compiled like the one that ships.
         if profile.ends_with("release") {
-            command.arg("--release");
+            command.arg("--profile=bench");
         }
         command.arg("--target-dir").arg(profile.parent().unwrap());
         assert!(command.status().unwrap().success(), "the example {name} does not build");

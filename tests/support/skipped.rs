@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::sync::{Mutex, PoisonError};
 
-/// Reports why a test cannot run, once per test program and reason, and notes it for `not_run.md`.
+/// Reports why a test cannot run, once per reason, and notes it for `not_run.md`.
 pub fn skipped(reason: &str) {
     static SAID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let _ = note(reason);
     if !SAID.lock().unwrap_or_else(PoisonError::into_inner).insert(reason.to_owned()) {
         return;
     }
     // Bypasses the test runner's capture of output.
     let _ = std::io::stderr().write_all(format!("\nSKIPPED: {reason}\n").as_bytes());
-    let _ = note(reason);
 }
 
 /// Reports a skip because Mosquitto is missing, or fails with `FOGFUN_REQUIRE_BROKER=1`.
@@ -26,10 +26,14 @@ pub fn skipped_without_broker() {
 fn note(reason: &str) -> std::io::Result<()> {
     let program = std::env::current_exe()?;
     let program = program.file_stem().unwrap_or_default().to_string_lossy();
-    let name = program.rsplit_once('-').map_or(&*program, |(name, _hash)| name);
+    let program = program.rsplit_once('-').map_or(&*program, |(name, _hash)| name);
+    // The test runner names each thread after its test.
+    let thread = std::thread::current();
+    let name = thread.name().and_then(|test| test.rsplit_once("::")).map_or(program, |(module, _)| module);
     let notes = concat!(env!("CARGO_MANIFEST_DIR"), "/target/not-run");
     std::fs::create_dir_all(notes)?;
     let cargo = std::os::unix::process::parent_id();
     let mut note = std::fs::File::options().create(true).append(true).open(format!("{notes}/{cargo}"))?;
-    writeln!(note, "{}\t{name}", reason.replace(['\n', '\t'], " "))
+    // One write, so that the lines of tests that run side by side do not mix.
+    note.write_all(format!("{}\t{name}\n", reason.replace(['\n', '\t'], " ")).as_bytes())
 }

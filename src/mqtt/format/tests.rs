@@ -364,7 +364,7 @@ proptest! {
     }
 }
 
-/// `tests/session_mosquitto.rs` checks these characters against the real broker.
+/// `tests/brokers/session_mosquitto.rs` checks these characters against the real broker.
 #[test]
 fn what_a_broker_would_close_the_connection_for_is_refused() {
     let refused = ["\n", "\u{1}", "\u{7f}", "\u{85}", "\u{fdd0}", "\u{ffff}", "\u{1fffe}"];

@@ -1,9 +1,9 @@
-//! The target `mqtt_session` of tests/hostile/targets.rs, with libFuzzer.
+//! The target `mqtt_session` of tests/inputs/hostile/targets.rs, with libFuzzer.
 
 #![no_main]
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::panic, reason = "it is a test")]
 
-#[path = "../../hostile/targets.rs"]
+#[path = "../../inputs/hostile/targets.rs"]
 mod targets;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| targets::mqtt_session(data));

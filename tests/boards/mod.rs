@@ -1,0 +1,9 @@
+//! Several boards: failover, membership, repair, and functions on all of them.
+
+mod board_faults;
+mod cluster;
+mod compute;
+mod cuts;
+mod no_broker;
+mod recover;
+mod shared_snapshots;

@@ -1,0 +1,8 @@
+//! MQTT sessions against real brokers.
+
+mod forgetful_broker;
+mod former_sessions;
+mod makers;
+mod metrics;
+mod rig;
+mod session_mosquitto;

@@ -1,0 +1,7 @@
+//! One board that is killed, loses its power, or meets a faulty world.
+
+mod faults;
+mod host;
+mod http;
+mod kill;
+mod power;

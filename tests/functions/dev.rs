@@ -1,0 +1,332 @@
+//! Promise: `fogfun new` and `fogfun dev` run a first function without a broker, and a reload loses nothing.
+
+#[expect(dead_code, reason = "compiles the template's `main`, and runs its test")]
+#[path = "../../src/cli/templates/main.rs"]
+mod rust_template;
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::support;
+use crate::support::fetched::{is_there, kept, ran, with_packages};
+use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
+use crate::support::publisher::{Pace, ToPublish, publish};
+use crate::support::subscriber::Subscriber;
+use crate::support::wire::{Qos, Version};
+use crate::support::{scratch, wait_until};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const PROMPT: &str = "Save a file to reload it";
+const SERVING: &str = "` is serving";
+
+/// Runs `console` blocks, types the `>` lines of `text` blocks, and expects all other lines of both. Any
+/// other block changes the file that the text before it names last.
+#[test]
+fn the_tutorial_works_line_by_line() {
+    let Some(mut user) = User::with_python() else { return };
+    user.path.insert_str(0, &format!("{}/venv/bin:", user.home.path().display()));
+    let parts: Vec<&str> = include_str!("../../docs/first-function.md").split("```").collect();
+    assert!(20 < parts.len());
+    for [prose, block] in parts.as_chunks().0 {
+        let (language, body) = block.split_once('\n').unwrap();
+        let file = prose.rsplit('`').nth(1).unwrap_or_default();
+        match language {
+            "console" => follow_commands(&mut user, body),
+            "text" => body.lines().for_each(|line| match line.strip_prefix("> ") {
+                Some(typed) => user.enter(typed),
+                None => user.expect(&line.strip_suffix('…').map_or(format!("{line}\n"), str::to_owned)),
+            }),
+            "diff" => {
+                let (old, new) = body[1..].trim_end().split_once("\n+").unwrap();
+                user.edit(file, old, new);
+                user.expect(SERVING);
+            }
+            _ => {
+                user.save(file, body);
+                user.expect(SERVING);
+            }
+        }
+    }
+    user.interrupt();
+}
+
+fn follow_commands(user: &mut User, block: &str) {
+    let mut output = String::new();
+    for line in block.lines() {
+        match line.strip_prefix("$ ") {
+            Some("fogfun dev") => user.start_serving(),
+            Some(command) if command.starts_with("cd ") => user.directory.push(&command[3..]),
+            Some(command) => output = user.run(command).unwrap(),
+            None => assert!(output.contains(line.trim_end_matches('…')), "{output}"),
+        }
+    }
+}
+
+#[test]
+fn reloads_lose_no_record_even_with_qos_0_and_a_single_attempt() {
+    const RECORDS: usize = 200;
+    let Some(mut user) = User::with_python() else { return };
+    user.create("");
+    user.edit("module.yaml", "  program:", "  retry: {attempts: 1}\n  program:");
+    user.edit("functions.py", "    celsius =", "    import time; time.sleep(0.01)\n    celsius =");
+    user.start_serving();
+    // Like Mosquitto's tools, both clients have no id.
+    let out = Subscriber::start(user.port, Version::Mqtt5, "", "app/+/report", Qos::ExactlyOnce);
+    let pace = Pace { qos: Qos::AtMostOnce, client_id: String::new(), ..Pace::new(user.port, 70) };
+    let record = |number: usize| ToPublish {
+        topic: "app/a/temperature".into(),
+        payload: number.to_string().into(),
+        properties: Vec::new(),
+    };
+    let publishing = publish(pace, (1..=RECORDS).map(record).collect());
+    for (old, new) in [("°C", "°D"), ("°D", "°E"), ("°E", "°F")] {
+        let saved = Instant::now();
+        user.edit("functions.py", old, new);
+        user.expect(SERVING);
+        user.enter("app/b/temperature 1");
+        user.expect(new);
+        println!("new answer after {:?}", saved.elapsed());
+    }
+    publishing.join().unwrap();
+    let records = out.wait_for(RECORDS + 3, PATIENCE, Duration::ZERO);
+    assert_eq!(records.len(), RECORDS + 3);
+    for (number, record) in (1..).zip(records.iter().filter(|record| record.topic == "app/a/report")) {
+        assert!(record.text().starts_with(&format!("reading {number}: {number}.0 ")), "{}", record.text());
+    }
+}
+
+#[test]
+fn mistakes_are_explained_and_records_wait_for_the_fix() {
+    let Some(mut user) = User::with_python() else { return };
+    user.create("");
+    user.start_serving();
+    user.enter("wrong/topic 1");
+    user.expect("no ingress subscribes to `wrong/topic`");
+    user.edit("functions.py", "def room", "dfe room");
+    user.expect("SyntaxError");
+    user.enter("app/a/temperature 1");
+    user.expect("in   app/a/temperature 1");
+    user.edit("functions.py", "dfe room", "def room");
+    user.expect("reading 1:");
+    user.edit("module.yaml", "topics:", "topcis:");
+    user.expect("Nothing was reloaded");
+    user.enter("app/a/temperature 1");
+    user.expect("reading 2:");
+}
+
+#[test]
+fn a_running_broker_is_used_and_state_survives_a_killed_dev() {
+    let (Some(mut user), Some(broker)) = (User::with_python(), Mosquitto::start(Tuning::Tuned)) else {
+        return;
+    };
+    user.port = broker.port;
+    user.create("");
+    for count in 1..=2 {
+        user.start();
+        // Typed before the node has subscribed.
+        user.enter("app/a/temperature 1");
+        user.expect(&format!("out  app/a/report reading {count}:"));
+        assert!(!user.output().contains("No broker runs"));
+        user.kill();
+        let socket = user.directory.join("data/admin.sock");
+        wait_until("the node stops", PATIENCE, || UnixStream::connect(&socket).is_err());
+    }
+}
+
+#[test]
+fn a_missing_python_module_comes_with_a_remedy() {
+    let Some(mut user) = User::with_python() else { return };
+    user.run("rm venv/lib/*/site-packages/fogfun.pth").unwrap();
+    user.create("");
+    user.start();
+    user.expect("pip install");
+}
+
+#[test]
+fn the_javascript_application_runs_and_passes_its_test() {
+    let sdk = kept("sdk-javascript");
+    let installed = match sdk.join("node_modules/apache-flink-statefun").is_dir() {
+        true => Ok(()),
+        false => ran(Command::new("npm")
+            .args(["install", "--no-save", "apache-flink-statefun@3.3.0", "--prefix"])
+            .arg(&sdk)),
+    };
+    let Some(()) = is_there("the javascript SDK", installed) else { return };
+    let mut user = User::new();
+    user.create("--javascript");
+    std::os::unix::fs::symlink(sdk.join("node_modules"), user.directory.join("node_modules")).unwrap();
+    user.run("node --test").unwrap();
+    user.start();
+    user.enter(r#"app/a/temperature {"temperature": 21.5}"#);
+    user.expect("out  app/a/report reading 1: 21.5 °C");
+}
+
+/// A script stands in for Cargo, because a real build takes minutes. It runs the example `fridge`.
+#[test]
+fn a_rust_application_is_rebuilt_and_a_failed_build_keeps_the_node() {
+    let mut user = User::new();
+    let fridge = support::node::example("fridge");
+    let cargo = format!(
+        "#!/bin/sh\n[ $1 = run ] && shift 5 && exec '{}' \"$@\" module.yaml\n! grep -q broken src/main.rs\n",
+        fridge.display()
+    );
+    user.save("script", &cargo);
+    user.run("install script bin/cargo").unwrap();
+    user.create("--rust");
+    user.edit("module.yaml", "app/room", "example/fridge");
+    user.edit("module.yaml", "app/reports", "example/statistics");
+    user.start();
+    user.expect(PROMPT);
+    for (count, old, new, sign) in
+        [(1, "Counts", "broken", "Nothing was reloaded"), (2, "broken", "Counts", "ready")]
+    {
+        user.edit("src/main.rs", old, new);
+        user.expect(sign);
+        user.enter("app/a/temperature 1");
+        user.expect(&format!(r#""count":{count}"#));
+    }
+}
+
+#[test]
+fn new_overwrites_nothing_and_wrong_use_is_explained() {
+    let user = User::new();
+    user.run("fogfun new app").unwrap();
+    for (command, error) in [
+        ("fogfun new app --rust", "is not empty"),
+        ("fogfun new 'a b'", "not a valid name"),
+        ("fogfun new fogfun", "reserved"),
+        ("fogfun new b --rust --javascript", "not both"),
+        ("fogfun dev", "fogfun new NAME"),
+    ] {
+        assert!(user.run(command).unwrap_err().contains(error), "{command}");
+    }
+}
+
+/// A developer with a terminal and an editor.
+struct User {
+    home: tempfile::TempDir,
+    directory: PathBuf,
+    path: String,
+    /// The broker's port.
+    port: u16,
+    dev: Option<Child>,
+    /// The length of the output of `dev` at the user's last action.
+    seen: usize,
+}
+
+impl User {
+    fn new() -> Self {
+        let home = scratch("dev");
+        let path = format!("{}/bin:{}", home.path().display(), std::env::var("PATH").unwrap());
+        let user =
+            Self { directory: home.path().to_owned(), home, path, port: free_port(), dev: None, seen: 0 };
+        user.run(concat!("mkdir bin && ln -s '", env!("CARGO_BIN_EXE_fogfun"), "' bin/fogfun")).unwrap();
+        user
+    }
+
+    /// Installs FogFun as pipx does: binary and module in a virtual environment, and a link on `PATH`.
+    fn with_python() -> Option<Self> {
+        static SDK: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+        let fetch =
+            || with_packages("sdk-python", "statefun", &["apache-flink-statefun==3.3.0", "protobuf<4"]);
+        let python = is_there("the python SDK", SDK.get_or_init(fetch).clone())?;
+        let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("cross/python");
+        let user = Self::new();
+        user.run(&format!(
+            "{python:?} -m venv --without-pip venv
+            ln -L bin/fogfun venv/bin || cp bin/fogfun venv/bin
+            ln -sf ../venv/bin/fogfun bin/fogfun
+            cd venv/lib/*/site-packages
+            ls -d {module:?} {:?}/lib/*/site-packages >fogfun.pth",
+            kept("sdk-python")
+        ))
+        .unwrap();
+        Some(user)
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-ec", script]).current_dir(&self.directory).env("PATH", &self.path);
+        command.env("BROKER", format!("127.0.0.1:{}", self.port));
+        command.env("PYTHONDONTWRITEBYTECODE", "1").env_remove("PYTHONPATH");
+        command
+    }
+
+    fn run(&self, script: &str) -> Result<String, String> {
+        let output = self.shell(script).output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    }
+
+    fn create(&mut self, options: &str) {
+        self.run(&format!("fogfun new app {options}")).unwrap();
+        self.directory.push("app");
+    }
+
+    fn start(&mut self) {
+        let log = File::create(self.home.path().join("output")).unwrap();
+        let mut command = self.shell("exec fogfun dev --page 0 2>&1");
+        (self.dev, self.seen) = (Some(command.stdin(Stdio::piped()).stdout(log).spawn().unwrap()), 0);
+    }
+
+    fn start_serving(&mut self) {
+        self.start();
+        for text in ["No broker runs", PROMPT, SERVING] {
+            self.expect(text);
+        }
+    }
+
+    fn output(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.home.path().join("output")).unwrap_or_default()).into_owned()
+    }
+
+    /// Waits until `dev` has printed `text` since the user's last action.
+    fn expect(&self, text: &str) {
+        wait_until(text, PATIENCE, || self.output().get(self.seen..).is_some_and(|new| new.contains(text)));
+    }
+
+    fn enter(&mut self, line: &str) {
+        self.seen = self.output().len();
+        writeln!(self.dev.as_ref().unwrap().stdin.as_ref().unwrap(), "{line}").unwrap();
+    }
+
+    fn save(&mut self, file: &str, text: &str) {
+        self.seen = self.output().len();
+        fs::write(self.directory.join(".draft"), text).unwrap();
+        fs::rename(self.directory.join(".draft"), self.directory.join(file)).unwrap();
+    }
+
+    fn edit(&mut self, file: &str, old: &str, new: &str) {
+        let text = fs::read_to_string(self.directory.join(file)).unwrap();
+        assert!(text.contains(old), "{file} lacks `{old}`");
+        self.save(file, &text.replace(old, new));
+    }
+
+    fn interrupt(&mut self) {
+        let mut dev = self.dev.take().unwrap();
+        kill_process(Pid::from_child(&dev), Signal::INT).unwrap();
+        assert!(dev.wait().unwrap().success() || std::thread::panicking());
+    }
+
+    fn kill(&mut self) {
+        let mut dev = self.dev.take().unwrap();
+        dev.kill().unwrap();
+        dev.wait().unwrap();
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        if self.dev.is_some() {
+            self.interrupt();
+        }
+        println!("{}", self.output());
+    }
+}

@@ -1,0 +1,8 @@
+//! Functions in other processes, `fogfun dev`, the examples and the demo.
+
+mod demo;
+mod dev;
+mod endpoints;
+mod examples;
+mod programs;
+mod sdks;

@@ -1,0 +1,3 @@
+//! What a node may use: memory, storage and system calls.
+
+mod bounds;

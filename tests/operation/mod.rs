@@ -1,0 +1,9 @@
+//! What an operator uses: commands, snapshots, the page, and data of released versions.
+
+mod at_rest;
+mod busy_directory;
+mod page;
+mod released;
+mod snapshot;
+mod status_shape;
+mod watched;

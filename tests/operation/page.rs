@@ -1,0 +1,234 @@
+//! Promise: the page's API reports the node's state, and accepts changes only from the page itself.
+//!
+//! The tests talk to a real `examples/visitors` over sockets.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::support::node::{self, Node, PATIENCE};
+use crate::support::wait_until;
+use serde_json::{Value, json};
+
+struct Visitors {
+    node: Node,
+    /// The port of the HTTP ingress.
+    port: u16,
+    page: u16,
+}
+
+impl Visitors {
+    fn start(arguments: &[&str]) -> Self {
+        let listeners = [0; 3].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [port, playground_in, playground_out] = listeners.map(|free| free.local_addr().unwrap().port());
+        let text = include_str!("../../examples/visitors/module.yaml")
+            .replace("${PORT:-8090}", &port.to_string())
+            .replace("${PLAYGROUND_IN:-8091}", &playground_in.to_string())
+            .replace("${PLAYGROUND_OUT:-8092}", &playground_out.to_string());
+        let arguments = [&["--workers", "2"], arguments].concat();
+        let mut node = Node::new(&node::example("visitors"), &text, &arguments);
+        node.start();
+        let page = page_port(&node);
+        Self { node, port, page }
+    }
+
+    fn get(&self, path: &str) -> Value {
+        let answer = self.ask("GET", path, &[], "");
+        assert_eq!(answer.status, 200, "{path}: {answer:?}");
+        serde_json::from_str(&answer.body).unwrap()
+    }
+
+    fn ask(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
+        ask(self.page, method, path, &[&["host: localhost"], headers].concat(), body)
+    }
+
+    fn token(&self) -> String {
+        format!("fogfun-token: {}", self.get("/v1/me")["token"].as_str().unwrap())
+    }
+
+    fn visit(&self, id: &str) {
+        let headers = ["host: localhost", "content-type: text/plain"];
+        let answer = ask(self.port, "POST", &format!("/visitors/greeter/{id}"), &headers, "hi");
+        assert_eq!(answer.status, 202, "{answer:?}");
+    }
+}
+
+/// The page's port, from the log of the node's last start.
+fn page_port(node: &Node) -> u16 {
+    let log = node.log();
+    let (_, behind) = log.rsplit_once("the page is at http://127.0.0.1:").expect(&log);
+    behind.split('/').next().unwrap().parse().unwrap()
+}
+
+#[derive(Debug)]
+struct Answer {
+    status: u16,
+    head: String,
+    body: String,
+}
+
+fn open(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
+    let length = body.len();
+    write!(stream, "{method} {path} HTTP/1.1\r\n{headers}content-length: {length}\r\n\r\n{body}").unwrap();
+    stream
+}
+
+fn ask(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
+    let mut stream = open(port, method, path, headers, body);
+    let head = head(&mut stream);
+    let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+    stream.read_exact(&mut body).unwrap();
+    Answer { status, head, body: String::from_utf8(body).unwrap() }
+}
+
+fn head(stream: &mut TcpStream) -> String {
+    let (mut text, mut byte) = (String::new(), [0]);
+    while !text.ends_with("\r\n\r\n") {
+        stream.read_exact(&mut byte).unwrap();
+        text.push(char::from(byte[0]));
+    }
+    text
+}
+
+const GREETER: &str = "visitors/greeter";
+const ANY_PORT: [&str; 2] = ["--page", "127.0.0.1:0"];
+
+#[test]
+fn what_it_says_is_what_was_sent() {
+    let visitors = Visitors::start(&ANY_PORT);
+    for _ in 0..3 {
+        ["Ada", "Bob", "a%2Fb"].iter().for_each(|id| visitors.visit(id));
+    }
+    let wires = json!([{ "from": "in:http", "to": "fn:visitors/greeter", "a_minute": 9, "total": 9 }]);
+    wait_until("all are greeted", PATIENCE, || visitors.get("/v1/now")["flow"]["wires"] == wires);
+    let now = visitors.get("/v1/now");
+    assert_eq!(now["flow"]["places"][0]["key"], "in:http", "{now}");
+    let ids = visitors.get("/v1/ids?find=ada&type=visitors/greeter");
+    assert_eq!(
+        (&ids["ids"][0]["id"], &ids["ids"][1], &ids["next"]),
+        (&json!("Ada"), &json!(null), &json!(null))
+    );
+    assert_eq!(ids["ids"][0]["states"][0]["value"]["json"], 3);
+    let why = visitors.get("/v1/why/visitors/greeter/Ada");
+    let [first, call] = [1, 0].map(|at| &why["calls"][at]);
+    assert_eq!((&call["times"], &call["message"]["text"], first), (&json!(3), &json!("hi"), &json!(null)));
+    let change = &call["changes"][0];
+    assert_eq!((&change["was"]["text"], &change["now"]["text"]), (&json!("2"), &json!("3")));
+    assert!(call["took_us"].is_u64() && call["from"] == json!({}), "{call}");
+    let id = visitors.get("/v1/state/visitors/greeter/a%2Fb");
+    assert_eq!((&id["id"], &id["states"][0]["value"]["text"]), (&json!("a/b"), &json!("3")));
+    assert_eq!(visitors.get("/v1/state/visitors/greeter/%00")["states"], json!([]));
+    let long = visitors.ask("GET", &format!("/v1/why/visitors/greeter/{}", "x".repeat(500)), &[], "");
+    assert_eq!(long.status, 400, "{long:?}");
+    assert_eq!(visitors.get(&format!("/v1/ids?find={}", "x".repeat(500)))["ids"], json!([]));
+}
+
+#[test]
+fn only_its_own_page_changes_anything_and_only_what_it_saw() {
+    let visitors = Visitors::start(&ANY_PORT);
+    visitors.visit("Ada");
+    let path = format!("/v1/state/{GREETER}/Ada/visits");
+    let (token, body) = (visitors.token(), r#"{"text": "41", "was": "1"}"#);
+    let put = |headers: &[&str]| ask(visitors.page, "PUT", &path, headers, body).status;
+    let own = format!("origin: http://localhost:{}", visitors.page);
+    let host = format!("host: localhost:{}", visitors.page);
+    assert_eq!(put(&[&host]), 403, "without the token");
+    assert_eq!(put(&[&host, &token, "origin: http://evil.example"]), 403);
+    assert_eq!(put(&["host: evil.example", &token]), 403, "DNS rebinding");
+    assert_eq!(visitors.get(&path)["value"]["text"], "1");
+    assert_eq!(put(&[&host, &token, &own]), 200);
+    assert_eq!(put(&[&host, &token, &own]), 409, "it is not 1 any more");
+    assert_eq!(visitors.get(&path)["value"]["json"], 41);
+    visitors.visit("Ada");
+    assert_eq!(visitors.get(&path)["value"]["json"], 42);
+    let gone = visitors.ask("DELETE", &path, &[&token], "");
+    assert_eq!((gone.status, visitors.ask("GET", &path, &[], "").status), (200, 404), "{gone:?}");
+    assert!(gone.head.contains("content-security-policy: default-src 'none'"), "{gone:?}");
+}
+
+#[test]
+fn watchers_that_do_not_read_do_not_lock_others_out() {
+    let visitors = Visitors::start(&ANY_PORT);
+    let watch =
+        || open(visitors.page, "GET", "/v1/watch?state=visitors/greeter/Ada", &["host: localhost"], "");
+    let mut reader = watch();
+    assert!(head(&mut reader).starts_with("HTTP/1.1 200"), "it watches");
+    // With the first watcher, these exceed the limit by one.
+    let others: Vec<(TcpStream, String)> = (0..16)
+        .map(|_| {
+            let mut stream = watch();
+            let head = head(&mut stream);
+            (stream, head)
+        })
+        .collect();
+    let refused = others.iter().filter(|(_, head)| head.starts_with("HTTP/1.1 503")).count();
+    assert_eq!(refused, 1);
+    drop(others);
+    visitors.visit("Ada");
+    let begin = Instant::now();
+    let (mut told, mut chunk) = (String::new(), [0; 4096]);
+    while !(told.contains("event: now") && told.contains(r#""text":"1""#)) {
+        assert!(begin.elapsed() < PATIENCE, "{told}");
+        let count = reader.read(&mut chunk).unwrap();
+        told.push_str(&String::from_utf8_lossy(&chunk[..count]));
+    }
+    wait_until("there is room again", PATIENCE, || head(&mut watch()).starts_with("HTTP/1.1 200"));
+}
+
+#[test]
+fn incomplete_bodies_do_not_lock_others_out() {
+    let visitors = Visitors::start(&ANY_PORT);
+    let half = |headers: &[&str]| {
+        let headers = [headers, &["content-length: 9"]].concat().join("\r\n");
+        let mut stream = TcpStream::connect(("127.0.0.1", visitors.page)).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        write!(stream, "PUT /v1/state/{GREETER}/Ada/visits HTTP/1.1\r\n{headers}\r\n\r\n{{").unwrap();
+        stream
+    };
+    let mut strangers: Vec<TcpStream> = (0..31).map(|_| half(&["host: evil.example"])).collect();
+    strangers.iter_mut().for_each(|stranger| assert!(head(stranger).starts_with("HTTP/1.1 403")));
+    let slow = head(&mut half(&["host: localhost", &visitors.token()]));
+    assert!(slow.starts_with("HTTP/1.1 408"), "{slow}");
+}
+
+#[test]
+fn where_there_are_users_only_they_come_in() {
+    let visitors = Visitors::start(&ANY_PORT);
+    assert_eq!(visitors.ask("GET", "/v1/now", &[], "").status, 200);
+    let data = visitors.node.data();
+    let mut passwd = Command::new(env!("CARGO_BIN_EXE_fogfun"))
+        .args(["passwd", "ada", "--data"])
+        .arg(&data)
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    passwd.stdin.take().unwrap().write_all(b"se:cret\n").unwrap();
+    assert!(passwd.wait().unwrap().success());
+    let refused = visitors.ask("GET", "/v1/now", &[], "");
+    assert!(refused.status == 401 && refused.head.contains("www-authenticate: Basic"), "{refused:?}");
+    let with = |credentials: &str| {
+        let encoded = data_encoding::BASE64.encode(credentials.as_bytes());
+        let answer = visitors.ask("GET", "/v1/me", &[&format!("authorization: Basic {encoded}")], "");
+        (answer.status, serde_json::from_str::<Value>(&answer.body).unwrap()["user"].clone())
+    };
+    assert_eq!(with("ada:secret").0, 401);
+    assert_eq!(with("ada:se:cret"), (200, json!("ada")));
+    let begin = Instant::now();
+    (0..50).for_each(|_| assert_eq!(with("ada:se:cret").0, 200));
+    assert!(begin.elapsed() < Duration::from_secs(5), "a password is checked once");
+}
+
+#[test]
+fn a_port_that_is_taken_is_no_reason_not_to_run() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    let visitors = Visitors::start(&["--page", &port.to_string()]);
+    assert!(port < visitors.page && visitors.page <= port + 20, "{port}: {}", visitors.page);
+    assert_eq!(visitors.get("/v1/now")["flow"]["wires"], json!([]));
+}

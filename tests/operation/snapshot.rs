@@ -1,0 +1,384 @@
+//! Promise: a snapshot is the whole state at one moment, and a node can continue from it.
+//!
+//! A real node runs with a real Mosquitto and clients. `counting/relay` counts each record under two ids,
+//! usually on two workers, so an inconsistent snapshot would have different counts for them.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use crate::support::fetched::{Server, is_there, with_packages};
+use crate::support::module_yaml::{self, ModuleYaml, NODE_MESSAGE_ID_PROPERTY};
+use crate::support::mosquitto::{Mosquitto, Tuning};
+use crate::support::node::{self, Node, PATIENCE, example};
+use crate::support::publisher::{Pace, ToPublish, publish};
+use crate::support::small_disk::SmallDisk;
+use crate::support::subscriber::{Record, Subscriber};
+use crate::support::wire::{Qos, Version};
+use crate::support::{Seeded, scratch, wait_until};
+
+const BINARY: &str = env!("CARGO_BIN_EXE_fogfun");
+const IDS: u64 = 50;
+
+/// Records that send each of `texts` to every id, in order.
+fn records(texts: impl Iterator<Item = String>) -> Vec<ToPublish> {
+    let to_all = |text: String| {
+        (0..IDS).map(move |id| ToPublish {
+            topic: format!("in/{id}"),
+            payload: text.clone().into(),
+            properties: Vec::new(),
+        })
+    };
+    texts.flat_map(to_all).collect()
+}
+
+/// Splits a result into its count and its text.
+fn parts(record: &Record) -> (u64, &str) {
+    let (count, text) = record.text().split_once(' ').unwrap();
+    (count.parse().unwrap(), text)
+}
+
+/// The count that came with this text on each topic. The text must have arrived exactly once.
+fn counts(records: &[Record], text: &str) -> BTreeMap<String, u64> {
+    let mut counts = BTreeMap::new();
+    for record in records.iter().filter(|record| parts(record).1 == text) {
+        let other = counts.insert(record.topic.clone(), parts(record).0);
+        assert_eq!(other, None, "{}: `{text}` came twice", record.topic);
+    }
+    assert_eq!(counts.len() as u64, 2 * IDS, "`{text}`");
+    counts
+}
+
+fn create(node: &Node, directory: &Path) -> PathBuf {
+    let output = node.command(&["snapshot", "create", directory.to_str().unwrap()]);
+    assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), node.log_tail());
+    PathBuf::from(String::from_utf8(output.stdout).unwrap().trim())
+}
+
+/// The error of `snapshot inspect`, or `None` if the snapshot is intact.
+fn complaint(file: &Path) -> Option<String> {
+    let output = Command::new(BINARY).args(["snapshot", "inspect"]).arg(file).output().unwrap();
+    (!output.status.success()).then(|| String::from_utf8(output.stderr).unwrap())
+}
+
+#[test]
+fn a_node_goes_on_from_a_snapshot_made_under_load() {
+    let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
+    let module = ModuleYaml {
+        port: broker.port,
+        version: Version::Mqtt5,
+        qos: Qos::ExactlyOnce,
+        target: "counting/relay",
+        message_ids: false,
+    };
+    let start = |node: &mut Node| {
+        node.start();
+        wait_until("the ingress is subscribed", node::PATIENCE, || {
+            broker.has_subscription("counting-in", "in/+")
+        });
+    };
+    let (directory, arguments) = (scratch("snapshots"), ["--workers", "3"]);
+    let mut first = Node::new(&example("counting"), &module.text(), &arguments);
+    start(&mut first);
+    let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
+    let publishing = publish(Pace::new(broker.port, 2_000), records((1..=120).map(|n| n.to_string())));
+    wait_until("records come out", PATIENCE, || 2_000 < subscriber.count());
+    let before = subscriber.records();
+    let snapshot = create(&first, directory.path());
+    assert!(!publishing.is_finished(), "the snapshot was to be made under load");
+    assert_eq!(complaint(&snapshot), None);
+    publishing.join().unwrap();
+    let total = usize::try_from(2 * 120 * IDS).unwrap();
+    assert_eq!(subscriber.wait_for(total, PATIENCE, Duration::ZERO).len(), total);
+    first.kill();
+
+    // While no node runs, the broker keeps what comes.
+    publish(Pace::new(broker.port, 10_000), records(["queued".to_owned()].into_iter())).join().unwrap();
+    let mut second = Node::new(&example("counting"), &module.text(), &arguments);
+    let restored = second.command(&["snapshot", "restore", snapshot.to_str().unwrap()]);
+    assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+    start(&mut second);
+    publish(Pace::new(broker.port, 10_000), records(["last".to_owned()].into_iter())).join().unwrap();
+    let has_come = || subscriber.records().iter().filter(|record| record.text().ends_with(" last")).count();
+    wait_until("the restored node answers", PATIENCE, || has_come() as u64 == 2 * IDS);
+
+    let records = subscriber.records();
+    let (queued, last) = (counts(&records, "queued"), counts(&records, "last"));
+    for (topic, count) in &queued {
+        assert_eq!(last[topic], count + 1, "{topic}");
+        assert_eq!(queued.get(&format!("{topic}-passed-on")).unwrap_or(count), count, "{topic}");
+        assert!(*count <= 121, "{topic}: {count}");
+    }
+    for record in &before {
+        let (count, _) = parts(record);
+        assert!(count < queued[&record.topic], "{}: {count} had come out before the snapshot", record.topic);
+    }
+    let mut by_id = BTreeMap::new();
+    for record in &records {
+        let id = record.property(NODE_MESSAGE_ID_PROPERTY).expect("each record has an id");
+        let known = by_id.entry(id).or_insert((&record.topic, record.text()));
+        assert_eq!(*known, (&record.topic, record.text()), "{id} stands for two records");
+    }
+    second.stop();
+}
+
+/// Starts a node that has some state and gets no records.
+fn quiet() -> Node {
+    let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+    node.start();
+    for id in 0..40 {
+        set(&node, &id.to_string());
+    }
+    node
+}
+
+fn set(node: &Node, id: &str) {
+    let value = "x".repeat(20_000);
+    let set = node.command(&["state", "set", "a/f", id, "s", &value, "--type", "io.statefun.types/string"]);
+    assert!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
+}
+
+#[test]
+fn a_snapshot_at_rest_is_restored_into_an_empty_directory_only() {
+    let (directory, mut node) = (scratch("snapshots"), quiet());
+    node.stop();
+    let snapshot = create(&node, directory.path());
+    let file = snapshot.to_str().unwrap();
+    let refused = node.command(&["snapshot", "restore", file]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("has a state already"));
+    let mut other = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+    assert!(other.command(&["snapshot", "restore", file]).status.success());
+    assert_eq!(other.ask(&["state", "list"]), node.ask(&["state", "list"]));
+    let (before, after) = (node.status().0, other.status().0);
+    assert_eq!(
+        before["node"]["identity"], after["node"]["identity"],
+        "the broker knows it by its client ids"
+    );
+    other.start();
+    set(&other, "new");
+    other.stop();
+}
+
+#[test]
+fn what_is_not_whole_is_refused() {
+    let (directory, node) = (scratch("snapshots"), quiet());
+    let snapshot = create(&node, directory.path());
+    let bytes = std::fs::read(&snapshot).unwrap();
+    assert!(600_000 < bytes.len(), "several parts: {} bytes", bytes.len());
+    let mut seeded = Seeded::from_environment(14);
+    let changed = directory.path().join("changed");
+    for round in 0..30 {
+        let mut bytes = bytes.clone();
+        let place = usize::try_from(seeded.within(0, bytes.len() as u64)).unwrap();
+        if round % 2 == 0 {
+            bytes.truncate(place);
+        } else {
+            bytes[place] ^= 1 << seeded.within(0, 8);
+        }
+        std::fs::write(&changed, bytes).unwrap();
+        assert!(complaint(&changed).is_some(), "round {round}, byte {place}");
+    }
+    let other = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+    assert!(!other.command(&["snapshot", "restore", changed.to_str().unwrap()]).status.success());
+    assert!(other.command(&["snapshot", "restore", snapshot.to_str().unwrap()]).status.success());
+}
+
+#[test]
+fn a_restore_says_which_disk_is_full() {
+    let (directory, node) = (scratch("snapshots"), quiet());
+    let snapshot = create(&node, directory.path());
+    let other = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+    std::fs::create_dir(other.data()).unwrap();
+    let Some(_disk) = SmallDisk::mount(&other.data(), "256k") else { return };
+    let restored = other.command(&["snapshot", "restore", snapshot.to_str().unwrap()]);
+    let said = String::from_utf8(restored.stderr).unwrap();
+    assert!(said.starts_with(other.data().to_str().unwrap()) && said.ends_with("is there room?\n"), "{said}");
+}
+
+#[test]
+fn whatever_is_killed_leaves_whole_snapshots_only() {
+    let (directory, mut node) = (scratch("snapshots"), quiet());
+    let mut seeded = Seeded::from_environment(15);
+    for round in 0..20 {
+        let mut creating = Command::new(BINARY)
+            .args(["snapshot", "create"])
+            .arg(directory.path())
+            .arg("--data")
+            .arg(node.data())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        std::thread::sleep(Duration::from_millis(seeded.within(0, 40)));
+        if round % 2 == 0 {
+            creating.kill().unwrap();
+        } else {
+            node.kill();
+        }
+        creating.wait().unwrap();
+        if round % 2 == 1 {
+            node.start();
+        }
+    }
+    let snapshot = create(&node, directory.path());
+    for entry in std::fs::read_dir(directory.path()).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension() == snapshot.extension() {
+            assert_eq!(complaint(&path), None, "{}", path.display());
+        }
+    }
+}
+
+#[test]
+fn no_node_starts_on_half_a_restored_state() {
+    let (directory, node) = (scratch("snapshots"), quiet());
+    let snapshot = create(&node, directory.path());
+    let state = node.ask(&["state", "list"]);
+    let mut seeded = Seeded::from_environment(16);
+    let (mut halves, mut rounds) = (0, 0);
+    while halves < 5 {
+        rounds += 1;
+        assert!(rounds < 200, "a restore is never cut short");
+        let mut half = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+        let mut restoring = Command::new(BINARY)
+            .args([
+                "snapshot",
+                "restore",
+                snapshot.to_str().unwrap(),
+                "--data",
+                half.data().to_str().unwrap(),
+            ])
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        std::thread::sleep(Duration::from_micros(seeded.within(0, 30_000)));
+        restoring.kill().unwrap();
+        if restoring.wait().unwrap().success() {
+            assert_eq!(half.ask(&["state", "list"]), state);
+        } else if half.data().join("base").exists() {
+            halves += 1;
+            half.start_with(&[]);
+            let ended = half.wait_end(Duration::from_secs(2));
+            let is_whole = || half.ask(&["state", "list"]) == state;
+            assert!(ended.is_some_and(|status| !status.success()) || is_whole(), "{}", half.log_tail());
+        }
+    }
+}
+
+/// The snapshots in a directory, the oldest first.
+fn snapshots(directory: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().path());
+    let mut paths: Vec<PathBuf> =
+        paths.filter(|path| path.extension().is_some_and(|of| of == "snapshot")).collect();
+    paths.sort();
+    paths
+}
+
+fn needs(node: &Node) -> String {
+    String::from_utf8(node.command(&["status"]).stdout).unwrap()
+}
+
+#[test]
+fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
+    let place = scratch("snapshots");
+    let directory = place.path().join("later");
+    let arguments = ["--snapshots", directory.to_str().unwrap(), "--every", "1s", "--keep", "2"];
+    let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &arguments);
+    node.start();
+    wait_until("it says that it cannot", PATIENCE, || {
+        needs(&node).contains("The scheduled snapshot was not written")
+    });
+    assert_eq!(node.command(&["status", "--healthy"]).status.code(), Some(0), "the node goes on");
+    std::fs::create_dir(&directory).unwrap();
+    let mut all = std::collections::BTreeSet::new();
+    for round in 0..4 {
+        set(&node, &round.to_string());
+        let is_there = |path: &PathBuf| {
+            let output = Command::new(BINARY).args(["snapshot", "inspect"]).arg(path).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains(&format!("a/f: {}", round + 1))
+        };
+        wait_until("it is in a snapshot", PATIENCE, || snapshots(&directory).last().is_some_and(is_there));
+        all.extend(snapshots(&directory));
+        assert!(snapshots(&directory).len() <= 2);
+    }
+    assert!(4 <= all.len(), "{all:?}");
+    assert!(!needs(&node).contains("snapshot"));
+    let before = snapshots(&directory);
+    std::thread::sleep(Duration::from_millis(2_500));
+    assert_eq!(snapshots(&directory), before, "without news there is none");
+    node.stop();
+}
+
+#[test]
+fn a_directory_that_hangs_does_not_block_the_node() {
+    let directory = scratch("snapshots");
+    let mut node = quiet();
+    let identity = node.status().0["node"]["identity"].as_str().unwrap().to_owned();
+    // Writing blocks, because the pipe has no reader.
+    let pipe = directory.path().join(format!("fogfun-{identity}.part"));
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    node.stop();
+    node.set_arguments(&["--snapshots", directory.path().to_str().unwrap(), "--every", "1s"]);
+    node.start();
+    let other = scratch("snapshots");
+    let create = || node.command(&["snapshot", "create", other.path().to_str().unwrap()]);
+    wait_until("one is under way", PATIENCE, || {
+        String::from_utf8_lossy(&create().stderr).contains("another snapshot is being made")
+    });
+    for id in 100..110 {
+        set(&node, &id.to_string());
+    }
+    node.stop();
+}
+
+/// Small snapshots are uploaded in one part, larger ones in several.
+#[test]
+fn an_s3_store_keeps_snapshots() {
+    let moto = with_packages("moto", "moto.server", &["moto[server]==5.2.7"]);
+    let Some(python) = is_there("moto, which is a server of S3", moto) else { return };
+    let mut command = Command::new(python);
+    command.args(["-m", "moto.server", "-H", "127.0.0.1", "-p"]).stderr(Stdio::null());
+    let mut store = Server::new(command);
+    store.start();
+    let endpoint = format!("http://127.0.0.1:{}", store.port);
+    let variables =
+        [("AWS_ENDPOINT_URL", &endpoint[..]), ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
+    let made = Command::new("curl").args(["-sfX", "PUT", &format!("{endpoint}/attic")]).status().unwrap();
+    assert!(made.success());
+
+    let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+    let run = |node: &Node, arguments: &[&str], has_data: bool| {
+        let mut command = Command::new(BINARY);
+        command.arg("snapshot").args(arguments).envs(variables);
+        if has_data {
+            command.arg("--data").arg(node.data());
+        }
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    };
+    node.set_arguments(&["--snapshots", "s3://attic/by/timer", "--every", "1s", "--keep", "1"]);
+    node.start_with(&variables);
+    node.wait_ready();
+    set(&node, "first");
+    let small = run(&node, &["create", "s3://attic"], true);
+    (0..300).for_each(|id| set(&node, &id.to_string()));
+    let large = run(&node, &["create", "s3://attic/a dir"], true);
+    assert!(run(&node, &["inspect", &small], false).contains("a/f: 1 id\n"));
+    assert!(run(&node, &["inspect", &large], false).contains("a/f: 301 ids\n"));
+    assert_eq!(run(&node, &["list", "s3://attic"], false).lines().count(), 2, "what is right there");
+    wait_until("the timer's newest has all", PATIENCE, || {
+        let list = run(&node, &["list", "s3://attic/by/timer"], false);
+        let newest = list.lines().last().unwrap().split_whitespace().next().unwrap().to_owned();
+        let path = format!("s3://attic/by/timer/{newest}");
+        // The node may have deleted this snapshot for a newer one.
+        let read =
+            Command::new(BINARY).args(["snapshot", "inspect", &path]).envs(variables).output().unwrap();
+        list.lines().count() == 2 && String::from_utf8_lossy(&read.stdout).contains("a/f: 301 ids\n")
+    });
+    let other = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+    run(&other, &["restore", &large], true);
+    node.stop();
+    assert_eq!(other.ask(&["state", "list"]), node.ask(&["state", "list"]));
+}

@@ -1,0 +1,14 @@
+//! The tests with real processes, one folder per subject.
+//!
+//! They form one program, so that the library is linked once and tests that wait run side by side.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests say failure by a panic")]
+#![allow(unreachable_pub, reason = "the modules are this program's own")]
+
+mod boards;
+mod brokers;
+mod crashes;
+mod functions;
+mod limits;
+mod operation;
+mod support;
