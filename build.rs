@@ -50,14 +50,13 @@ fn export_version_suffix() {
     println!("cargo::rustc-env=FOGFUN_VERSION_SUFFIX={suffix}");
 }
 
-/// Leaves out the modification time, so that builds are reproducible.
 /// The shipped binary is stripped and aborts on a panic, so it needs no unwind tables: 0.5 MB on x86-64. With
 /// LTO the compiler emits them in spite of `-Cforce-unwind-tables=no`, so the linker has to discard them.
 fn discard_unwind_tables() -> io::Result<()> {
-    println!("cargo::rerun-if-env-changed=CARGO_PROFILE_RELEASE_PANIC");
+    println!("cargo::rerun-if-env-changed=CARGO_PROFILE_SHIPPED_PANIC");
     let shipped = [
         ("PROFILE", "release"),
-        ("CARGO_PROFILE_RELEASE_PANIC", "abort"),
+        ("CARGO_PROFILE_SHIPPED_PANIC", "abort"),
         ("CARGO_CFG_TARGET_ARCH", "x86_64"),
     ];
     if shipped.iter().all(|(name, value)| std::env::var(name).as_deref() == Ok(value)) {
@@ -67,6 +66,7 @@ fn discard_unwind_tables() -> io::Result<()> {
     Ok(())
 }
 
+/// Leaves out the modification time, so that builds are reproducible.
 fn compress(from: &Path, to: &Path) -> io::Result<()> {
     let mut encoder = GzBuilder::new().mtime(0).write(fs::File::create(to)?, Compression::best());
     encoder.write_all(&fs::read(from)?)?;
