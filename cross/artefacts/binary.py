@@ -1,14 +1,16 @@
 """The binary of one architecture, and what each channel calls that architecture."""
 
+from __future__ import annotations
+
 import os
 import re
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime, timezone
 from pathlib import Path
 
 from .project import ROOT, TARGET, VERSION, check_size, fail, run
 
-BINARY_BYTES_MAX = 6_200_000
+BINARY_BYTES_MAX = 7_000_000
 
 
 @dataclass(frozen=True)
@@ -56,7 +58,7 @@ class Binary:
     def __init__(self, architecture: Architecture, build_options: list[str]) -> None:
         run(ROOT / "cross/build", *build_options, architecture.target)
         self.architecture = architecture
-        self.path = TARGET / architecture.triple / "release/fogfun"
+        self.path = TARGET / architecture.triple / "shipped/fogfun"
         self.content = self.path.read_bytes()
         check_size(f"the binary for {architecture.debian}", len(self.content), BINARY_BYTES_MAX)
         self._check_paths()
@@ -65,7 +67,7 @@ class Binary:
         if not stamp:
             fail(f"{self.path} is not {VERSION} with date and commit: run cross/build in a git clone")
         self.version = stamp[0]
-        self.time = datetime.strptime(stamp[1], "%Y%m%d.%H%M%S").replace(tzinfo=UTC)
+        self.time = datetime.strptime(stamp[1], "%Y%m%d.%H%M%S").replace(tzinfo=timezone.utc)
 
     def _check_paths(self) -> None:
         cargo_home = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))

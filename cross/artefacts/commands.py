@@ -4,7 +4,7 @@ import argparse
 import shutil
 from pathlib import Path
 
-from . import debian, image, sbom, wheel
+from . import debian, image, sbom, sdk, wheel
 from .binary import ARCHITECTURES, Binary
 from .files import gzipped, read, sha256, tar
 from .project import ROOT, TARGET, VERSION, fail, run
@@ -57,9 +57,8 @@ def _parser(description: str) -> argparse.ArgumentParser:
 
 
 def _check_sources(version: str) -> None:
-    for name, found in (("Cargo.toml", VERSION), ("cross/python/pyproject.toml", wheel.PROJECT["version"])):
-        if found != version:
-            fail(f"{name} has version {found}, not {version}: change it and commit")
+    if version != VERSION:
+        fail(f"Cargo.toml has version {VERSION}, not {version}: change it and commit")
     if changes := run("git", "status", "--porcelain"):
         fail(f"a release is built from a commit; commit or remove these changes:\n{changes}")
 
@@ -67,10 +66,10 @@ def _check_sources(version: str) -> None:
 def _write_artefacts(binaries: list[Binary], directory: Path) -> None:
     for binary in binaries:
         sbom.write(_write_archive(binary, directory), [binary], [])
-        sbom.write(wheel.write(binary, directory), [binary], [])
-        sbom.write(debian.write(binary, directory), [binary], [debian.SDK])
+        sbom.write(wheel.write(binary, directory), [binary], [sdk.COMPONENT])
+        sbom.write(debian.write(binary, directory), [binary], [sdk.COMPONENT])
     sbom.write(image.write(binaries, directory), binaries, image.bundled(binaries))
-    sbom.write(_write_addon(binaries[0], directory), binaries, [debian.SDK])
+    sbom.write(_write_addon(binaries[0], directory), binaries, [sdk.COMPONENT])
     # The crate's Cargo.lock is its bill of materials. cross/test/crate compiles it.
     run("cargo", "package", "--quiet", "--locked", "--no-verify")
     shutil.copy(TARGET / f"package/fogfun-{VERSION}.crate", directory)
@@ -78,7 +77,8 @@ def _write_artefacts(binaries: list[Binary], directory: Path) -> None:
 
 def _write_archive(binary: Binary, directory: Path) -> Path:
     name = f"fogfun-{VERSION}-{binary.architecture.triple}"
-    files = {f"{name}/fogfun": binary.content} | read("README.md", name) | sbom.licences(binary, name)
+    files = {f"{name}/fogfun": binary.content} | read("README.md", name)
+    files |= sbom.licences(binary.architecture.triple, name)
     path = directory / f"{name}.tar.gz"
     path.write_bytes(gzipped(tar(files, binary.time)))
     return path

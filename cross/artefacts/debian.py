@@ -2,20 +2,15 @@
 
 import hashlib
 import os
-import sys
 import tempfile
-import zipfile
 from pathlib import Path
 
-from . import sbom
+from . import sbom, sdk
 from .binary import Binary
-from .files import Files, mode, python_module, read, sha256
-from .project import ROOT, TARGET, check_size, fail, run
+from .files import Files, mode, python_module, read
+from .project import ROOT, check_size, run
 
-PACKAGE_BYTES_MAX = 2_600_000
-SDK_VERSION = "3.3.0"
-SDK_SHA256 = "9b572e23672708b5212f5d139a457a2c112c62ae1d643bd363094d9bd168bc4f"
-SDK = sbom.component("pypi", "apache-flink-statefun", SDK_VERSION, "Apache-2.0")
+PACKAGE_BYTES_MAX = 2_900_000
 DOC = "usr/share/doc/fogfun"
 PYTHON = "usr/lib/python3/dist-packages"
 
@@ -42,11 +37,11 @@ def _data(binary: Binary) -> Files:
         # Not under DOC, which slim systems leave out: the Home Assistant add-on starts from it.
         **read("cross/debian/example/*", "usr/share/fogfun/example"),
         **python_module(f"{PYTHON}/fogfun"),
-        **_sdk(),
+        **sdk.files(f"{PYTHON}/statefun", DOC),
         f"{DOC}/README.Debian": (ROOT / "cross/debian/README").read_bytes(),
         **read("README.md", DOC),
         **read("cross/debian/copyright", DOC),
-        **sbom.licences(binary, DOC),
+        **sbom.licences(binary.architecture.triple, DOC),
         **read("cross/mosquitto/*", f"{DOC}/examples/mosquitto"),
         **read("boards/*.toml", f"{DOC}/examples/boards"),
     }
@@ -61,19 +56,6 @@ def _control(binary: Binary, data: Files) -> Files:
     sums = "".join(f"{hashlib.md5(data[name]).hexdigest()}  {name}\n" for name in sorted(data))
     scripts = read("cross/debian/pre*", "DEBIAN") | read("cross/debian/post*", "DEBIAN")
     return scripts | {"DEBIAN/control": control.encode(), "DEBIAN/md5sums": sums.encode()}
-
-
-def _sdk() -> Files:
-    path = TARGET / f"downloads/apache_flink_statefun-{SDK_VERSION}-py3-none-any.whl"
-    if not path.exists():
-        requirement = f"apache-flink-statefun=={SDK_VERSION}"
-        run(sys.executable, "-m", "pip", "download", "--no-deps", "--dest", path.parent, requirement)
-    if sha256(path.read_bytes()) != SDK_SHA256:
-        fail(f"{path} has the wrong checksum: delete it and try again")
-    with zipfile.ZipFile(path) as wheel:
-        files = {f"{PYTHON}/{name}": wheel.read(name) for name in wheel.namelist() if name.endswith(".py")}
-        notice = wheel.read(f"apache_flink_statefun-{SDK_VERSION}.dist-info/NOTICE")
-    return files | {f"{DOC}/NOTICE-STATEFUN": notice}
 
 
 def _unpack(files: Files, tree: Path, seconds: int) -> None:

@@ -1,5 +1,7 @@
 """Trees of files in memory, and reproducible archives of them."""
 
+from __future__ import annotations
+
 import gzip
 import hashlib
 import io

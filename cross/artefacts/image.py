@@ -11,7 +11,7 @@ from .files import Files, gzipped, sha256, tar
 from .project import CRATE, ROOT, VERSION, check_size, fail, run
 
 # What a board downloads: a compressed binary as in the wheel, and 1.2 MB for glibc.
-LAYER_BYTES_MAX = 4_400_000
+LAYER_BYTES_MAX = 4_800_000
 MEDIA_TYPE = "application/vnd.oci.image."
 
 Json = dict[str, Any]
@@ -42,7 +42,8 @@ def _add_image(layout: Files, binary: Binary) -> Json:
         "org.opencontainers.image.version": binary.version,
         "org.opencontainers.image.description": CRATE["description"],
     }
-    files = {"fogfun": binary.content} | sbom.licences(binary, "licenses") | _glibc(binary)
+    files = {"fogfun": binary.content} | _glibc(binary)
+    files |= sbom.licences(binary.architecture.triple, "licenses")
     user = int(settings["User"].split(":")[0])
     content = tar(files, binary.time, {volume.lstrip("/"): user for volume in settings["Volumes"]})
     layer = _add_blob(layout, "layer.v1.tar+gzip", gzipped(content))

@@ -1,15 +1,27 @@
 """The repository's paths and metadata, and how the scripts run tools and fail."""
 
+from __future__ import annotations
+
 import os
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
+
+if sys.version_info >= (3, 11):
+    import tomllib
+else:
+    import tomli as tomllib
 
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
-CRATE = tomllib.loads((ROOT / "Cargo.toml").read_text("utf-8"))["package"]
+
+
+def toml(name: str) -> dict[str, Any]:
+    return tomllib.loads((ROOT / name).read_text("utf-8"))
+
+
+CRATE = toml("Cargo.toml")["package"]
 VERSION: str = CRATE["version"]
 
 

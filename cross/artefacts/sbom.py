@@ -1,7 +1,6 @@
 """What an artefact contains of other projects: a CycloneDX bill of materials, and the licence texts."""
 
 import json
-import tomllib
 from collections import defaultdict
 from functools import cache
 from pathlib import Path
@@ -9,7 +8,7 @@ from typing import Any
 
 from .binary import Binary
 from .files import Files, gzipped, read, sha256
-from .project import CRATE, ROOT, run
+from .project import CRATE, run, toml
 
 Component = dict[str, Any]
 
@@ -41,10 +40,10 @@ def component(kind: str, name: str, version: str, licence: str) -> Component:
     }
 
 
-def licences(binary: Binary, into: str) -> Files:
+def licences(triple: str, into: str) -> Files:
     """FogFun's licences, and one file with each distinct licence text of the linked crates."""
     users = defaultdict(list)
-    for crate in _crates(binary.architecture.triple):
+    for crate in _crates(triple):
         for path in sorted(Path(crate["manifest_path"]).parent.rglob("*")):
             if path.name.upper().startswith(("LICENSE", "COPYING", "COPYRIGHT", "NOTICE")) and path.is_file():
                 users[path.read_bytes().strip()].append(crate["name"])
@@ -53,7 +52,7 @@ def licences(binary: Binary, into: str) -> Files:
 
 
 def _linked(binary: Binary) -> list[Component]:
-    locked = tomllib.loads((ROOT / "Cargo.lock").read_text("utf-8"))["package"]
+    locked = toml("Cargo.lock")["package"]
     checksums = {(crate["name"], crate["version"]): crate.get("checksum") for crate in locked}
     triple = binary.architecture.triple
     parts = [component("generic", f"rust-std-{triple}", run("rustc", "-V").split()[1], "MIT OR Apache-2.0")]

@@ -1,45 +1,50 @@
-"""The wheel: the Python module, and the binary as a script that pip puts on the PATH."""
+"""The wheel: the Python module, StateFun's SDK, and the binary as a script that pip puts on the PATH."""
 
 import base64
 import hashlib
 import stat
-import tomllib
 import zipfile
+from datetime import datetime
 from pathlib import Path
 
-from . import sbom
+from . import sbom, sdk
 from .binary import Binary
 from .files import Files, mode, python_module
-from .project import CRATE, ROOT, VERSION, check_size
+from .project import CRATE, ROOT, VERSION, check_size, toml
 
-WHEEL_BYTES_MAX = 3_200_000
-PROJECT = tomllib.loads((ROOT / "cross/python/pyproject.toml").read_text("utf-8"))["project"]
+WHEEL_BYTES_MAX = 3_600_000
+PROJECT = toml("pyproject.toml")["project"]
 INFO = f"fogfun-{VERSION}.dist-info"
 
 
 def write(binary: Binary, directory: Path) -> Path:
-    platforms = binary.architecture.wheel
+    architecture = binary.architecture
+    path = pack(binary.content, architecture.triple, architecture.wheel, binary.time, directory)
+    check_size(path.name, path.stat().st_size, WHEEL_BYTES_MAX)
+    return path
+
+
+def pack(binary: bytes, triple: str, platforms: str, time: datetime, directory: Path) -> Path:
     tags = "".join(f"Tag: py3-none-{platform}\n" for platform in platforms.split("."))
-    files = python_module("fogfun")
-    files[f"fogfun-{VERSION}.data/scripts/fogfun"] = binary.content
-    files |= sbom.licences(binary, f"{INFO}/licenses")
-    files[f"{INFO}/METADATA"] = _metadata()
+    files = python_module("fogfun") | sdk.files("statefun", f"{INFO}/licenses")
+    files[f"fogfun-{VERSION}.data/scripts/fogfun"] = binary
+    files |= sbom.licences(triple, f"{INFO}/licenses")
+    files[f"{INFO}/METADATA"] = metadata()
     files[f"{INFO}/WHEEL"] = f"Wheel-Version: 1.0\nGenerator: fogfun\nRoot-Is-Purelib: false\n{tags}".encode()
     files[f"{INFO}/RECORD"] = _record(files)
 
     path = directory / f"fogfun-{VERSION}-py3-none-{platforms}.whl"
     with zipfile.ZipFile(path, "w") as archive:
         for name, content in files.items():
-            entry = zipfile.ZipInfo(name, binary.time.timetuple()[:6])
+            entry = zipfile.ZipInfo(name, time.timetuple()[:6])
             entry.external_attr = (stat.S_IFREG | mode(content)) << 16
             archive.writestr(entry, content, zipfile.ZIP_DEFLATED, compresslevel=9)
-    check_size(path.name, path.stat().st_size, WHEEL_BYTES_MAX)
     return path
 
 
-def _metadata() -> bytes:
+def metadata() -> bytes:
     lines = [
-        "Metadata-Version: 2.1",
+        "Metadata-Version: 2.2",
         "Name: fogfun",
         f"Version: {VERSION}",
         f"Summary: {CRATE['description']}",

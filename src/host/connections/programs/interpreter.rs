@@ -29,7 +29,7 @@ pub(super) fn advice(line: &str) -> Option<&'static str> {
         return Some(
             "; install the Python module, then start FogFun again: \
              `python3 -m venv .venv && . .venv/bin/activate && pip install PATH`, \
-             where PATH is FogFun's wheel, or cross/python in its sources",
+             where PATH is FogFun's wheel, or a clone of its repository",
         );
     }
     let is_missing = line.ends_with("Cannot find module 'apache-flink-statefun'");

@@ -1,0 +1,68 @@
+"""The build backend (PEP 517) through which pip, pipx and uv install FogFun from its sources.
+
+It compiles the binary for this machine, and packs it like the wheel of a release. Needs Python 3.9.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+from datetime import datetime, timezone
+from pathlib import Path
+
+from packaging.tags import platform_tags
+
+from . import wheel
+from .files import gzipped, tar
+from .project import CRATE, ROOT, VERSION, run
+
+
+def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: object = None) -> str:
+    """Lets the installer resolve the dependencies before the build takes its minutes."""
+    info = Path(metadata_directory, wheel.INFO)
+    info.mkdir()
+    (info / "METADATA").write_bytes(wheel.metadata())
+    return info.name
+
+
+def build_wheel(
+    wheel_directory: str, config_settings: object = None, metadata_directory: str | None = None
+) -> str:
+    _find_compilers()
+    platform = next(tag for tag in platform_tags() if tag.startswith("linux_"))
+    triple = run("rustc", "-vV").partition("host: ")[2].split()[0]
+    time = datetime.now(timezone.utc)
+    return wheel.pack(_compile().read_bytes(), triple, platform, time, Path(wheel_directory)).name
+
+
+def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
+    top = f"fogfun-{VERSION}"
+    names = run("git", "ls-files", "-z").split("\0")
+    files = {f"{top}/{name}": (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file()}
+    files[f"{top}/PKG-INFO"] = wheel.metadata()
+    path = Path(sdist_directory, f"{top}.tar.gz")
+    path.write_bytes(gzipped(tar(files, datetime.now(timezone.utc))))
+    return path.name
+
+
+def _find_compilers() -> None:
+    if sys.platform != "linux":
+        sys.exit("FogFun runs only on Linux: install it in a virtual machine, a container or WSL")
+    # A shell that was open while rustup installed Rust does not have this directory in its PATH yet.
+    rustup = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"), "bin")
+    os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{rustup}"
+    needed = {
+        "cargo": f"Rust {CRATE['rust-version']} or newer (https://rustup.rs)",
+        "cc": "a C compiler (apt install gcc)",
+    }
+    if missing := [what for program, what in needed.items() if not shutil.which(program)]:
+        sys.exit(f"FogFun is compiled from its sources: install {' and '.join(missing)}, then try again")
+
+
+def _compile() -> Path:
+    """Asks cargo for the binary's path, which depends on the user's configuration of cargo."""
+    options = ("--release", "--locked", "--bin=fogfun", "--message-format=json-render-diagnostics")
+    messages = map(json.loads, run("cargo", "build", *options).splitlines())
+    return next(Path(message["executable"]) for message in messages if message.get("executable"))
