@@ -1,0 +1,9 @@
+// ESLint's recommended rules. cross/test/lints copies this file beside the packages that it imports.
+
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [
+  js.configs.recommended,
+  { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
+];
