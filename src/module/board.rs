@@ -81,7 +81,7 @@ board! {
     segment_bytes: u64 = 4_194_304, 1_048_576 ..= 134_217_728;
     /// The size of the base's memory map in bytes, which limits the stored state. Too small: folds fail, and
     /// eventually the node stops accepting records. Too large: costs only address space, but a full disk is
-    /// noticed late.
+    /// noticed late. On a 32-bit system, 3 GiB and more count as 1 GiB.
     base_bytes: u64 = 17_179_869_184, 16_777_216 ..= 1_099_511_627_776;
     /// Keys per transaction of a fold. Every page that it touches is on the heap. Too small: more syncs per
     /// fold. Too large: scattered keys cost 4 KiB of memory each.
@@ -198,7 +198,12 @@ impl BoardProfile {
 
     /// A worker's share of the memory account, in bytes.
     pub fn worker_memory_bytes(&self) -> u64 {
-        self.memory_bytes / u64::from(self.workers)
+        addressable(self.memory_bytes, usize::BITS) / u64::from(self.workers)
+    }
+
+    /// `base_bytes`, lowered to what this process can map.
+    pub(crate) fn mapped_base_bytes(&self) -> u64 {
+        addressable(self.base_bytes, usize::BITS)
     }
 
     /// The part of a worker's share for waiting messages and caches. The rest is reserved for three frames:
@@ -258,6 +263,11 @@ impl BoardProfile {
     }
 }
 
+/// Returns `bytes`, or a size that works if a process with words of `word_bits` cannot address that many.
+fn addressable(bytes: u64, word_bits: u32) -> u64 {
+    if word_bits <= 32 && ADDRESS_SPACE_32_BYTES <= bytes { SPARE_32_BYTES } else { bytes }
+}
+
 const fn is_ordered(numbers: [u64; 4]) -> bool {
     numbers[0] <= numbers[1] && numbers[1] <= numbers[2] && numbers[2] <= numbers[3]
 }
@@ -277,6 +287,10 @@ const BOARDS: [(&str, &str); 4] = [
     (BOARD_NAMES[3], include_str!("../../boards/rpi5.toml")),
 ];
 
+/// The whole address space of a process on a 32-bit kernel, at best.
+const ADDRESS_SPACE_32_BYTES: u64 = 3 << 30;
+/// The address space that a 32-bit process can spare in one piece.
+const SPARE_32_BYTES: u64 = 1 << 30;
 /// Frames of a worker that are in memory at a time.
 const FRAMES_AT_ONCE: u64 = 3;
 /// The documentation table of a board file.
@@ -304,6 +318,15 @@ mod tests {
         for field in FIELDS {
             assert!(text.contains(&format!("\n{} = ", field.name)), "generic.toml names {}", field.name);
         }
+    }
+
+    #[test]
+    fn every_board_has_a_base_of_one_gibibyte_on_a_32_bit_system() {
+        for name in BOARD_NAMES {
+            let bytes = BoardProfile::named(name).unwrap().base_bytes;
+            assert_eq!([addressable(bytes, 32), addressable(bytes, 64)], [1 << 30, bytes], "{name}");
+        }
+        assert_eq!([1 << 24, 3 << 29].map(|bytes| addressable(bytes, 32)), [1 << 24, 3 << 29]);
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl Progress {
                 _ => return None,
             };
             let count = usize::try_from(run >> 2).ok()?;
-            if MARKS_MAX < marks.len() + count {
+            if MARKS_MAX < marks.len().saturating_add(count) {
                 return None;
             }
             marks.resize(marks.len() + count, mark);

@@ -253,9 +253,9 @@ pub(super) fn payload_length(header: &[u8; ENTRY_HEADER_BYTES]) -> Option<usize>
     usize::try_from(u32::from_le_bytes(*header.first_chunk()?)).ok()
 }
 
-/// Bytes in the file of an entry with a payload of this length.
+/// Bytes in the file of an entry with a payload of this length. A damaged length may fill a 32-bit word.
 pub(super) fn size_of_payload(length: usize) -> usize {
-    (ENTRY_HEADER_BYTES + length).next_multiple_of(ENTRY_ALIGNMENT)
+    length.saturating_add(ENTRY_HEADER_BYTES).checked_next_multiple_of(ENTRY_ALIGNMENT).unwrap_or(usize::MAX)
 }
 
 /// Appends entries that follow the entry `synced`. Returns the number of the last one.

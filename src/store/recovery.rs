@@ -195,7 +195,7 @@ impl Walk {
         if let Some(header) = header.and_then(|bytes| bytes.first_chunk::<ENTRY_HEADER_BYTES>())
             && header[8..16] == random.to_le_bytes()
         {
-            range.end = offset + size_of_payload(payload_length(header).unwrap_or(0));
+            range.end = offset.saturating_add(size_of_payload(payload_length(header).unwrap_or(0)));
         }
         if buffer.is_unreadable(&range) && self.mark.entry < expected && self.hole.is_none() {
             self.hole = Some((expected, format!("entry {expected} cannot be read")));

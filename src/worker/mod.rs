@@ -194,7 +194,7 @@ impl WorkerLimits {
             dead_letters_max: DEAD_LETTERS_MAX,
             dead_letter_bytes_max: DEAD_LETTER_BYTES_MAX,
             // The base's pages may be half empty, and states need room too.
-            backlog_bytes_max: board.base_bytes / 4,
+            backlog_bytes_max: board.mapped_base_bytes() / 4,
             attempts_max: board.attempts_max,
             backoff_min: Duration::from_millis(board.retry_first_ms),
             backoff_max: Duration::from_millis(board.retry_max_ms),

@@ -1,3 +1,4 @@
 //! What a node may use: memory, storage and system calls.
 
+mod board_files;
 mod bounds;

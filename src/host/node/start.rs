@@ -329,7 +329,7 @@ fn open_store(
     let disk = FileDisk::open_read_only(&data.join("log")).map_err(|error| error.to_string())?;
     let opened = LmdbBase::open_read_only(&data.join("base"), map_bytes(board));
     let (base, reader) = opened.map_err(|error| error.to_string())?;
-    let opened = Store::open_read_only(disk, base, store_limits(board), replay);
+    let opened = Store::open_read_only(disk, base, store_limits(board, &reader), replay);
     let (store, recovered) = opened.map_err(|error| format!("{}: {error}", data.display()))?;
     Ok((store, recovered, reader))
 }
@@ -353,7 +353,7 @@ fn open_to_write(
     let file = base.join("data.mdb");
     let is_made = std::fs::metadata(&file).map_or(true, |found| found.len() == 0);
     let (base, reader) = LmdbBase::open(&base, map_bytes(board)).map_err(|error| error.to_string())?;
-    let opened = open(disk, base, store_limits(board), entropy()?);
+    let opened = open(disk, base, store_limits(board, &reader), entropy()?);
     if opened.is_err() && is_made {
         let _not_there = std::fs::remove_file(&file);
     }
@@ -361,9 +361,9 @@ fn open_to_write(
     Ok((store, recovered, reader))
 }
 
-fn store_limits(board: &module::BoardProfile) -> StoreLimits {
-    // A fold may dirty a page of 4 KiB per key, and LMDB never frees those. They get an eighth of the memory.
-    let fold_keys = u64::from(board.fold_keys).min(board.memory_bytes / 8 / 4096);
+fn store_limits(board: &module::BoardProfile, base: &LmdbReader) -> StoreLimits {
+    // A fold may dirty one page per key, and LMDB never frees those. They get an eighth of the memory.
+    let fold_keys = u64::from(board.fold_keys).min(board.memory_bytes / 8 / base.page_bytes());
     StoreLimits {
         segment_bytes: u32::try_from(board.segment_bytes).unwrap_or(u32::MAX),
         log_bytes_max: board.log_bytes_max,
@@ -401,7 +401,7 @@ pub fn audit_at_rest(board: &module::BoardProfile, data: &Path) -> Result<Vec<St
 }
 
 pub(in crate::host) fn map_bytes(board: &module::BoardProfile) -> usize {
-    usize::try_from(board.base_bytes).unwrap_or(usize::MAX)
+    usize::try_from(board.mapped_base_bytes()).unwrap_or(usize::MAX)
 }
 
 fn require_data(data: &Path) -> Result<(), String> {

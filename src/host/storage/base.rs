@@ -276,7 +276,7 @@ fn create(directory: &Path) -> Result<(), BaseError> {
         _ => Ok(()),
     };
     remove(NEW)?;
-    let env = environment(&directory.join(NEW), MAP_ALIGNMENT, EnvFlags::NO_SUB_DIR | EnvFlags::NO_LOCK)?;
+    let env = environment(&directory.join(NEW), NEW_MAP_BYTES, EnvFlags::NO_SUB_DIR | EnvFlags::NO_LOCK)?;
     open_databases(&env).map_err(base_error)?;
     env.prepare_for_closing().wait();
     std::fs::rename(directory.join(NEW), directory.join(DATA)).map_err(failed)
@@ -311,9 +311,20 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
     // Read-ahead is off because it would only evict pages that a small board needs.
     unsafe {
         options.flags(flags);
-        options.open(path).map_err(|error| match error {
-            heed::Error::Mdb(MdbError::Invalid) if is_of_other_word_size(path) => of_other_word_size(),
-            error => base_error(error),
+        options.open(path).or_else(|error| match error {
+            heed::Error::Mdb(MdbError::Invalid) if is_of_other_word_size(path) => Err(of_other_word_size()),
+            // A 32-bit process that copies a base maps two, and may have room for only one whole map.
+            heed::Error::Io(error)
+                if error.kind() == io::ErrorKind::OutOfMemory && MAP_BYTES_MIN < map_bytes =>
+            {
+                let half = map_bytes / 2;
+                log::warn!(
+                    "{}: no address space for a base of {map_bytes} bytes; trying {half}",
+                    path.display()
+                );
+                environment(path, half, flags)
+            }
+            error => Err(base_error(error)),
         })
     }
 }
@@ -466,6 +477,11 @@ impl LmdbReader {
         }
     }
 
+    /// The size of the base's pages: that of the kernel which created it, up to 32 KiB.
+    pub(in crate::host) fn page_bytes(&self) -> u64 {
+        self.shared.env.unnamed_database_stat().page_size.into()
+    }
+
     /// The mark in the format of [`decode_mark`]; empty if the base has none.
     pub(in crate::host) fn encoded_mark(&self) -> Result<Vec<u8>, BaseError> {
         self.meta(MARK)
@@ -533,7 +549,8 @@ fn damaged(key: &[u8]) -> BaseError {
 
 fn full() -> BaseError {
     let text = "`base_bytes` are used up. Raise them in the board file and start again, or delete state: `fogfun state delete`";
-    BaseError::Full(text.to_owned())
+    let limit = if usize::BITS <= 32 { ". A 32-bit system maps about 1 GiB at most" } else { "" };
+    BaseError::Full(format!("{text}{limit}"))
 }
 
 /// LMDB reports a short write as EIO, although the usual cause is a full disk.
@@ -619,6 +636,10 @@ const LMDB_MAGIC: [u8; 4] = 0xbeef_c0de_u32.to_ne_bytes();
 const DATA: &str = "data.mdb";
 /// A base that is still being made.
 const NEW: &str = "data.new";
+/// The map of a base that is being made: room for its first pages at any page size.
+const NEW_MAP_BYTES: usize = 16 * MAP_ALIGNMENT;
+/// A map that finds no address space is halved down to this size, the least `base_bytes`.
+const MAP_BYTES_MIN: usize = 16 * 1024 * 1024;
 /// LMDB's own name for the table of its readers.
 const LOCK: &str = "lock.mdb";
 /// Room for [`READERS_MAX`] readers, with a margin. LMDB accepts a longer file, but makes a shorter one
