@@ -53,8 +53,9 @@ services:
       update_config: { order: stop-first, parallelism: 1 }
       restart_policy: { condition: any, delay: 2s }
       resources:
-        # For a Pi 3B+ (1 GB, four cores): four times `memory_bytes`, see boards/README.md.
-        limits: { memory: 256M, cpus: "2.0" }
+        # For a Pi 3B+ (1 GB): four times `memory_bytes`, see boards/README.md. There is no limit on `cpus`,
+        # because Docker starts no container whose limit exceeds the machine's cores.
+        limits: { memory: 256M }
 
   functions:
     image: ${FUNCTIONS_IMAGE:-functions:latest}
@@ -69,7 +70,7 @@ services:
       endpoint_mode: dnsrr
       restart_policy: { condition: any, delay: 2s }
       resources:
-        limits: { memory: 128M, cpus: "2.0" }
+        limits: { memory: 128M }
 
   mosquitto:
     # Any image with Mosquitto 2 that has it on its path as `mosquitto`.

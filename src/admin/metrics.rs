@@ -73,6 +73,16 @@ pub struct HostSensors {
     pub temperature_milli: Option<i64>,
     /// Bits of [`THROTTLED_FLAGS`].
     pub throttled: Option<u32>,
+    /// The kernel's own alarm, which covers the last two seconds.
+    pub is_under_voltage: Option<bool>,
+}
+
+impl HostSensors {
+    /// Whether this bit of [`THROTTLED_FLAGS`] is set; `None` if no sensor tells.
+    pub fn flag(&self, bit: u32) -> Option<bool> {
+        let of_firmware = self.throttled.map(|bits| bits >> bit & 1 == 1);
+        of_firmware.max(self.is_under_voltage.filter(|_| bit == 0))
+    }
 }
 
 /// The Raspberry Pi's flags as bit and name. The bit 16 places higher means "at any time since power-on".
@@ -297,12 +307,10 @@ impl Exporter<'_> {
         #[expect(clippy::cast_precision_loss, reason = "a temperature is exact far below 2^53")]
         let celsius = board.temperature_milli.map(|milli| milli as f64 / 1000.0);
         self.single("fogfun_temperature_celsius", "The processor's temperature.", celsius);
-        let mut flags = board.throttled.into_iter().flat_map(|bits| {
-            THROTTLED_FLAGS.into_iter().flat_map(move |(bit, flag)| {
-                [(bit, "now"), (bit + 16, "since-power-on")].map(|(bit, when)| {
-                    let labels = vec![("flag", flag.to_owned()), ("when", when.to_owned())];
-                    (labels, f64::from(bits >> bit & 1))
-                })
+        let mut flags = THROTTLED_FLAGS.into_iter().flat_map(|(bit, flag)| {
+            [(bit, "now"), (bit + 16, "since-power-on")].into_iter().filter_map(move |(bit, when)| {
+                let labels = vec![("flag", flag.to_owned()), ("when", when.to_owned())];
+                Some((labels, f64::from(u8::from(board.flag(bit)?))))
             })
         });
         let help = "The Raspberry Pi's under-voltage and throttling flags.";
@@ -397,7 +405,14 @@ mod tests {
     }
 
     fn whole_page() -> String {
-        page(&status(), &HostSensors { temperature_milli: Some(48_312), throttled: Some(0x5_0005) })
+        page(
+            &status(),
+            &HostSensors {
+                temperature_milli: Some(48_312),
+                throttled: Some(0x5_0005),
+                is_under_voltage: None,
+            },
+        )
     }
 
     #[test]
@@ -463,7 +478,8 @@ mod tests {
         let mut second = WorkerStatus { worker: 2, ..status.workers[0].clone() };
         second.functions[0].r#in = 4;
         status.workers.push(second);
-        let values = values(&status, &HostSensors { temperature_milli: Some(48_312), throttled: None });
+        let values =
+            values(&status, &HostSensors { temperature_milli: Some(48_312), ..HostSensors::default() });
         for (topic, value) in [
             ("fogfun_serving", 1.0),
             ("functions_in_total/shop/cart", 7.0),

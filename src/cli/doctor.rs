@@ -88,7 +88,7 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
     findings.push(judge::clock(clock::proven_wall_ms().is_some()));
     findings.push(judge::memory_groups(examine::has_memory_groups(), examine::command_line_file()));
     findings.push(judge::temperature(sensors.temperature_milli));
-    findings.push(judge::power(sensors.throttled));
+    findings.push(judge::power(&sensors));
     findings.push(judge::page_size(examine::page_bytes()));
     let connections = specification.as_ref().map_or(0, connections);
     findings.push(judge::descriptors(examine::descriptors_max(), connections));

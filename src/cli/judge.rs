@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::admin::metrics::THROTTLED_FLAGS;
+use crate::admin::metrics::{HostSensors, THROTTLED_FLAGS};
 use crate::admin::wording::with_data;
 use crate::admin::{Status, judgement};
 use crate::host::operator::examine::{Broker, Storage};
@@ -175,19 +175,20 @@ pub(super) fn temperature(milli: Option<i64>) -> Finding {
     }
 }
 
-pub(super) fn power(throttled: Option<u32>) -> Finding {
+pub(super) fn power(sensors: &HostSensors) -> Finding {
     let name = "power";
-    let Some(bits) = throttled else { return Finding::ok(name, "no sensor: not a Raspberry Pi") };
+    let Some(is_low) = sensors.flag(0) else { return Finding::ok(name, "no sensor") };
     let named = |from: u32| {
-        let set = THROTTLED_FLAGS.iter().filter(|(bit, _)| bits >> (bit + from) & 1 == 1);
+        let set = THROTTLED_FLAGS.iter().filter(|(bit, _)| sensors.flag(bit + from) == Some(true));
         set.map(|(_, flag)| *flag).collect::<Vec<_>>().join(", ")
     };
     let (now, since) = (named(0), named(16));
     let advice = "use the board's own power supply and a short cable; under-voltage corrupts SD cards";
     match (now.is_empty(), since.is_empty()) {
+        (true, true) if sensors.throttled.is_none() => Finding::ok(name, "no under-voltage now"),
         (true, true) => Finding::ok(name, "no under-voltage since power came on"),
         (true, false) => Finding::warn(name, format!("since power came on: {since}"), advice),
-        (false, _) if bits & 1 == 1 => Finding::fail(name, format!("now: {now}"), advice),
+        (false, _) if is_low => Finding::fail(name, format!("now: {now}"), advice),
         (false, _) => Finding::warn(name, format!("now: {now}"), advice),
     }
 }
@@ -316,6 +317,14 @@ mod tests {
 
     #[test]
     fn power_and_heat_are_judged_now_and_since() {
+        let of_hwmon =
+            |is_low| power(&HostSensors { is_under_voltage: Some(is_low), ..HostSensors::default() });
+        assert_eq!([false, true].map(|is_low| of_hwmon(is_low).verdict), [Good, Fail]);
+        assert_eq!(
+            [false, true].map(|is_low| of_hwmon(is_low).text),
+            ["no under-voltage now", "now: under-voltage"]
+        );
+        let power = |throttled| power(&HostSensors { throttled, ..HostSensors::default() });
         assert_eq!(power(Some(0)).verdict, Good);
         assert_eq!(power(None).verdict, Good);
         assert_eq!(power(Some(0x5_0000)).verdict, Warn);

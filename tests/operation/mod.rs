@@ -4,6 +4,7 @@ mod at_rest;
 mod busy_directory;
 mod page;
 mod released;
+mod service_files;
 mod snapshot;
 mod status_shape;
 mod watched;

@@ -2,12 +2,13 @@
 //!
 //! Each attempt resolves the name again, on its own thread, because DNS may take half a minute to fail.
 
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::CLUSTER_PORT;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::names;
 
 /// A name or address with a port. A name may resolve to several boards, including this one.
 #[derive(Debug)]
@@ -91,7 +92,7 @@ impl Peer {
         }
         let (host, port, inbox) = (self.host.clone(), self.port, Arc::clone(resolved));
         let body = move || {
-            let addresses = (host.as_str(), port).to_socket_addrs().map(Iterator::collect);
+            let addresses = names::resolve(&host, port);
             inbox.push(Resolved { peer, addresses: addresses.map_err(|error| error.to_string()) });
         };
         if let Err(error) = std::thread::Builder::new().name("resolver".to_owned()).spawn(body) {

@@ -2,7 +2,7 @@
 //! each with a share of the timeout.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -15,6 +15,7 @@ use smol::{Async, Timer};
 
 use super::stream::Stream;
 use super::tls;
+use crate::host::process::names;
 use crate::remote::url::Server;
 
 /// Connects to `server` within `time_max`, with TLS if `tls` yields a configuration.
@@ -53,10 +54,8 @@ async fn tcp(host: &str, port: u16, time_max: Duration) -> io::Result<Async<TcpS
         Ok(address) => vec![SocketAddr::new(address, port)],
         Err(_) => {
             let name = host.to_owned();
-            let resolved = smol::unblock(move || (name.as_str(), port).to_socket_addrs()).await;
-            resolved
-                .map_err(|error| io::Error::new(error.kind(), format!("host `{host}`: {error}")))?
-                .collect()
+            let resolved = smol::unblock(move || names::resolve(&name, port)).await;
+            resolved.map_err(|error| io::Error::new(error.kind(), format!("host `{host}`: {error}")))?
         }
     };
     if addresses.is_empty() {

@@ -1,4 +1,4 @@
-//! The process and its machine: clock, signals, log output, service manager, sensors, inboxes of threads.
+//! The process and its machine: clock, signals, log output, service manager, sensors, resolver, inboxes.
 
 pub mod allocator;
 pub(super) mod bell;
@@ -6,6 +6,7 @@ pub mod clock;
 pub mod failpoint;
 pub mod inbox;
 pub mod logger;
+pub(super) mod names;
 pub mod notify;
 pub mod sensors;
 pub mod signals;
