@@ -130,15 +130,22 @@ pub(super) struct Run {
     /// the port on which other boards reach this one (default: 7077)
     #[argh(option, default = "crate::host::cluster::CLUSTER_PORT")]
     pub(super) cluster_port: u16,
-    /// seconds until a board with an empty data directory may replace an unreachable one (default: 600)
-    #[argh(option, default = "600")]
+    /// time until a board with an empty data directory may replace an unreachable one (default: 10min)
+    #[argh(option, default = "600", from_str_fn(seconds))]
     pub(super) replace_after: u64,
-    /// seconds between comparisons of the boards' data; skipped if nothing changed (default: 600)
-    #[argh(option, default = "600")]
+    /// time between comparisons of the boards' data; skipped if nothing changed (default: 10min)
+    #[argh(option, default = "600", from_str_fn(seconds))]
     pub(super) compare_every: u64,
     /// exit with code 1 when another board takes over, instead of restarting as a standby
     #[argh(switch)]
     pub(super) exit_when_deposed: bool,
+}
+
+/// Parses a number of seconds, or a duration with its unit.
+fn seconds(text: &str) -> Result<u64, String> {
+    let of_duration = || crate::module::parse_duration(text).map(|duration| duration.as_secs());
+    let wrong = || "expected seconds, or a duration such as `10min` or `1h`".to_owned();
+    text.parse().ok().or_else(of_duration).ok_or_else(wrong)
 }
 
 /// Check a module file and a board profile without starting a node.

@@ -6,6 +6,8 @@ use crate::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter
 
 /// The most entries that `get` shows for one address.
 const ENTRIES_OF_ADDRESS_MAX: u32 = 10_000;
+const BUILTIN_NAMESPACE: &str = "io.statefun.types/";
+const BUILTIN_NAMES: [&str; 6] = ["bool", "int", "long", "float", "double", "string"];
 
 pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
     match command {
@@ -56,7 +58,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
 fn set(set: StateSet) -> Result<Exit, Failure> {
     let StateSet { function_type, id, name, value, value_type, data } = set;
     let typename = match value_type {
-        Some(typename) => typename,
+        Some(typename) => full_typename(typename)?,
         None => {
             let place = (function_type.clone(), id.clone(), name.clone());
             let get = AdminRequest::StateGet { function_type: place.0, id: place.1, name: place.2 };
@@ -78,6 +80,19 @@ fn set(set: StateSet) -> Result<Exit, Failure> {
         None => say(&format!("set to {shown}; there was none")),
     }
     Ok(Exit::Done)
+}
+
+/// Completes `long` to StateFun's name for it, and refuses a name that no function would read.
+fn full_typename(given: String) -> Result<String, Failure> {
+    let short = given.strip_prefix(BUILTIN_NAMESPACE).unwrap_or(&given);
+    if BUILTIN_NAMES.contains(&short) {
+        return Ok(format!("{BUILTIN_NAMESPACE}{short}"));
+    }
+    if short.contains('/') {
+        return Ok(given);
+    }
+    let known = BUILTIN_NAMES.join(", ");
+    Err(Failure(Exit::Usage, format!("--type {given}: expected {known}, or your own type as namespace/name")))
 }
 
 fn entries(reply: AdminReply) -> Result<Vec<StateEntry>, Failure> {

@@ -199,6 +199,8 @@ impl Report {
         let source_line = without_secrets(self.source.line(place.line));
         let source_line = source_line.chars().take(SOURCE_LINE_CHARACTERS_MAX).collect();
         let (message, help) = (without_url_password(&message), help.as_deref().map(without_url_password));
+        let message = shortened(&message);
+        let help = help.map(|help| help.split('\n').map(shortened).collect::<Vec<_>>().join("\n"));
         LoadError { severity, file: self.source.file.clone(), place, source_line, message, help }
     }
 
@@ -211,6 +213,16 @@ impl Report {
 /// Suggests one of the `known` names for `word`, or gives `remedy` if no name is known.
 pub(crate) fn help_or(word: &str, known: &[&str], remedy: &str) -> String {
     if known.is_empty() { remedy.to_owned() } else { super::suggest::help(word, known.iter().copied()) }
+}
+
+/// Leaves out the middle of a long text, which quotes a key or value.
+fn shortened(text: &str) -> String {
+    if text.len() <= 3 * KEPT_BYTES {
+        return text.to_owned();
+    }
+    let (head, tail) =
+        (text.floor_char_boundary(KEPT_BYTES), text.floor_char_boundary(text.len() - KEPT_BYTES));
+    format!("{} … ({} more bytes) … {}", &text[..head], tail - head, &text[tail..])
 }
 
 /// Sorts by position and removes duplicates.
@@ -259,3 +271,5 @@ fn starred(text: &str, range: std::ops::Range<usize>) -> String {
 
 /// Source lines in a report are truncated to this length.
 const SOURCE_LINE_CHARACTERS_MAX: usize = 200;
+/// The bytes that a long message keeps at each of its ends.
+const KEPT_BYTES: usize = 200;

@@ -243,7 +243,7 @@ impl Builder<'_> {
 
     fn begin(&mut self, collection: Collection, anchor: usize, place: Place) -> Result<(), GiveUp> {
         if MODULE_DEPTH_MAX <= self.open.len() {
-            self.report.add(place, format!("nested more than {MODULE_DEPTH_MAX} levels deep"), None);
+            too_deep(place, self.report);
             return Err(GiveUp);
         }
         let read_before = self.read;
@@ -369,9 +369,17 @@ fn key_of(node: Node, report: &mut Report) -> (Option<String>, Place) {
     }
 }
 
+fn too_deep(place: Place, report: &mut Report) {
+    report.add(place, format!("nested more than {MODULE_DEPTH_MAX} levels deep"), None);
+}
+
 fn syntax_error(text: &str, error: &ScanError, report: &mut Report) {
     let marker = error.marker();
     let place = Place { line: marker.line(), column: marker.col() + 1, length: 1 };
+    // The scanner reads brackets ahead of the events, and has a higher limit of its own.
+    if error.info().contains("recursion limit") {
+        return too_deep(place, report);
+    }
     let indented_by_tab = |line: &str| line.trim_start_matches(' ').starts_with('\t');
     let tab = text
         .lines()

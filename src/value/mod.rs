@@ -33,6 +33,7 @@ pub mod payload;
 #[doc(hidden)]
 pub mod protobuf;
 pub(crate) mod suggest;
+pub(crate) mod text;
 mod typed;
 
 pub use address::{Address, NameError, TypeName};

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::value::payload::Payload;
+use crate::value::text::without_bom;
 use crate::value::{Value, ValueError};
 
 /// A type that travels as JSON under a name of its own.
@@ -49,7 +50,9 @@ impl<T: JsonType> Value for Json<T> {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, ValueError> {
-        serde_json::from_slice(bytes).map(Self).map_err(|error| ValueError::malformed(T::TYPENAME, error))
+        serde_json::from_slice(without_bom(bytes))
+            .map(Self)
+            .map_err(|error| ValueError::malformed(T::TYPENAME, error))
     }
 }
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::files::{self, PageFile};
 use crate::admin::{AdminRequest, DeadLetterFilter, StateFilter};
 use crate::http::server::request::{Refusal, percent_decoded};
+use crate::value::text::without_bom;
 
 /// The default number of entries in a list.
 const ENTRIES: u32 = 50;
@@ -155,7 +156,7 @@ fn letters(body: &[u8]) -> Result<DeadLetterFilter, Refusal> {
 }
 
 fn object(body: &[u8]) -> Result<Value, Refusal> {
-    serde_json::from_slice(body).map_err(|error| bad(format!("the body is not JSON: {error}")))
+    serde_json::from_slice(without_bom(body)).map_err(|error| bad(format!("the body is not JSON: {error}")))
 }
 
 struct Query(BTreeMap<String, String>);

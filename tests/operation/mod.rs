@@ -3,6 +3,7 @@
 mod at_rest;
 mod busy_directory;
 mod page;
+mod refusals;
 mod released;
 mod service_files;
 mod snapshot;

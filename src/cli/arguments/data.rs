@@ -92,7 +92,7 @@ pub(crate) struct StateSet {
     /// the value as text; for a custom type, the text is stored unchanged
     #[argh(positional)]
     pub(crate) value: String,
-    /// the value's type (default: the type of the current value)
+    /// bool, int, long, float, double, string, or namespace/name (default: the type of the current value)
     #[argh(option, long = "type")]
     pub(crate) value_type: Option<String>,
     /// the data directory (default: data)

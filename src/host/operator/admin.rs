@@ -23,9 +23,25 @@ pub const QUESTION_BYTES_MAX: u64 = 1024 * 1024;
 pub const CLIENTS_MAX: usize = 16;
 /// How long a command waits for a reply. A change is answered once it is durable, and a disk may stall.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+/// Linux's limit on the path of a UNIX socket.
+const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 pub fn socket_path(data: &Path) -> PathBuf {
     data.join("admin.sock")
+}
+
+/// Returns the socket's path, unless Linux would refuse it.
+fn usable_socket_path(data: &Path) -> io::Result<PathBuf> {
+    let path = socket_path(data);
+    let excess = path.as_os_str().len().saturating_sub(SOCKET_PATH_BYTES_MAX);
+    if excess == 0 {
+        return Ok(path);
+    }
+    let text = format!(
+        "--data is {excess} bytes too long: the path of a socket has at most {SOCKET_PATH_BYTES_MAX} bytes. \
+         Give a shorter path, a relative one, or a symbolic link"
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
 /// Posts every request as an [`Event::Admin`]. Replaces a socket left by a killed process, which is safe
@@ -35,7 +51,7 @@ pub fn listen(
     executor: &Rc<LocalExecutor<'static>>,
     inbox: &Arc<Inbox<Event>>,
 ) -> io::Result<()> {
-    let path = socket_path(data);
+    let path = usable_socket_path(data)?;
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -101,7 +117,7 @@ pub fn open(
     question: &AdminRequest,
     answer_time_max: Duration,
 ) -> io::Result<Option<UnixStream>> {
-    let mut stream = match UnixStream::connect(socket_path(data)) {
+    let mut stream = match UnixStream::connect(usable_socket_path(data)?) {
         Ok(stream) => stream,
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
             return Ok(None);

@@ -99,7 +99,12 @@ impl Place {
 
     /// Prefixes an error with the path or URL.
     fn told<T>(&self, name: &str, done: Result<T, String>) -> Result<T, String> {
-        done.map_err(|error| format!("{}: {error}", self.show(name)))
+        done.map_err(|error| match self {
+            Self::Directory(directory) if directory.try_exists().is_ok_and(|exists| !exists) => {
+                format!("{}: no such directory; create it, or mount its disk", directory.display())
+            }
+            _ => format!("{}: {error}", self.show(name)),
+        })
     }
 }
 

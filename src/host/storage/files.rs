@@ -96,9 +96,10 @@ pub(crate) fn read_small(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads UTF-8 text with the bound of [`read_small`].
+/// Reads text in UTF-8, UTF-16 or Windows-1252, with the bound of [`read_small`].
 pub(crate) fn read_small_text(path: &Path) -> io::Result<String> {
-    io::read_to_string(&read_small(path)?[..])
+    let broken = || io::Error::new(io::ErrorKind::InvalidData, "the file is broken UTF-16; save it as UTF-8");
+    crate::value::text::decode(&read_small(path)?).ok_or_else(broken)
 }
 
 /// Random bytes from the kernel.

@@ -20,6 +20,7 @@ use crate::limits::MESSAGE_ID_BYTES_MAX;
 use crate::value::message::Headers;
 use crate::value::payload::Payload;
 use crate::value::suggest;
+use crate::value::text::without_bom;
 use crate::value::{Address, TypeName};
 use crate::value::{TypedValue, Value};
 
@@ -280,8 +281,9 @@ impl BodyType {
                 Ok(text) => Ok(text.into()),
                 Err(error) => Err(wrong(format!("the body is not UTF-8: {error}"))),
             },
-            Self::Json(typename) => match serde_json::from_slice::<serde::de::IgnoredAny>(&body) {
-                Ok(_) => Ok(TypedValue::new(typename, Payload::from(body))),
+            Self::Json(typename) => match serde_json::from_slice::<serde::de::IgnoredAny>(without_bom(&body))
+            {
+                Ok(_) => Ok(TypedValue::new(typename, Payload::from(body.slice_ref(without_bom(&body))))),
                 Err(error) => Err(wrong(format!("the body is not JSON: {error}"))),
             },
             Self::Bytes(typename) => Ok(TypedValue::new(typename, Payload::from(body))),

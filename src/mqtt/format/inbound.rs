@@ -13,6 +13,7 @@ use crate::mqtt::config::{Format, IdPart, IdSource, MessageIdSource, Qos, Scope,
 use crate::mqtt::session::ReceivedPublish;
 use crate::value::TypeName;
 use crate::value::message::{Headers, IngressRecord};
+use crate::value::text::without_bom;
 use crate::value::{TypedValue, Value};
 
 /// A record, with the message id that identifies repeats of it.
@@ -37,6 +38,8 @@ pub fn record_of(
             bytes_max: VALUE_BYTES_MAX,
         });
     }
+    let unmarked = unmarked_json(subscription, publish);
+    let publish = unmarked.as_ref().unwrap_or(publish);
     let mended = mended_json(subscription, publish)?;
     let publish = mended.as_ref().unwrap_or(publish);
     let source = Source::new(subscription, publish)?;
@@ -58,6 +61,13 @@ pub fn record_of(
         },
         message_id,
     })
+}
+
+/// Returns a copy without the byte order mark, if the payload is JSON and has one.
+fn unmarked_json(subscription: &Subscription, publish: &ReceivedPublish) -> Option<ReceivedPublish> {
+    let json = without_bom(&publish.payload);
+    (subscription.format == Format::Json && json.len() < publish.payload.len())
+        .then(|| ReceivedPublish { payload: json.to_vec().into(), ..publish.clone() })
 }
 
 /// Validates a JSON payload. Returns a corrected copy if it is valid only with `null` for `nan` and `inf`.
@@ -141,8 +151,11 @@ impl<'a> Source<'a> {
         let points = |source: &IdSource| matches!(source, IdSource::JsonPointer(_));
         let wanted = points(&subscription.id)
             || subscription.message_id.as_ref().is_some_and(|message_id| points(&message_id.source));
-        let json =
-            if wanted { Some(serde_json::from_slice(&publish.payload).map_err(not_json)?) } else { None };
+        let json = if wanted {
+            Some(serde_json::from_slice(without_bom(&publish.payload)).map_err(not_json)?)
+        } else {
+            None
+        };
         Ok(Self { subscription, publish, json })
     }
 

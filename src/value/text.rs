@@ -1,0 +1,56 @@
+//! Reads text as editors and shells on Windows write it.
+
+/// Removes the byte order mark of UTF-8.
+pub(crate) fn without_bom(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+}
+
+/// Decodes UTF-16 or UTF-8, and takes bytes that are not UTF-8 for Windows-1252. Returns `None` for broken
+/// UTF-16.
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        // Without a mark, YAML tells the encoding by the first character, which is ASCII.
+        [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
+        [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
+        _ => {
+            let characters = without_bom(bytes).utf8_chunks().flat_map(|chunk| {
+                chunk.valid().chars().chain(chunk.invalid().iter().copied().map(windows_1252))
+            });
+            Some(characters.collect())
+        }
+    }
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (pairs, []) = bytes.as_chunks() else { return None };
+    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
+}
+
+fn windows_1252(byte: u8) -> char {
+    /// The bytes from 0x80 on in which Windows-1252 differs from Unicode.
+    const DIFFERING: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+    byte.checked_sub(0x80).and_then(|at| DIFFERING.chars().nth(at.into())).unwrap_or(byte.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "a: 21 °C, 3 € Ÿ";
+
+    #[test]
+    fn every_encoding_gives_the_same_text() {
+        for text in [TEXT.to_owned(), format!("\u{feff}{TEXT}")] {
+            assert_eq!(decode(text.as_bytes()).unwrap(), TEXT);
+            for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
+                let bytes: Vec<u8> = text.encode_utf16().flat_map(bytes_of).collect();
+                assert_eq!(decode(&bytes).unwrap(), TEXT);
+                assert_eq!(decode(&bytes[..bytes.len() - 1]), None);
+            }
+        }
+        assert_eq!(decode(b"a: 21 \xb0C, 3 \x80 \x9f").unwrap(), TEXT);
+        assert_eq!(decode(b"a: 21 \xc2\xb0C, 3 \x80 \x9f").unwrap(), TEXT, "two editors have written it");
+    }
+}
