@@ -1,8 +1,8 @@
 //! Compares the cost of three boards with one, and measures the output gap when a board fails.
 //! `-- --picture FILE` draws the moment at which the active board's process is killed.
 //!
-//! Boards, network and disks are those of `tests/boards/cuts.rs`, on this machine. The load is that of `end_to_end`,
-//! with QoS 2 both ways. Needs root.
+//! Boards, network and disks are those of `tests/boards/cuts.rs`, on this machine. The load is that of
+//! `end_to_end`, with QoS 2 both ways. Needs root.
 
 #![allow(
     clippy::unwrap_used,

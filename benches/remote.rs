@@ -33,7 +33,7 @@ use fogfun::remote::request::encode_request;
 use fogfun::sim::endpoint::Endpoint;
 use fogfun::state::value::{Envelope, StateValue};
 use fogfun::{Address, Context, FunctionError, MqttRecord, PersistedValue, TypeName, TypedValue, Value};
-use rig::fetched::{Server, with_packages};
+use rig::fetched::{Server, python_sdk};
 use rig::mosquitto::{Mosquitto, Tuning};
 use rig::wire::Qos;
 use support::load::Load;
@@ -150,7 +150,7 @@ fn throughput(name: &str, port: u16, runs: usize) {
 
 /// Alternates the two ways to serve one Python function, so that both meet the same background load.
 fn socket_beside_http(runs: usize) {
-    let python = with_packages("sdk-python", "statefun", &["apache-flink-statefun==3.3.0", "protobuf<4"]);
+    let python = python_sdk();
     let python = &*Box::leak(python.expect("the Python SDK can be installed").into_boxed_path());
     let mut command = Command::new(python);
     command.arg(FUNCTIONS);

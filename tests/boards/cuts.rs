@@ -9,8 +9,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::support;
@@ -39,9 +39,6 @@ fn whatever_happens_while_all_boards_compute_every_record_counts_once() {
 }
 
 fn every_record_counts_once(compute: &str) {
-    // Two racks at a time would slow each other down.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _poisoned_or_not = ONE_AT_A_TIME.lock();
     let Some(mut rack) = Rack::build() else { return };
     rack.boards.iter_mut().for_each(|board| board.add_arguments(&["--compute", compute]));
     rack.start();

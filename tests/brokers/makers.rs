@@ -3,7 +3,7 @@
 //! Each real broker runs with a publisher, a node and a subscriber. While records flow, node and broker are
 //! killed and restarted, alternately and together. Every record must then have been counted and delivered as
 //! often as the broker's QoS promises. The tests fetch the brokers from their registries. `.ci/nightly` runs
-//! them: `cargo test --test brokers -- --ignored --nocapture`.
+//! them: `.ci/nightly brokers`.
 
 mod kinds;
 mod process;

@@ -127,11 +127,9 @@ fn repeats_are_told_by_message_id_alone() {
 
 /// Creates a fake node that runs this shell script.
 fn pretender(script: &str) -> (tempfile::TempDir, Node) {
-    use std::os::unix::fs::PermissionsExt as _;
     let directory = support::scratch("pretender");
     let binary = directory.path().join("pretender");
-    std::fs::write(&binary, format!("#!/bin/sh\n{script}\n")).unwrap();
-    std::fs::set_permissions(&binary, std::fs::Permissions::from_mode(0o755)).unwrap();
+    support::write_script(&binary, &format!("#!/bin/sh\n{script}\n"));
     let node = Node::new(&binary, "", &[]);
     (directory, node)
 }

@@ -343,7 +343,6 @@ fn a_clock_that_jumps_two_weeks_between_starts_brings_no_delayed_message_forward
 
 /// Writes a script that runs the node with its boot clock set ahead. Killing the script kills the node.
 fn write_shifted(path: &Path, binary: &Path) -> Option<()> {
-    use std::os::unix::fs::PermissionsExt as _;
     let tried = Command::new("unshare").args(["--time", "--boottime", "60", "--fork", "true"]).output();
     if !tried.is_ok_and(|output| output.status.success()) {
         skipped("a clock that jumps needs the permission to make a time namespace");
@@ -353,8 +352,7 @@ fn write_shifted(path: &Path, binary: &Path) -> Option<()> {
         "#!/bin/sh\nexec unshare --time --boottime \"${{FOGFUN_TEST_AHEAD:-0}}\" --fork --kill-child=KILL -- {} \"$@\"\n",
         binary.display()
     );
-    std::fs::write(path, script).unwrap();
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    crate::support::write_script(path, &script);
     Some(())
 }
 

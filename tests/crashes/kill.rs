@@ -7,8 +7,8 @@
 //! kills; `SEED` repeats a run's choice of kills.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::support::books;
@@ -107,11 +107,7 @@ fn message_ids_make_quality_1_count_once() {
     });
 }
 
-/// One at a time: two cores are shared by the broker, the clients and the node.
-static ALONE: Mutex<()> = Mutex::new(());
-
 fn run(case: Case) {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(mut broker) = Mosquitto::start(Tuning::Tuned) else {
         return;
     };

@@ -347,7 +347,6 @@ fn counts_listed(node: &Node) -> Vec<(String, u64)> {
 
 /// Writes a script that runs the node under strace. The tracer detaches, so the node keeps the process id.
 fn traced(directory: &Path) -> PathBuf {
-    use std::os::unix::fs::PermissionsExt as _;
     let path = directory.join("traced");
     let binary = node::example("counting");
     let script = format!(
@@ -355,8 +354,7 @@ fn traced(directory: &Path) -> PathBuf {
         trace::CALLS,
         binary.display()
     );
-    std::fs::write(&path, script).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    crate::support::write_script(&path, &script);
     path
 }
 

@@ -9,13 +9,12 @@ use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support;
-use crate::support::fetched::{is_there, kept, ran, with_packages};
+use crate::support::fetched::{is_there, javascript_sdk, kept, python_sdk};
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
@@ -151,17 +150,10 @@ fn a_missing_python_module_comes_with_a_remedy() {
 
 #[test]
 fn the_javascript_application_runs_and_passes_its_test() {
-    let sdk = kept("sdk-javascript");
-    let installed = match sdk.join("node_modules/apache-flink-statefun").is_dir() {
-        true => Ok(()),
-        false => ran(Command::new("npm")
-            .args(["install", "--no-save", "apache-flink-statefun@3.3.0", "--prefix"])
-            .arg(&sdk)),
-    };
-    let Some(()) = is_there("the javascript SDK", installed) else { return };
+    let Some(modules) = is_there("the javascript SDK", javascript_sdk()) else { return };
     let mut user = User::new();
     user.create("--javascript");
-    std::os::unix::fs::symlink(sdk.join("node_modules"), user.directory.join("node_modules")).unwrap();
+    std::os::unix::fs::symlink(modules, user.directory.join("node_modules")).unwrap();
     user.run("node --test").unwrap();
     user.start();
     user.enter(r#"app/a/temperature {"temperature": 21.5}"#);
@@ -233,10 +225,7 @@ impl User {
 
     /// Installs FogFun as pipx does: binary and module in a virtual environment, and a link on `PATH`.
     fn with_python() -> Option<Self> {
-        static SDK: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-        let fetch =
-            || with_packages("sdk-python", "statefun", &["apache-flink-statefun==3.3.0", "protobuf<4"]);
-        let python = is_there("the python SDK", SDK.get_or_init(fetch).clone())?;
+        let python = is_there("the python SDK", python_sdk())?;
         let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("cross/python");
         let user = Self::new();
         user.run(&format!(

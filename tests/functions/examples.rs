@@ -8,8 +8,8 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::{Mutex, PoisonError};
 
+use crate::support::fetched::{javascript_sdk, python_sdk};
 use crate::support::mosquitto::free_port;
 use crate::support::skipped::skipped;
 use crate::support::{node, wait_until};
@@ -46,7 +46,7 @@ fn every_ride_ends_once_with_a_driver_of_its_own() {
 
 #[test]
 fn an_exception_of_python_functions_is_answered_with_its_reason() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _sdk = python_sdk();
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new("bash");
     command
@@ -78,9 +78,6 @@ fn an_exception_of_python_functions_is_answered_with_its_reason() {
     }
 }
 
-/// One at a time: two cores are shared by the broker, the clients, the node and the functions.
-static ALONE: Mutex<()> = Mutex::new(());
-
 /// What the example's node runs.
 enum Application {
     /// A program of the example's own.
@@ -94,7 +91,6 @@ const MISSING: i32 = 77;
 
 /// Runs an example. Reports a skip and returns `None` if a required program is missing.
 fn run(name: &str, application: Application, environment: &[(&str, &str)]) -> Option<Output> {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new(root.join("examples").join(name).join("run"));
     command.envs(environment.iter().copied());
@@ -103,6 +99,8 @@ fn run(name: &str, application: Application, environment: &[(&str, &str)]) -> Op
             command.env("FOGFUN_EXAMPLES", node::example(name).parent().unwrap());
         }
         Application::Remote => {
+            // Fetched here, in turn with the other tests. The script reports what is still missing.
+            let _sdks = (python_sdk(), javascript_sdk());
             command.env("FOGFUN", env!("CARGO_BIN_EXE_fogfun"));
         }
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use crate::support::fetched::{is_there, with_packages};
+use crate::support::fetched::{is_there, python_sdk};
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{self, Node};
 use crate::support::publisher::{Pace, ToPublish, publish};
@@ -144,8 +144,7 @@ fn the_python_module_passes_its_own_tests() {
 }
 
 fn python() -> Option<PathBuf> {
-    let packages = ["apache-flink-statefun==3.3.0", "protobuf<4"];
-    is_there("the python SDK", with_packages("sdk-python", "statefun", &packages))
+    is_there("the python SDK", python_sdk())
 }
 
 /// A broker, and a node whose module names a program.

@@ -1,6 +1,6 @@
 //! Promise: functions written with a StateFun 3.3 SDK run unmodified and exactly once, despite kills.
 //!
-//! The published SDKs, fetched from their registries, serve the same two functions (`tests/functions/sdks/<language>`).
+//! The published SDKs, fetched from their registries, serve the same two functions (`sdks/<language>`).
 //! These use two expiring states, messages to another type and id, delayed and cancelled messages, and Kafka
 //! and generic egresses. Node and function process are killed at random while records flow. Afterwards every
 //! count and the order of all results must be correct.
@@ -10,10 +10,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::support::fetched::{Server, is_there, kept, ran, with_packages};
+use crate::support::fetched::{Server, is_there, javascript_sdk, kept, python_sdk, ran};
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{self, Node};
 use crate::support::publisher::{Pace, ToPublish, publish};
@@ -51,15 +50,11 @@ fn run_nightly(language: &str, prepare: fn() -> Result<Server, String>) {
     }
 }
 
-/// One at a time: two cores are shared by the broker, the clients, the node and the functions.
-static ALONE: Mutex<()> = Mutex::new(());
-
 /// Ids, and records for each.
 const IDS: u64 = 30;
 const RECORDS: u64 = 60;
 
 fn run(language: &str, prepare: fn() -> Result<Server, String>) {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else {
         return;
     };
@@ -196,24 +191,15 @@ fn int_in(answer: &serde_json::Value) -> Option<u64> {
 }
 
 fn python() -> Result<Server, String> {
-    let interpreter =
-        with_packages("sdk-python", "statefun", &["apache-flink-statefun==3.3.0", "protobuf<4"])?;
-    let mut command = Command::new(interpreter);
+    let mut command = Command::new(python_sdk()?);
     command.arg(sources("python").join("functions.py"));
     Ok(Server::new(command))
 }
 
 fn javascript() -> Result<Server, String> {
-    let directory = kept("sdk-javascript");
     let node = program("node").or_else(|| program("nodejs")).ok_or("nodejs is not installed")?;
-    if !directory.join("node_modules/apache-flink-statefun").is_dir() {
-        let npm = program("npm").ok_or("npm is not installed")?;
-        std::fs::create_dir_all(&directory).map_err(|error| error.to_string())?;
-        let arguments = ["install", "--silent", "--no-save", "--prefix"];
-        ran(Command::new(npm).args(arguments).arg(&directory).arg("apache-flink-statefun@3.3.0"))?;
-    }
     let mut command = Command::new(node);
-    command.env("NODE_PATH", directory.join("node_modules"));
+    command.env("NODE_PATH", javascript_sdk()?);
     command.arg(sources("javascript").join("functions.js"));
     Ok(Server::new(command))
 }

@@ -112,9 +112,8 @@ fn what_an_administrator_does_stays_the_owners() {
 fn write_as_owner(path: &Path) -> bool {
     let owner = format!("setpriv --reuid {OWNER} --regid {OWNER} --clear-groups");
     let copy = path.with_extension("binary");
-    std::fs::copy(BINARY, &copy).unwrap();
-    std::fs::write(path, format!("#!/bin/sh\nexec {owner} {} \"$@\"\n", copy.display())).unwrap();
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    assert!(Command::new("cp").arg(BINARY).arg(&copy).status().unwrap().success());
+    crate::support::write_script(path, &format!("#!/bin/sh\nexec {owner} {} \"$@\"\n", copy.display()));
     let tried = Command::new("sh").arg("-c").arg(format!("{owner} true")).output().unwrap();
     if !tried.status.success() {
         support::skipped::skipped("a node of another user needs root and setpriv");

@@ -26,7 +26,8 @@
 )]
 
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 pub mod boards;
@@ -70,6 +71,15 @@ pub fn nightly() -> bool {
 /// Creates a temporary directory whose path is short enough for a UNIX socket.
 pub fn scratch(name: &str) -> tempfile::TempDir {
     tempfile::Builder::new().prefix(&format!("fogfun-{name}-")).tempdir().unwrap()
+}
+
+/// Writes an executable script.
+///
+/// A child process writes it. A file that this process opened would stay open in the children that other
+/// tests are starting, and could not be executed until they have all started: `Text file busy`.
+pub fn write_script(path: &Path, text: &str) {
+    let write = r#"printf %s "$1" >"$0" && chmod 755 "$0""#;
+    assert!(Command::new("sh").args(["-c", write]).arg(path).arg(text).status().unwrap().success());
 }
 
 /// The program's path if it is installed where Debian puts it or on `PATH`.
