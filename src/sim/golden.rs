@@ -4,7 +4,7 @@
 //! changes exactly when the state machines produce other outputs, in order, number or content. So it detects
 //! a refactoring that changes behaviour, and a build whose runs differ from those of other builds.
 //!
-//! After an intended change, `cargo test --test determinism` prints the new table: review the commit, then
+//! After an intended change, `cargo test --test inputs seed` prints the new table: review the commit, then
 //! paste the table here. Library tests cannot check it, because they are built with smaller
 //! [`limits`](crate::limits).
 
