@@ -198,7 +198,7 @@ fn what_is_too_large_or_too_deep_is_refused() {
     let deep = format!("{}{}", "[".repeat(MODULE_DEPTH_MAX + 1), "]".repeat(MODULE_DEPTH_MAX + 1));
     assert!(parse(&deep).unwrap_err().starts_with("module.yaml:1:33: nested more than 32 levels deep"));
     // At this depth the scanner's own limit applies first.
-    assert!(parse(&"[".repeat(100_000)).unwrap_err().contains("recursion limit exceeded"));
+    assert!(parse(&"[".repeat(100_000)).unwrap_err().contains("nested more than 32 levels deep"));
     let laughs = "a: &a [x,x,x,x,x,x,x,x,x,x]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a,*a,*a]\nc: &c [*b,*b,*b,*b,*b,*b,*b,*b,*b,*b]\n\
                   d: &d [*c,*c,*c,*c,*c,*c,*c,*c,*c,*c]\ne: [*d,*d,*d,*d,*d,*d,*d,*d,*d,*d]\n";
     assert!(parse(laughs).unwrap_err().contains("more than 100000 values, aliases counted as often as used"));
