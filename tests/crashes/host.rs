@@ -15,8 +15,8 @@ use crate::support::trouble::{Rig, message, script, session_in, sessions};
 use crate::support::wait_until;
 use crate::support::wire::{self, Publish, Qos, Received, Version};
 
-/// A board file with fast retries and a short timeout for invocations.
-const HASTY: &str = "attempts_max = 3\nretry_first_ms = 10\nretry_max_ms = 20\ninvocation_max_ms = 500\n";
+/// A board file with fast retries.
+const HASTY: &str = "attempts_max = 3\nretry_first_ms = 10\nretry_max_ms = 20\n";
 
 fn joined(publishing: std::thread::JoinHandle<Published>) -> Published {
     publishing.join().unwrap()
@@ -113,7 +113,7 @@ fn a_first_try_that_only_fails_acquits_no_killer() {
 
 #[test]
 fn an_endless_loop_is_a_dead_letter_after_three_deaths() {
-    let Some(mut rig) = Rig::start(HASTY) else { return };
+    let Some(mut rig) = Rig::start(&format!("{HASTY}invocation_max_ms = 500\n")) else { return };
     rig.send(&[("a", "loop"), ("b", "1")]);
     rig.survive_aborts(3);
     rig.wait_records("b", &["1 1"]);
