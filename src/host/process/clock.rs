@@ -90,8 +90,10 @@ pub fn utc(wall_ms: u64) -> String {
     format!("{year:04}{month:02}{tm_mday:02}T{tm_hour:02}{tm_min:02}{tm_sec:02}Z")
 }
 
+#[cfg_attr(target_env = "musl", allow(deprecated, reason = "any width of `time_t` will do"))]
 type IntoParts = unsafe extern "C" fn(*const libc::time_t, *mut libc::tm) -> *mut libc::tm;
 
+#[cfg_attr(target_env = "musl", allow(deprecated, reason = "any width of `time_t` will do"))]
 #[expect(unsafe_code, reason = "std and rustix know no calendar")]
 fn parts(wall_ms: u64, into_parts: IntoParts) -> libc::tm {
     let seconds = libc::time_t::try_from(wall_ms / 1000).unwrap_or(libc::time_t::MAX);
