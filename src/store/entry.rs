@@ -13,7 +13,7 @@
 //!     zeros up to the next multiple of 8
 //! ```
 //! A *ballot* has this layout but is not an entry: it carries the number of the next entry, the ballot's
-//! term, and the vote (u64 LE) as payload.
+//! term, and the vote (u64 LE) as payload. More payload may follow the vote.
 //!
 //! A frame's payload is its head in postcard (view, epoch, runtime ms, proven pair), followed by its sections
 //! ([`frame`](crate::state::frame)). Session entries are encoded like a frame's records, without sections.
@@ -274,9 +274,9 @@ pub(super) fn encode_entries(
     number
 }
 
-/// Appends a ballot after the entry `synced`.
-pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: Ballot) {
-    let payload = &ballot.vote.to_le_bytes();
+/// Appends a ballot after the entry `synced`. The bytes of `more` follow the vote.
+pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: Ballot, more: &[u8]) {
+    let payload = &[&ballot.vote.to_le_bytes(), more].concat();
     let stored = Stored { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
     encode_one(out, stored, random, Compression::None);
 }

@@ -18,8 +18,7 @@ use std::io;
 use crate::limits::{APPEND_BUFFER_KEPT_BYTES, ZERO_AHEAD_BYTES};
 
 use super::entry::{encode_ballot, encode_entries};
-use super::manifest::FORMAT;
-use super::segment::{PAGE_BYTES, Segment, SegmentHeader, log_name, spare_name};
+use super::segment::{FORMAT, PAGE_BYTES, Segment, SegmentHeader, log_name, spare_name};
 use super::{Ballot, Disk, Entry, StoreLimits};
 
 pub(super) struct Log<D: Disk> {
@@ -86,7 +85,7 @@ impl<D: Disk> Log<D> {
         };
         self.buffer.clear();
         if is_new_ballot {
-            encode_ballot(&mut self.buffer, active.segment.random, follows, ballot);
+            encode_ballot(&mut self.buffer, active.segment.random, follows, ballot, &[]);
         }
         let last = encode_entries(
             &mut self.buffer,

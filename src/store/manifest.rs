@@ -1,23 +1,28 @@
-//! The manifest of a data directory: a small file that is written before the first segment and seldom again.
+//! The manifest of a data directory: a small file that is written at the first start and at a clean stop.
 //!
 //! ```text
 //! sealed ("FOGFUNMF"), CBOR map
 //!   0 format (1) │ 1 identity │ 2 key groups │ 3 hash name │ 4 ready
 //!   5 degraded { 0 first epoch │ 1 last epoch │ 2 text }
 //!   6 damaged: what an audit found wrong with the base
+//!   8 stopped { 0 entry │ 1 epoch │ 2 view │ 3 runtime ms │ 4 proven pair │ 5 folded entry │ 6 digest }
+//!   9 lacks: a loss that left no trace in log or base
+//! the same once more, in the next block of 4 KiB
 //! ```
 //! The store writes `manifest.new`, syncs it, renames it to `manifest-` plus the next number, syncs the
 //! directory, and removes the previous manifest. The highest number counts. The second manifest sets `ready`
 //! once the first segment is durable, so a directory that is ready and has no log has lost it.
+//!
+//! If neither copy can be read, the segments' headers supply the identity.
 
 use std::io;
 
 use crate::limits::KEY_GROUPS;
-use crate::state::epoch::Epoch;
+use crate::state::epoch::{Epoch, TimeStamp};
 
 use super::sealed::{seal, unseal};
-use super::segment::{MANIFEST_NEW, Name};
-use super::{Disk, OpenError};
+use super::segment::{FORMAT, Listing, MANIFEST_NEW, Name, PAGE_BYTES, SegmentBytes, SegmentHeader};
+use super::{Disk, Mark, OpenError};
 
 /// Epochs that were committed and that the storage lost.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
@@ -53,6 +58,50 @@ impl Degraded {
     }
 }
 
+/// Where log and base of a single board ended at its last clean stop. The log alone cannot tell a lost end
+/// from one that was never written.
+#[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
+#[cbor(map)]
+pub(super) struct Stopped {
+    #[n(0)]
+    entry: u64,
+    #[n(1)]
+    epoch: u64,
+    #[n(2)]
+    view: u64,
+    #[n(3)]
+    runtime_ms: u64,
+    #[n(4)]
+    proven: Option<(u64, u64)>,
+    /// The entry of the base's mark.
+    #[n(5)]
+    pub(super) folded: u64,
+    /// The base's digest, which stands in for the base's own sums if storage loses them.
+    #[n(6)]
+    pub(super) digest: u64,
+}
+
+impl Stopped {
+    pub(super) fn new(synced: &Mark, folded: u64, digest: u64) -> Self {
+        let Mark { entry, epoch, view, time: TimeStamp { runtime_ms, proven }, .. } = *synced;
+        Self { entry, epoch: epoch.0, view, runtime_ms, proven, folded, digest }
+    }
+
+    /// The end of the log.
+    pub(super) fn synced(&self) -> Mark {
+        let time = TimeStamp { runtime_ms: self.runtime_ms, proven: self.proven };
+        Mark { entry: self.entry, epoch: Epoch(self.epoch), view: self.view, time, ..Mark::default() }
+    }
+
+    /// The loss of a log that ends at `last` now.
+    pub(super) fn lost_behind(&self, last: &Mark) -> Option<Degraded> {
+        let (found, synced) = (last.entry, self.entry);
+        let text =
+            format!("the log ends at entry {found}, and ended at entry {synced} when the node stopped");
+        (found < synced).then(|| Degraded::new(last.epoch.next(), Epoch(self.epoch), text))
+    }
+}
+
 #[derive(minicbor::Encode, minicbor::Decode, Clone, Default, PartialEq, Eq, Debug)]
 #[cbor(map)]
 pub(super) struct Manifest {
@@ -70,6 +119,10 @@ pub(super) struct Manifest {
     pub(super) degraded: Option<Degraded>,
     #[n(6)]
     pub(super) damaged: Option<String>,
+    #[n(8)]
+    pub(super) stopped: Option<Stopped>,
+    #[n(9)]
+    pub(super) lacks: Option<String>,
 }
 
 impl Manifest {
@@ -77,30 +130,48 @@ impl Manifest {
         Self { format: FORMAT, identity, key_groups: KEY_GROUPS, hash: HASH.to_owned(), ..Self::default() }
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(128);
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
         seal(&mut out, MAGIC, self);
+        let length = out.len();
+        out.resize(length.next_multiple_of(PAGE_BYTES), 0);
+        out.extend_from_within(..length);
         out
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        unseal(bytes, MAGIC)
+    /// Reads the directory's manifest, or rebuilds it. Also returns whether the file has two intact copies.
+    pub(super) fn load<D: Disk>(disk: &mut D, listing: &Listing) -> Result<(Self, bool), OpenError> {
+        let Some(&number) = listing.manifests.last() else {
+            return Ok((Self::rebuild(disk, listing)?.ok_or(OpenError::ManifestLost)?, false));
+        };
+        let mut file = SegmentBytes::default();
+        file.read(disk, &manifest_name(number))?;
+        let places = (0..file.bytes.len()).step_by(PAGE_BYTES);
+        let mut copies = places.filter_map(|place| unseal::<Self>(&file.bytes[place..], MAGIC));
+        let Some(manifest) = copies.next() else {
+            return Ok((Self::rebuild(disk, listing)?.ok_or(OpenError::ManifestDamaged)?, false));
+        };
+        let is_whole = copies.next().as_ref() == Some(&manifest);
+        Ok((manifest.understood()?, is_whole))
     }
 
-    pub(super) fn load<D: Disk>(disk: &mut D, number: u64) -> Result<Self, OpenError> {
-        let mut file = disk.open(&manifest_name(number))?;
-        let length = disk.length(&mut file)?.min(MANIFEST_BYTES_MAX);
-        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-        disk.read(&mut file, 0, &mut bytes)?;
-        let manifest = Self::decode(&bytes).ok_or(OpenError::ManifestDamaged)?;
-        if manifest.format != FORMAT || manifest.key_groups != KEY_GROUPS || manifest.hash != HASH {
-            return Err(OpenError::Incompatible {
-                format: manifest.format,
-                key_groups: manifest.key_groups,
-                hash: manifest.hash,
-            });
+    /// Makes a manifest from the newest segment whose header can be read.
+    fn rebuild<D: Disk>(disk: &mut D, listing: &Listing) -> Result<Option<Self>, OpenError> {
+        for &number in listing.logs.iter().rev() {
+            if let Some(SegmentHeader { format, identity, .. }) = SegmentHeader::read(disk, number)? {
+                let lacks = Some(REBUILT.to_owned());
+                return Self { format, ready: true, lacks, ..Self::new(identity) }.understood().map(Some);
+            }
         }
-        Ok(manifest)
+        Ok(None)
+    }
+
+    fn understood(self) -> Result<Self, OpenError> {
+        if self.format != FORMAT || self.key_groups != KEY_GROUPS || self.hash != HASH {
+            let Self { format, key_groups, hash, .. } = self;
+            return Err(OpenError::Incompatible { format, key_groups, hash });
+        }
+        Ok(self)
     }
 
     /// Durably saves this as the directory's manifest `number`.
@@ -134,9 +205,7 @@ pub(super) fn manifest_name(number: u64) -> String {
 }
 
 const MAGIC: [u8; 8] = *b"FOGFUNMF";
-/// The format of manifest, segments and entries, together.
-pub(super) const FORMAT: u32 = 1;
 /// How an id becomes a key group.
 const HASH: &str = "xxh3-64";
-/// The most that is read of a manifest file; far more than any manifest needs.
-const MANIFEST_BYTES_MAX: u64 = 64 * 1024;
+const REBUILT: &str = "the manifest could not be read and was rebuilt; it holds no state, but the record of \
+    an earlier loss may be gone";

@@ -55,9 +55,7 @@ pub(super) fn scan<D: Disk>(
     let mut buffer = SegmentBytes::default();
     let mut headers = Vec::with_capacity(numbers.len());
     for &number in numbers {
-        buffer.read_header(disk, &log_name(number))?;
-        let header = SegmentHeader::decode(&buffer.bytes);
-        headers.push((number, header.filter(|header| header.number == number)));
+        headers.push((number, SegmentHeader::read(disk, number)?));
     }
     let has_mark = mark.is_some();
     let mut walk = Walk::new(mark.unwrap_or_default());
@@ -134,7 +132,7 @@ impl Walk {
         self.next = self.next.max(last + 1);
     }
 
-    /// Records a segment of which neither copy of the header can be read. This is never a torn end, because
+    /// Records a segment of which no copy of the header can be read. This is never a torn end, because
     /// the header was synced before the file became a segment.
     fn unreadable_segment(&mut self, number: u64, limit: u64) {
         // Treated as empty, the segment is released at once or by the first fold.

@@ -3,7 +3,8 @@
 //! ```text
 //!    0  header, sealed ("FOGFUNLG", CBOR below), zeros behind it
 //! 2048  the same once more: one damaged sector does not cost a segment
-//! 4096  entries
+//! 4096  a ballot that repeats the header: one damaged block does not cost a segment either
+//! 4160  entries
 //!
 //! CBOR map   0 format (1) │ 1 segment number │ 2 random number │ 3 the entry it follows
 //!            4 identity of the data directory │ 5 ballot [term, vote], if the board has ever voted
@@ -20,10 +21,13 @@ use std::ops::Range;
 
 use crate::limits::READ_ATTEMPTS_MAX;
 
+use super::entry::{ENTRY_HEADER_BYTES, Stored, encode_ballot};
 use super::sealed::{seal, unseal};
 use super::{Ballot, Disk};
 
-/// The offset of the first entry. The header has its own page, so that no append writes to its sectors.
+/// The format of manifest, segments and entries, together.
+pub(super) const FORMAT: u32 = 1;
+/// The offset of the first entry or ballot. The header has its own page, so that no append writes to it.
 pub(super) const SEGMENT_HEADER_BYTES: usize = 4096;
 
 #[derive(minicbor::Encode, minicbor::Decode, Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,11 +54,41 @@ impl SegmentHeader {
         assert!(out.len() - start <= COPY_OFFSET, "a header fits its half of the page");
         out.resize(start + COPY_OFFSET, 0);
         out.extend_from_within(start..start + COPY_OFFSET);
+        let more = [self.number.to_le_bytes(), self.identity.to_le_bytes()];
+        encode_ballot(out, self.random, self.follows, self.ballot.unwrap_or_default(), more.as_flattened());
     }
 
-    /// The header of a file that begins with `bytes`; `None` if neither copy can be read.
+    /// Reads the header of the segment `number`; `None` if no copy can be read. A copy with another number is
+    /// left over from the file's previous use.
+    pub(super) fn read<D: Disk>(disk: &mut D, number: u64) -> io::Result<Option<Self>> {
+        let mut file = disk.open(&log_name(number))?;
+        let length = disk.length(&mut file)?;
+        let mut read = |offset: usize, bytes_max: usize| {
+            let rest = usize::try_from(length.saturating_sub(offset as u64)).unwrap_or(bytes_max);
+            let mut bytes = vec![0; rest.min(bytes_max)];
+            let is_read =
+                (0..READ_ATTEMPTS_MAX).any(|_| disk.read(&mut file, offset as u64, &mut bytes).is_ok());
+            is_read.then_some(bytes)
+        };
+        let is_own = |header: &Self| header.number == number;
+        let mut sealed = |offset| Self::decode(&read(offset, COPY_OFFSET)?).filter(is_own);
+        let header = sealed(0).or_else(|| sealed(COPY_OFFSET));
+        Ok(header.or_else(|| Self::of_ballot(&read(SEGMENT_HEADER_BYTES, BALLOT_BYTES)?).filter(is_own)))
+    }
+
+    /// Decodes the ballot with which a segment begins. Segments of earlier versions have none.
+    fn of_ballot(bytes: &[u8]) -> Option<Self> {
+        let random = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
+        let stored = Stored::decode(bytes, random)?;
+        let ballot = Some(stored.ballot()?).filter(|ballot| *ballot != Ballot::default());
+        let [_vote, number, identity] = stored.payload.as_chunks().0 else { return None };
+        let (number, identity) = (u64::from_le_bytes(*number), u64::from_le_bytes(*identity));
+        Some(Self { format: FORMAT, number, random, follows: stored.synced, identity, ballot })
+    }
+
+    /// Decodes the sealed header at the start of `bytes`.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        unseal(bytes, MAGIC).or_else(|| unseal(bytes.get(COPY_OFFSET..)?, MAGIC))
+        unseal(bytes, MAGIC)
     }
 }
 
@@ -107,6 +141,37 @@ impl Name {
     }
 }
 
+/// The numbers of the directory's files, by kind, ascending.
+#[derive(Default)]
+pub(super) struct Listing {
+    pub(super) logs: Vec<u64>,
+    pub(super) spares: Vec<u64>,
+    pub(super) manifests: Vec<u64>,
+}
+
+impl Listing {
+    pub(super) fn read<D: Disk>(disk: &mut D) -> io::Result<Self> {
+        let mut listing = Self::default();
+        for name in disk.list()? {
+            match Name::parse(&name) {
+                Name::Log(number) => listing.logs.push(number),
+                Name::Spare(number) => listing.spares.push(number),
+                Name::Manifest(number) => listing.manifests.push(number),
+                Name::ManifestNew | Name::Other => {}
+            }
+        }
+        listing.logs.sort_unstable();
+        listing.spares.sort_unstable();
+        listing.manifests.sort_unstable();
+        Ok(listing)
+    }
+
+    pub(super) fn number_next(&self) -> u64 {
+        let last = |numbers: &[u64]| numbers.last().copied().unwrap_or(0);
+        last(&self.logs).max(last(&self.spares)) + 1
+    }
+}
+
 pub(super) fn log_name(number: u64) -> String {
     format!("log-{number:016x}")
 }
@@ -127,22 +192,6 @@ pub(super) struct SegmentBytes {
 }
 
 impl SegmentBytes {
-    /// Reads the header page of a file, zeros where it cannot be read.
-    pub(super) fn read_header<D: Disk>(&mut self, disk: &mut D, name: &str) -> io::Result<()> {
-        let mut file = disk.open(name)?;
-        let length = disk.length(&mut file)?.min(SEGMENT_HEADER_BYTES as u64);
-        self.bytes.clear();
-        self.bytes.resize(usize::try_from(length).unwrap_or(0), 0);
-        for half in self.bytes.chunks_mut(COPY_OFFSET).enumerate() {
-            let (index, bytes) = half;
-            let offset = (index * COPY_OFFSET) as u64;
-            if !(0..READ_ATTEMPTS_MAX).any(|_| disk.read(&mut file, offset, bytes).is_ok()) {
-                bytes.fill(0);
-            }
-        }
-        Ok(())
-    }
-
     /// Reads a whole file; a page that cannot be read after several attempts is noted, not an error.
     pub(super) fn read<D: Disk>(&mut self, disk: &mut D, name: &str) -> io::Result<()> {
         self.bytes.clear();
@@ -178,6 +227,8 @@ impl SegmentBytes {
 
 const MAGIC: [u8; 8] = *b"FOGFUNLG";
 const COPY_OFFSET: usize = SEGMENT_HEADER_BYTES / 2;
+/// The size of a segment's first ballot: vote, segment number and identity.
+const BALLOT_BYTES: usize = ENTRY_HEADER_BYTES + 3 * size_of::<u64>();
 /// Bytes read at once.
 const READ_BYTES: usize = 256 * 1024;
 /// The smallest unit that a disk writes or loses.

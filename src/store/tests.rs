@@ -1,6 +1,7 @@
 //! The store on the simulated disk: acknowledged entries are durable, whole and in order under any fault.
 
 mod damage;
+mod roots;
 mod shared;
 
 use std::collections::BTreeMap;
@@ -164,10 +165,10 @@ fn work(disk: &SimDisk, base: &SimBase, epochs: u64, known: &mut Known) {
 
 /// Checks that a restart finds every acknowledged epoch whole, and none that was never appended.
 fn verify(disk: &SimDisk, base: &SimBase, known: Known) -> Result<(), String> {
-    let (_, seen) = open(disk, base, 99).map_err(|error| error.to_string())?;
+    let (store, seen) = open(disk, base, 99).map_err(|error| error.to_string())?;
     let epoch = seen.recovered.epoch.0;
-    if seen.recovered.degraded.is_some() {
-        return Err(format!("{:?}", seen.recovered));
+    if let Some(lost) = store.status().lost() {
+        return Err(format!("{lost}: {:?}", seen.recovered));
     }
     if seen.recovered.created && 0 < known.epoch {
         return Err("a directory in use is taken for a new one".to_owned());
@@ -224,7 +225,9 @@ fn entries(disk: &SimDisk) -> Vec<(String, usize, usize, u64)> {
         let mut offset = SEGMENT_HEADER_BYTES;
         while let Some(entry) = bytes.get(offset..).and_then(|bytes| Stored::decode(bytes, header.random)) {
             let size = ENTRY_HEADER_BYTES + entry.payload.len();
-            found.push((name.clone(), offset, size, entry.number));
+            if entry.ballot().is_none() {
+                found.push((name.clone(), offset, size, entry.number));
+            }
             offset += entry.size();
         }
     }

@@ -17,7 +17,7 @@ use crate::state::epoch::Epoch;
 
 use super::fold::{Changes, Fold};
 use super::log::Log;
-use super::manifest::{Degraded, Manifest, manifest_name};
+use super::manifest::{Degraded, Manifest, Stopped, manifest_name};
 use super::recovery::{Replay, Scan, scan};
 use super::segment::MANIFEST_NEW;
 
@@ -93,6 +93,8 @@ pub struct StoreStatus {
     pub degraded: Option<Degraded>,
     /// The latest damage that the audit found in the base, until the operator accepts it.
     pub damaged: Option<String>,
+    /// A loss that left no trace in log or base, until the operator accepts it.
+    pub lacks: Option<String>,
 }
 
 impl StoreStatus {
@@ -101,7 +103,7 @@ impl StoreStatus {
         let epochs =
             self.degraded.as_ref().map(|lost| format!("lost epochs {} to {}", lost.first(), lost.last()));
         let base = self.damaged.as_ref().map(|text| format!("the base is damaged: {text}"));
-        let lost: Vec<String> = epochs.into_iter().chain(base).collect();
+        let lost: Vec<String> = epochs.into_iter().chain(base).chain(self.lacks.clone()).collect();
         (!lost.is_empty()).then(|| lost.join("; "))
     }
 }
@@ -198,6 +200,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             write_blocked: self.write_blocked.clone(),
             degraded: self.manifest.degraded.clone(),
             damaged: self.manifest.damaged.clone(),
+            lacks: self.manifest.lacks.clone(),
         }
     }
 
@@ -209,7 +212,21 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
         let mut accepted = self.manifest.clone();
         (accepted.degraded, accepted.damaged) = (None, None);
+        accepted.lacks = None;
         if accepted == self.manifest { Ok(()) } else { self.replace_manifest(accepted) }
+    }
+
+    /// Records where the log ends, so that a start notices if storage loses that end. A shared log needs no
+    /// record: the other boards have its end, and a leader may cut it off.
+    pub fn close(&mut self) -> io::Result<()> {
+        let stopped = Some(Stopped::new(&self.synced, self.mark.entry, self.base.digest()));
+        let is_alone = matches!(self.unfolded, Unfolded::Alone(_));
+        if self.is_read_only || !is_alone || self.synced.entry == 0 || stopped == self.manifest.stopped {
+            return Ok(());
+        }
+        let mut manifest = self.manifest.clone();
+        manifest.stopped = stopped;
+        self.replace_manifest(manifest)
     }
 
     fn replace_manifest(&mut self, manifest: Manifest) -> io::Result<()> {

@@ -58,16 +58,25 @@ fn the_log_of_version_1_is_written_and_read_as_ever() {
     let (mut store, _) = Store::open(disk.clone(), SimBase::new(&disk), LIMITS, IDENTITY, ignore).unwrap();
     let event = store.handle(StoreCommand::Append(entries()));
     assert!(matches!(event, StoreEvent::Appended { log: LogFill::Room, .. }));
-    let old = SimDisk::default();
     for name in disk.names() {
         let written = disk.bytes(&name).unwrap();
-        let bytes = golden(&format!("v1-{name}"), &written);
-        assert!(bytes == written, "{name} is written as before");
-        old.put(&name, &bytes);
+        assert!(golden(&format!("v1-copies-{name}"), &written) == written, "{name} is written as before");
     }
+    // Earlier versions wrote neither a second manifest nor a header's copy among the entries.
+    for version in ["v1", "v1-copies"] {
+        let old = SimDisk::default();
+        for name in disk.names() {
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{version}-{name}"));
+            old.put(&name, &std::fs::read(path).unwrap());
+        }
+        assert_is_read(&old);
+    }
+}
+
+fn assert_is_read(old: &SimDisk) {
     assert_eq!(old.names().len(), 2, "{:?}", old.names());
     let mut values = BTreeMap::new();
-    let (_, recovered) = Store::open(old.clone(), SimBase::new(&old), LIMITS, 43, &mut |key, value| {
+    let (_, recovered) = Store::open(old.clone(), SimBase::new(old), LIMITS, 43, &mut |key, value| {
         values.insert(key.to_vec(), value.map(<[u8]>::to_vec));
     })
     .unwrap();

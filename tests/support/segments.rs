@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+pub const KIND_BALLOT: u8 = 0;
 pub const KIND_FRAME: u8 = 1;
 pub const KIND_COMPRESSED_FRAME: u8 = 6;
 

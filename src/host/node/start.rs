@@ -10,6 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use super::shell::{Joined, Shell, ShellConfig};
 use super::snapshot::{Kept, Source};
@@ -71,8 +72,21 @@ pub fn serve(start: Start) -> Result<(), String> {
             "{data} belongs to user {owner}, who cannot open files that root creates; run the node as that user"
         );
     }
-    assemble(start, Purpose::Serve)?.0.run()
+    let (shell, store) = assemble(start, Purpose::Serve)?;
+    let served = shell.run();
+    wait_at_most(CLOSE_WAIT_MAX, || store.is_finished());
+    served
 }
+
+fn wait_at_most(time: Duration, is_done: impl Fn() -> bool) {
+    let begin = Instant::now();
+    while !is_done() && begin.elapsed() < time {
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// How long a node that stops waits for the store to record the end of the log. The disk may hang.
+const CLOSE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Answers an admin request on a data directory without a running node, by running the state machines without
 /// sockets.
@@ -320,7 +334,7 @@ fn open_store(
 ) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), String> {
     if purpose != Purpose::Read {
         // An offline command does not wait for the lock: if a node runs, that node answers.
-        let wait_max = if purpose == Purpose::Serve { LOCK_WAIT_MAX } else { std::time::Duration::ZERO };
+        let wait_max = if purpose == Purpose::Serve { LOCK_WAIT_MAX } else { Duration::ZERO };
         return open_to_write(board, data, wait_max, |disk, base, limits, entropy| {
             Store::open(disk, base, limits, entropy, replay)
         });
@@ -337,7 +351,7 @@ fn open_store(
 fn open_to_write(
     board: &module::BoardProfile,
     data: &Path,
-    wait_max: std::time::Duration,
+    wait_max: Duration,
     open: impl FnOnce(
         FileDisk,
         LmdbBase,
@@ -382,7 +396,7 @@ pub(in crate::host) fn hold_at_rest(data: &Path) -> Result<(LmdbReader, u64), St
     files::become_owner(data)?;
     let board = module::BoardProfile::default();
     let (mut store, recovered, reader) = match outside::is_outside(data) {
-        true => open_to_write(&board, data, std::time::Duration::ZERO, Store::open_shared)?,
+        true => open_to_write(&board, data, Duration::ZERO, Store::open_shared)?,
         false => open_store(&board, data, Purpose::Change, &mut |_, _| ())?,
     };
     while !store.is_folded(store.synced()) {
@@ -390,6 +404,7 @@ pub(in crate::host) fn hold_at_rest(data: &Path) -> Result<(LmdbReader, u64), St
             return Err(text);
         }
     }
+    threads::close(&mut store);
     reader.hold().map(|held| (held, recovered.identity)).map_err(|error| error.to_string())
 }
 

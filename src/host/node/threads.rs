@@ -240,12 +240,19 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
                         // The client may have disconnected.
                         let _gone = answer.try_send(AdminAnswer::Reply(reply));
                     }
-                    StoreJob::End => return,
+                    StoreJob::End => return close(&mut store),
                 }
             }
         }
     };
     std::thread::Builder::new().name("store".into()).spawn(body)
+}
+
+/// Closes the store. A failure loses nothing: the next start is like one after a power cut.
+pub(in crate::host) fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
+    if let Err(error) = store.close() {
+        log::warn!("cannot record the end of the log: {error}");
+    }
 }
 
 type Holds = VecDeque<(u64, LmdbReader, std::sync::mpsc::SyncSender<Result<LmdbReader, BaseError>>)>;
@@ -262,12 +269,12 @@ fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<E
     }
 }
 
-/// Accepts the loss. Replies with the number of lost epochs, plus one for a damaged base.
+/// Accepts the loss. Replies with the number of lost epochs, plus one for any other loss.
 pub(in crate::host) fn accept_degraded<D: Disk, B: Base>(store: &mut Store<D, B>) -> AdminReply {
-    let StoreStatus { degraded, damaged, .. } = store.status();
+    let StoreStatus { degraded, damaged, lacks, .. } = store.status();
     let epochs = degraded.map_or(0, |lost| lost.last().0 - lost.first().0 + 1);
     match store.accept_degraded() {
-        Ok(()) => AdminReply::Done { count: epochs + u64::from(damaged.is_some()) },
+        Ok(()) => AdminReply::Done { count: epochs + u64::from(damaged.or(lacks).is_some()) },
         Err(error) => AdminReply::Error { text: error.to_string() },
     }
 }

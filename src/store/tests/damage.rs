@@ -65,7 +65,6 @@ fn a_directory_that_lost_a_part_never_starts_as_empty() {
         open(&disk, &base, 11).err()
     };
     assert!(matches!(lose("log-"), Some(OpenError::LogLost)));
-    assert!(matches!(lose("manifest-"), Some(OpenError::ManifestLost)));
     assert!(matches!(lose("base"), Some(OpenError::BaseLost { .. })));
     assert!(lose("nothing").is_none());
 }

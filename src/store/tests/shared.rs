@@ -142,7 +142,7 @@ impl Model {
     fn verify(&mut self, disk: &SimDisk, base: &SimBase) -> Result<(), String> {
         let opened = Store::open_shared(disk.clone(), base.clone(), TINY, 99);
         let (store, recovered) = opened.map_err(|error| error.to_string())?;
-        self.recover(&store, &recovered, base)
+        store.status().lost().map_or_else(|| self.recover(&store, &recovered, base), Err)
     }
 }
 

@@ -8,7 +8,6 @@
 //! The store writes nothing until it has read everything.
 
 use std::collections::VecDeque;
-use std::io;
 
 use bytes::Bytes;
 
@@ -18,7 +17,7 @@ use crate::store::fold::Changes;
 use crate::store::log::Log;
 use crate::store::manifest::{Degraded, Manifest};
 use crate::store::recovery::{Replay, Scan, scan};
-use crate::store::segment::Name;
+use crate::store::segment::Listing;
 use crate::store::{
     Base, BaseError, Disk, Entry, LogEntry, LogFill, Mark, OpenError, StoreCommand, StoreEvent, StoreLimits,
 };
@@ -115,6 +114,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         entropy: u64,
     ) -> Result<(Self, Recovered), OpenError> {
         let first_manifest = found.listing.manifests.first().copied().unwrap_or(1);
+        let is_manifest_whole = found.is_manifest_whole;
         let (mut store, scan) = Self::new(disk, base, limits, entropy, found);
         let mut recovered = store.recovered(&store.synced, scan.damaged);
         // The loss must be on record before the new segment supersedes its traces.
@@ -130,6 +130,10 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
         store.log.release(store.mark.entry);
         store.remove_old_manifests(first_manifest);
+        if !is_manifest_whole {
+            // A full disk does not refuse the start for this: the next start tries again.
+            let _not_renewed = store.replace_manifest(store.manifest.clone());
+        }
         Ok((store, recovered))
     }
 
@@ -149,7 +153,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     fn new(disk: D, base: B, limits: StoreLimits, entropy: u64, found: Found) -> (Self, Scan) {
-        let Found { listing, mark, manifest, unfolded, scan } = found;
+        let Found { listing, mark, manifest, unfolded, scan, .. } = found;
         let mut log = Log::new(disk, limits, entropy);
         let number_next = listing.number_next();
         log.adopt(manifest.identity, scan.segments.clone(), listing.spares, number_next);
@@ -191,43 +195,13 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 }
 
-/// The numbers of the directory's files, by kind, ascending.
-#[derive(Default)]
-struct Listing {
-    logs: Vec<u64>,
-    spares: Vec<u64>,
-    manifests: Vec<u64>,
-}
-
-impl Listing {
-    fn read<D: Disk>(disk: &mut D) -> io::Result<Self> {
-        let mut listing = Self::default();
-        for name in disk.list()? {
-            match Name::parse(&name) {
-                Name::Log(number) => listing.logs.push(number),
-                Name::Spare(number) => listing.spares.push(number),
-                Name::Manifest(number) => listing.manifests.push(number),
-                Name::ManifestNew | Name::Other => {}
-            }
-        }
-        listing.logs.sort_unstable();
-        listing.spares.sort_unstable();
-        listing.manifests.sort_unstable();
-        Ok(listing)
-    }
-
-    fn number_next(&self) -> u64 {
-        let last = |numbers: &[u64]| numbers.last().copied().unwrap_or(0);
-        last(&self.logs).max(last(&self.spares)) + 1
-    }
-}
-
 /// What a start finds, before it writes anything.
 struct Found {
     listing: Listing,
     mark: Option<Mark>,
     /// Includes the loss that this start found.
     manifest: Manifest,
+    is_manifest_whole: bool,
     unfolded: Unfolded,
     scan: Scan,
 }
@@ -242,11 +216,9 @@ impl Found {
     ) -> Result<Self, OpenError> {
         let listing = Listing::read(disk)?;
         let mark = base.mark()?;
-        let mut manifest = match listing.manifests.last() {
-            Some(&number) => Manifest::load(disk, number)?,
-            None if listing.logs.is_empty() && mark.is_none() => Manifest::new(entropy),
-            None => return Err(OpenError::ManifestLost),
-        };
+        let is_new = listing.manifests.is_empty() && listing.logs.is_empty() && mark.is_none();
+        let (mut manifest, is_manifest_whole) =
+            if is_new { (Manifest::new(entropy), true) } else { Manifest::load(disk, &listing)? };
         // A base without a log is one that was restored.
         if listing.logs.is_empty() && manifest.ready {
             return Err(OpenError::LogLost);
@@ -262,6 +234,11 @@ impl Found {
                     content.visit(|_, _| ())
                 }
             })?;
+        if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
+            scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
+            // The numbers of the lost entries are used again.
+            manifest.stopped = None;
+        }
         match &mut unfolded {
             Unfolded::Alone(changes) => {
                 for (key, value) in &scan.salvage {
@@ -279,7 +256,7 @@ impl Found {
         if let Some(lost) = scan.lost.clone() {
             manifest.degraded = Some(lost.merged(manifest.degraded));
         }
-        Ok(Self { listing, mark, manifest, unfolded, scan })
+        Ok(Self { listing, mark, manifest, is_manifest_whole, unfolded, scan })
     }
 }
 

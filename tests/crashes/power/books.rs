@@ -22,7 +22,9 @@ use fogfun::store::{
 use super::disk::Disk;
 use super::trace::Event;
 use crate::support::node::PATIENCE;
-use crate::support::segments::{ENTRY_HEADER_BYTES, KIND_COMPRESSED_FRAME, KIND_FRAME, SEGMENT_HEADER_BYTES};
+use crate::support::segments::{
+    ENTRY_HEADER_BYTES, KIND_BALLOT, KIND_COMPRESSED_FRAME, KIND_FRAME, SEGMENT_HEADER_BYTES,
+};
 
 /// Keys and values; deletes are absent.
 type Values = BTreeMap<Vec<u8>, Arc<[u8]>>;
@@ -98,10 +100,12 @@ impl Books {
             let payload = bytes.get(at + ENTRY_HEADER_BYTES..at + ENTRY_HEADER_BYTES + length);
             let is_entry = header[8..16] == random && header[16..24] != [0; 8];
             let (true, Some(payload)) = (is_entry, payload) else { break };
-            let entry =
-                Entry::read(header[32], payload).ok_or_else(|| format!("{path}: no entry at {at}"))?;
-            self.entries.insert(number(16), entry);
-            self.unsynced.insert(path.to_owned(), number(16));
+            if header[32] != KIND_BALLOT {
+                let entry =
+                    Entry::read(header[32], payload).ok_or_else(|| format!("{path}: no entry at {at}"))?;
+                self.entries.insert(number(16), entry);
+                self.unsynced.insert(path.to_owned(), number(16));
+            }
             at += (ENTRY_HEADER_BYTES + length).next_multiple_of(8);
         }
         Ok(())

@@ -80,6 +80,7 @@ mod tests {
             folded: Epoch(0),
             write_blocked: write_blocked.map(|failure| (failure, "log-1: no".repeat(100))),
             degraded: None,
+            lacks: None,
             damaged: None,
         }
     }
