@@ -1,21 +1,22 @@
-//! The command `doctor`: checks that the board can run the module. `--accept` acknowledges a loss of data.
+//! The command `doctor`: checks that the board can run the module.
 
 use std::path::Path;
 
 use super::arguments::Doctor;
 use super::judge::{self, Finding, Verdict};
-use super::{Exit, Failure, advice, ask, load, say};
+use super::{Exit, Failure, accept, advice, load, say};
 use crate::Module;
 use crate::admin::wording::with_data;
 use crate::admin::{AdminRequest, Status};
 use crate::host::node::start;
 use crate::host::operator::{admin, examine};
 use crate::host::process::{clock, sensors};
+use crate::host::repair::{self, Condition};
 use crate::module::Specification;
 
 pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failure> {
     if arguments.accept {
-        return accept(arguments);
+        return accept::accept(&arguments.data);
     }
     let findings = examine(module, arguments)?;
     let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
@@ -37,26 +38,23 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
     Ok(if worst == Verdict::Fail { Exit::Failed } else { Exit::Done })
 }
 
-fn accept(arguments: &Doctor) -> Result<Exit, Failure> {
-    match ask::count(&arguments.data, &AdminRequest::AcceptDegraded)? {
-        0 => say("nothing was lost"),
-        _ => say("accepted: the node is no longer degraded"),
-    }
-    Ok(Exit::Done)
-}
-
 fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure> {
     let board = load::board(&arguments.board)?;
     let running = admin::ask(&arguments.data, &AdminRequest::Status).ok().flatten();
     let node = |answer: &str, not_serving| {
         judge::node(&Status::decode(answer).unwrap_or_default(), not_serving, &arguments.data)
     };
-    // The audit comes first, because a request at rest locks the directory until the process ends.
-    let has_base = running.is_none() && arguments.data.join("base").is_dir();
-    let base = has_base.then(|| base(&arguments.data, &board));
+    // The base comes first, because a request at rest locks the directory until the process ends.
+    let has_data = arguments.data.join("log").is_dir();
+    let base = has_data
+        .then(|| if running.is_some() { Finding::ok("base", NOT_READ) } else { base(&arguments.data) });
     let mut findings = match &running {
         Some(answer) => node(answer, "starting or stopping"),
-        None if !arguments.data.join("log").is_dir() => vec![Finding::ok("node", NONE_RUNS)],
+        None if !has_data => vec![Finding::ok("node", NONE_RUNS)],
+        // LMDB may end the process if it reads a damaged page.
+        None if base.as_ref().is_some_and(|base| base.verdict == Verdict::Fail) => {
+            vec![Finding::warn("node", "not running; its state was not examined", "see the finding `base`")]
+        }
         // Reports what a start would find.
         None => match start::ask_at_rest(board.clone(), &arguments.data, AdminRequest::Status) {
             Ok(found) => node(&found, NONE_RUNS),
@@ -106,16 +104,26 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
 const NONE_RUNS: &str = "not running on this data directory";
 const RESTORE: &str = "if the data is damaged, restore a snapshot (docs/operating/snapshots.md)";
 
-/// Audits the whole base of a stopped node. A running node audits it during folds.
-fn base(data: &Path, board: &crate::module::BoardProfile) -> Finding {
-    match start::audit_at_rest(board, data) {
-        Ok(damage) if damage.is_empty() => Finding::ok("base", "all checksums match"),
-        Ok(damage) => {
-            let accept = with_data("fogfun doctor --accept", data);
-            let advice = format!("check your data, then run `{accept}` (docs/operating/alarms.md)");
-            Finding::fail("base", damage.join("; "), advice)
+const NOT_READ: &str =
+    "not read by this command: the running node checks it, and reports damage under `node`";
+
+/// Reads the whole base of a stopped node.
+fn base(data: &Path) -> Finding {
+    let accept = with_data("fogfun doctor --accept", data);
+    match repair::examine(data) {
+        Ok(Condition::Sound) => Finding::ok("base", "all checksums match"),
+        Ok(Condition::Repairable(losses)) if losses.is_empty() => {
+            let advice = format!("replace the storage; `{accept}` rebuilds the base");
+            Finding::fail("base", "damaged, but every entry can be recovered", advice)
         }
-        Err(error) => Finding::fail("base", error, RESTORE),
+        Ok(Condition::Repairable(losses)) => {
+            let advice = format!(
+                "replace the storage; restore a snapshot, or keep what can be read: `{accept}` (docs/operating/alarms.md)"
+            );
+            Finding::fail("base", format!("damaged: {}", losses.join("; ")), advice)
+        }
+        Ok(Condition::NeedsCopy) => Finding::fail("base", "damaged", repair::advice_for_member(data)),
+        Err(error) => Finding::fail("base", format!("not read: {error}"), RESTORE),
     }
 }
 

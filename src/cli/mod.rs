@@ -1,5 +1,6 @@
 //! The command line: one file per command; exit codes in one place.
 
+mod accept;
 mod advice;
 mod arguments;
 mod ask;

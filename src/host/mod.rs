@@ -24,5 +24,6 @@ pub mod event;
 pub mod node;
 pub mod operator;
 pub mod process;
+pub mod repair;
 pub mod snapshots;
 pub mod storage;

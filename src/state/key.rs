@@ -245,6 +245,11 @@ impl<'a> Key<'a> {
     }
 }
 
+/// The number in a key's first two bytes, at most that of the last group. An empty key has the first.
+pub fn group_number(key: &[u8]) -> u16 {
+    key.first_chunk().copied().map_or(0, u16::from_be_bytes).min(crate::limits::KEY_GROUPS - 1)
+}
+
 pub fn group_of(key: &[u8]) -> Option<KeyGroup> {
     KeyGroup::from_number(u16::from_be_bytes(*key.first_chunk()?))
 }

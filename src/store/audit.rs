@@ -178,7 +178,7 @@ impl Audit {
 
 /// An entry's contribution to its group's sum. Reads only the checksum at the end of the value, so a long
 /// value costs one page.
-fn weight(key: &[u8], sealed: &[u8]) -> u64 {
+pub fn weight(key: &[u8], sealed: &[u8]) -> u64 {
     let checksum = sealed.last_chunk().copied().map_or(0, u32::from_le_bytes);
     xxhash_rust::xxh3::xxh3_64_with_seed(key, u64::from(checksum))
 }

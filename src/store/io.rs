@@ -109,7 +109,7 @@ pub enum OpenError {
     LogLost,
     #[error(
         "the data directory has lost its base: the log begins after entry {log_follows}, the base ends at \
-         {base_entry}; restore it, or start in an empty directory"
+         {base_entry}; restore it, or keep what is left with `fogfun doctor --accept`"
     )]
     BaseLost { base_entry: u64, log_follows: u64 },
     #[error(

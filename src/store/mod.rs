@@ -17,6 +17,7 @@ pub mod io;
 mod log;
 mod manifest;
 pub mod part;
+pub mod reach;
 mod recovery;
 pub mod sealed;
 mod segment;

@@ -211,7 +211,7 @@ fn a_page_that_makes_lmdb_fault_is_an_error_with_advice() {
         places.iter().for_each(|&place| bytes[place - before_key] ^= bit);
         std::fs::write(&file, bytes).unwrap();
         let get = ["state", "get", "a/f", "kitchen", "n"];
-        for question in [&get[..], &["state", "list", "a/f"], &["doctor"], &["doctor", "--accept"]] {
+        for question in [&get[..], &["state", "list", "a/f"]] {
             let output = node.command(question);
             assert_advice(output.status, &String::from_utf8_lossy(&output.stderr));
         }
@@ -222,6 +222,7 @@ fn a_page_that_makes_lmdb_fault_is_an_error_with_advice() {
             let ended = node.wait_end(Duration::from_millis(100));
             ended.inspect(|status| assert_advice(*status, &node.log()[before..])).is_some()
         });
+        assert!(String::from_utf8_lossy(&node.command(&["doctor"]).stdout).contains("FAIL  base: damaged"));
     }
 }
 

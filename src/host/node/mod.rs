@@ -3,6 +3,7 @@
 pub mod embedded;
 pub mod member;
 pub mod operations;
+pub mod pause;
 pub mod shell;
 pub mod snapshot;
 pub mod start;

@@ -10,8 +10,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::pause::{Pause, wait_at_most};
 use super::shell::{Joined, Shell, ShellConfig};
 use super::snapshot::{Kept, Source};
 use super::threads::{self, StorePath, Teardown};
@@ -35,7 +36,7 @@ use crate::host::storage::base::{LmdbBase, LmdbReader};
 use crate::host::storage::files::{self, FileDisk, LOCK_WAIT_MAX, create_directory};
 use crate::host::storage::notes::NotesFile;
 use crate::module::{self, Application};
-use crate::store::{Base, BaseError, OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
+use crate::store::{BaseError, OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 use crate::value::key_group::Placement;
 use crate::worker::WorkerLimits;
 
@@ -72,17 +73,11 @@ pub fn serve(start: Start) -> Result<(), String> {
             "{data} belongs to user {owner}, who cannot open files that root creates; run the node as that user"
         );
     }
-    let (shell, store) = assemble(start, Purpose::Serve)?;
+    let (data, pause) = (start.data.clone(), Pause::new());
+    let (shell, store) = assemble_with(start, Purpose::Serve, Some(pause.clone()))?;
     let served = shell.run();
     wait_at_most(CLOSE_WAIT_MAX, || store.is_finished());
-    served
-}
-
-fn wait_at_most(time: Duration, is_done: impl Fn() -> bool) {
-    let begin = Instant::now();
-    while !is_done() && begin.elapsed() < time {
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    served.map(|()| pause.resume(&data))
 }
 
 /// How long a node that stops waits for the store to record the end of the log. The disk may hang.
@@ -102,12 +97,6 @@ pub fn ask_at_rest(
     let purpose = if question.only_reads() { Purpose::Read } else { Purpose::Change };
     if purpose == Purpose::Change {
         files::become_owner(data)?;
-    }
-    if question == AdminRequest::AcceptDegraded {
-        // Starts no workers, because the damage may prevent them from starting.
-        let (mut store, ..) = open_store(&board, data, purpose, &mut |_, _| ())?;
-        store.audit(usize::MAX);
-        return Ok(admin::to_line(&threads::accept_degraded(&mut store)));
     }
     let start = Start {
         application: Arc::new(Application::at_rest()),
@@ -150,6 +139,14 @@ fn ask_until_found(main: &Inbox<Event>, mut question: AdminRequest) -> Option<St
 
 /// Returns the shell, and the store's thread, which ends after the shell has run.
 pub(in crate::host) fn assemble(start: Start, purpose: Purpose) -> Result<(Shell, JoinHandle<()>), String> {
+    assemble_with(start, purpose, None)
+}
+
+fn assemble_with(
+    start: Start,
+    purpose: Purpose,
+    pause: Option<Pause>,
+) -> Result<(Shell, JoinHandle<()>), String> {
     let placement = Placement::new(usize::from(start.board.workers));
     let mut replayed = Replay::new(placement);
     let is_served = purpose == Purpose::Serve;
@@ -170,7 +167,7 @@ pub(in crate::host) fn assemble(start: Start, purpose: Purpose) -> Result<(Shell
     let mut ground = Ground::new(start, is_served, supervisor)?;
     ground.start_compute(None, drop)?;
     ground.compute.iter().for_each(|compute| compute.push(ComputeInput::Lead { term: 0 }));
-    let (main, path) = (Arc::clone(&ground.paths.main), StorePath::default());
+    let (main, path) = (Arc::clone(&ground.paths.main), StorePath { pause, ..StorePath::default() });
     let shell = ground.build(&recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
     let answer = move |event| answered.push(Event::Store(event));
@@ -375,7 +372,7 @@ fn open_to_write(
     Ok((store, recovered, reader))
 }
 
-fn store_limits(board: &module::BoardProfile, base: &LmdbReader) -> StoreLimits {
+pub(in crate::host) fn store_limits(board: &module::BoardProfile, base: &LmdbReader) -> StoreLimits {
     // A fold may dirty one page per key, and LMDB never frees those. They get an eighth of the memory.
     let fold_keys = u64::from(board.fold_keys).min(board.memory_bytes / 8 / base.page_bytes());
     StoreLimits {
@@ -408,18 +405,11 @@ pub(in crate::host) fn hold_at_rest(data: &Path) -> Result<(LmdbReader, u64), St
     reader.hold().map(|held| (held, recovered.identity)).map_err(|error| error.to_string())
 }
 
-/// Audits the whole base of a directory without a running node, and returns the damage found.
-pub fn audit_at_rest(board: &module::BoardProfile, data: &Path) -> Result<Vec<String>, String> {
-    let _locked = FileDisk::open_read_only(&data.join("log")).map_err(|error| error.to_string())?;
-    let opened = LmdbBase::open_read_only(&data.join("base"), map_bytes(board));
-    opened.and_then(|(mut base, _)| base.audit(usize::MAX)).map_err(|error| error.to_string())
-}
-
 pub(in crate::host) fn map_bytes(board: &module::BoardProfile) -> usize {
     usize::try_from(board.mapped_base_bytes()).unwrap_or(usize::MAX)
 }
 
-fn require_data(data: &Path) -> Result<(), String> {
+pub(in crate::host) fn require_data(data: &Path) -> Result<(), String> {
     let why = match data.join("log").metadata() {
         Ok(log) if log.is_dir() => return Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
@@ -433,7 +423,7 @@ fn require_data(data: &Path) -> Result<(), String> {
 
 fn cannot_start(error: &BaseError) -> String {
     match error {
-        BaseError::Damaged { .. } => format!("{error}; `fogfun doctor --accept` removes the damaged entry"),
+        BaseError::Damaged { .. } => format!("{error}; `fogfun doctor --accept` rebuilds the base"),
         error => error.to_string(),
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use embassy_time::{Duration as Ticks, Instant};
 
+use super::pause::{PAUSES, Pause};
 use super::watchdog::Watchdog;
 use crate::admin::{AdminAnswer, AdminReply};
 use crate::engine::Delivery;
@@ -166,6 +167,8 @@ pub struct StorePath {
     pub jobs: Arc<Inbox<StoreJob>>,
     /// The store's status after its last command.
     pub summary: Arc<Mutex<Option<StoreStatus>>>,
+    /// Set on a single board whose node owns the process.
+    pub pause: Option<Pause>,
 }
 
 #[derive(Debug)]
@@ -234,6 +237,15 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
                         holds.push_back((store.synced(), reader, answer));
                         hold(&store, &mut holds, &main);
                     }
+                    StoreJob::AcceptDegraded { answer }
+                        if let Some(pause) =
+                            path.pause.as_ref().filter(|_| store.status().damaged.is_some()) =>
+                    {
+                        pause.begin();
+                        let reply = AdminReply::Error { text: PAUSES.to_owned() };
+                        let _gone = answer.try_send(AdminAnswer::Reply(reply));
+                        main.push(Event::Stop);
+                    }
                     StoreJob::AcceptDegraded { answer } => {
                         let reply = accept_degraded(&mut store);
                         publish(store.status());
@@ -270,7 +282,7 @@ fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<E
 }
 
 /// Accepts the loss. Replies with the number of lost epochs, plus one for any other loss.
-pub(in crate::host) fn accept_degraded<D: Disk, B: Base>(store: &mut Store<D, B>) -> AdminReply {
+fn accept_degraded<D: Disk, B: Base>(store: &mut Store<D, B>) -> AdminReply {
     let StoreStatus { degraded, damaged, lacks, .. } = store.status();
     let epochs = degraded.map_or(0, |lost| lost.last().0 - lost.first().0 + 1);
     match store.accept_degraded() {

@@ -187,16 +187,21 @@ fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Re
         incoming.read(&mut |_, part| put(part, &mut base).map_err(|error| of_base.insert(error).clone()));
     read.map_err(|error| of_base.unwrap_or_else(|| format!("{file}: {error}")))?;
     let random = files::random().map(u32::from_le_bytes).map_err(|error| error.to_string())?;
-    renew(&mut base, &reader, random).map_err(failed)
+    renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)
 }
 
-/// Advances the message ids far beyond any that may have been used since the snapshot, and further with each
-/// restore. Also makes sessions start clean. Otherwise consumers and brokers would take new records for
-/// duplicates.
-pub fn renew(base: &mut impl Base, reader: &impl BaseRead, random: u32) -> Result<(), BaseError> {
+/// Advances the message ids of key groups that went back in time, far beyond any that may have been used
+/// since, and further each time. Also makes their sessions start clean. Otherwise consumers and brokers would
+/// take new records for duplicates.
+pub fn renew(
+    base: &mut impl Base,
+    reader: &impl BaseRead,
+    groups: impl Iterator<Item = KeyGroup>,
+    random: u32,
+) -> Result<(), BaseError> {
     let ahead = u64::from(random % RESTORES + 1) << 32;
     let (mut records, mut value) = (Vec::new(), Vec::new());
-    for group in KeyGroup::all() {
+    for group in groups {
         let key = Key::Counter { group }.to_vec();
         reader.get(&key, &mut value)?;
         let next = decode_counter(&value).unwrap_or_default() + ahead;

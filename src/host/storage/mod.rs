@@ -3,6 +3,7 @@
 pub mod base;
 pub mod files;
 pub mod notes;
+pub mod salvage;
 
 #[cfg(test)]
 mod tests;

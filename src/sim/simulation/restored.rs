@@ -16,6 +16,7 @@ use crate::host::snapshots::renew;
 use crate::sim::base::SimBase;
 use crate::sim::disk::SimDisk;
 use crate::store::{Base, Mark, Recovered, Store, found, set_aside};
+use crate::value::key_group::KeyGroup;
 
 impl Simulation {
     /// Takes a snapshot and restores it, with faults suspended. Returns whether the board became active.
@@ -88,7 +89,9 @@ impl Simulation {
         let mut base = SimBase::new(&disk);
         let reader = base.clone();
         let mut changes = values.iter().map(|(key, value)| (&key[..], Some(&value[..])));
-        let filled = base.apply(&mut changes, Some(mark)).and_then(|()| renew(&mut base, &reader, random));
+        let filled = base
+            .apply(&mut changes, Some(mark))
+            .and_then(|()| renew(&mut base, &reader, KeyGroup::all(), random));
         let is_ready = set_aside(&mut disk, identity).and_then(|()| found(&mut disk, identity)).is_ok();
         assert!(filled.is_ok() && is_ready, "seed {}: a new disk takes everything", self.plan.seed);
         let board = &mut self.boards[index.0];

@@ -74,4 +74,5 @@ static GUARDS: AtomicUsize = AtomicUsize::new(0);
 static PREVIOUS: OnceLock<[Option<Handler>; 2]> = OnceLock::new();
 
 pub(super) const ADVICE: &str = "base/data.mdb in the data directory has a damaged or unreadable page. Replace \
-    the storage. Then restore a snapshot; a board of a cluster gets a copy if it starts with an empty directory";
+    the storage. Then restore a snapshot, or keep what can be read with `fogfun doctor --accept`; a board of a \
+    cluster gets a copy if it starts with an empty directory";

@@ -1,0 +1,65 @@
+//! The command `doctor --accept`: accepts a loss of data, has a damaged base rebuilt, and lists what is lost.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use super::{Exit, Failure, ask, say};
+use crate::admin::{AdminReply, AdminRequest, Status};
+use crate::host::node::pause::PAUSES;
+use crate::host::operator::admin;
+use crate::host::repair::{self, Accepted, Rebuilt};
+
+pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
+    let accepted = match ask::running(data, &AdminRequest::Status)? {
+        Some(status) => of_running(data, Status::decode(&status).unwrap_or_default().node.degraded)?,
+        None => repair::accept(data, Duration::ZERO)?,
+    };
+    let Accepted { lost, rebuilt } = accepted;
+    if lost.is_none() && rebuilt.is_none() {
+        say("nothing was lost");
+        return Ok(Exit::Done);
+    }
+    say("accepted: the node is no longer degraded");
+    lost.inspect(|lost| say(&format!("the node had reported: {lost}")));
+    rebuilt.map_or(Ok(()), |rebuilt| show(&rebuilt)).map(|()| Exit::Done)
+}
+
+/// A node with a damaged base releases the data directory to this command, and starts again afterwards.
+fn of_running(data: &Path, lost: Option<String>) -> Result<Accepted, Failure> {
+    let answer = admin::ask(data, &AdminRequest::AcceptDegraded).ok().flatten();
+    match answer.map(|answer| AdminReply::decode(answer.as_bytes())) {
+        Some(Ok(AdminReply::Done { .. })) => return Ok(Accepted { lost, rebuilt: None }),
+        Some(Ok(AdminReply::Error { text })) if text != PAUSES => return Err(text.into()),
+        // The node may stop before its answer is sent.
+        _ => {}
+    }
+    let accepted = repair::accept(data, PAUSE_WAIT_MAX)?;
+    let begin = Instant::now();
+    while !matches!(admin::ask(data, &AdminRequest::Status), Ok(Some(_))) && begin.elapsed() < PAUSE_WAIT_MAX
+    {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(accepted)
+}
+
+fn show(Rebuilt { kept, list }: &Rebuilt) -> Result<(), Failure> {
+    say(&format!("the base was rebuilt; the damaged file is in {}: replace the storage", kept.display()));
+    let Some(list) = list else {
+        say("the new base has every entry: the sums of all key groups match");
+        return Ok(());
+    };
+    let failed = |error: std::io::Error| format!("{}: {error}", list.display());
+    let mut lines = BufReader::new(std::fs::File::open(list).map_err(failed)?).lines();
+    for line in lines.by_ref().take(LINES_MAX) {
+        say(&line.map_err(failed)?);
+    }
+    let whose = if lines.next().is_some() { "the list continues" } else { "this list is also" };
+    say(&format!("{whose} in {}; ids that no page names any more are not in it", list.display()));
+    Ok(())
+}
+
+/// How long the command waits for a node to stop, and then to start.
+const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The most lines of the list of losses that are printed. Each key group's line is among them.
+const LINES_MAX: usize = 2_000;

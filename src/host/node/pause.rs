@@ -1,0 +1,54 @@
+//! A single board releases its data directory to `fogfun doctor --accept`, which rebuilds a damaged base.
+//!
+//! LMDB's file cannot be replaced under the workers that read it. So the node stops as after SIGTERM, waits
+//! until the command has locked the directory, and re-executes itself. The new start waits for the command.
+//! The process id stays, so the service manager and a container see no end.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::host::cluster::replace;
+use crate::host::storage::files::FileDisk;
+
+/// The node's answer when it begins to pause.
+pub const PAUSES: &str =
+    "the base is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
+
+/// Whether a node that owns its process is to start again after its stop.
+#[derive(Clone, Default, Debug)]
+pub struct Pause(Arc<AtomicBool>);
+
+impl Pause {
+    /// Tidies up after the previous program, if that has paused: it has blocked the stop signals.
+    pub(super) fn new() -> Self {
+        replace::take_signals();
+        replace::reap_children();
+        Self::default()
+    }
+
+    /// The caller stops the node. A stop signal from now on cancels the new start.
+    pub(super) fn begin(&self) {
+        replace::hold_signals();
+        self.0.store(true, Ordering::SeqCst);
+    }
+
+    /// Re-executes the process if a pause has begun. The store must be closed.
+    pub(super) fn resume(&self, data: &Path) {
+        if self.0.load(Ordering::SeqCst) {
+            wait_at_most(COMMAND_WAIT_MAX, || FileDisk::open_read_only(&data.join("log")).is_err());
+            replace::replace_process("`fogfun doctor --accept` rebuilds the base");
+        }
+    }
+}
+
+pub(super) fn wait_at_most(time: Duration, is_done: impl Fn() -> bool) {
+    let begin = Instant::now();
+    while !is_done() && begin.elapsed() < time {
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// If the command has ended meanwhile, the node starts again after this long, with its damaged base.
+const COMMAND_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,171 @@
+//! `fogfun doctor --accept` on a data directory without a running node: rebuilds a damaged base, and ends the
+//! degraded state.
+//!
+//! ```text
+//! base/data.mdb ─ salvage ─▶ base.rebuilt/data.mdb ─ rename ─▶ base/data.mdb
+//!       └─ link ─▶ damaged-TIME/data.mdb, beside damaged-TIME/lost.txt
+//! ```
+//! The rename comes last, so a power cut leaves the damaged base or the new one, and the command can be
+//! repeated. A board of a cluster is never rebuilt: its base would differ from those of the other boards.
+
+use std::fs;
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::host::node::{start, threads};
+use crate::host::process::clock::{utc, wall_ms};
+use crate::host::snapshots::renew;
+use crate::host::storage::base::LmdbBase;
+use crate::host::storage::files::{self, DirectoryError, FileDisk, private, sync_directory};
+use crate::host::storage::salvage::{Salvage, SalvageError};
+use crate::module::BoardProfile;
+use crate::store::reach::Reach;
+use crate::store::{Base, Store};
+use crate::value::key_group::KeyGroup;
+
+/// What `doctor` finds in the base of a stopped node.
+pub enum Condition {
+    Sound,
+    /// [`accept`] rebuilds the base, with these losses.
+    Repairable(Vec<String>),
+    /// The base is damaged, and the board needs a copy from the other boards.
+    NeedsCopy,
+}
+
+/// What the operator has accepted.
+pub struct Accepted {
+    /// The losses that the store had on record.
+    pub lost: Option<String>,
+    pub rebuilt: Option<Rebuilt>,
+}
+
+pub struct Rebuilt {
+    /// The directory with the damaged file.
+    pub kept: PathBuf,
+    /// The file that lists the losses; `None` if nothing is lost.
+    pub list: Option<PathBuf>,
+}
+
+/// Reads the whole base and changes nothing. No damage can end the process.
+pub fn examine(data: &Path) -> Result<Condition, String> {
+    let mut disk = FileDisk::open_read_only(&data.join("log")).map_err(|error| error.to_string())?;
+    Ok(match survey(data, &mut disk).map_err(|error| error.to_string())? {
+        (None, _) => Condition::Sound,
+        (Some(_), Boards::Several) => Condition::NeedsCopy,
+        (Some(salvage), Boards::One) => Condition::Repairable(salvage.losses()),
+    })
+}
+
+/// Rebuilds the base if it is damaged, and accepts all losses. Waits up to `wait_max` for a node to stop.
+pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, String> {
+    start::require_data(data)?;
+    files::become_owner(data)?;
+    let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
+    let mut disk = lock(data, wait_max).map_err(|error| error.to_string())?;
+    let (salvage, boards) = survey(data, &mut disk).map_err(|error| failed(&error))?;
+    let rebuilt = match (salvage, boards) {
+        (None, _) => None,
+        (Some(_), Boards::Several) => {
+            return Err(format!("the base is damaged; {}", advice_for_member(data)));
+        }
+        (Some(salvage), Boards::One) => Some(rebuild(data, &salvage).map_err(|error| {
+            let _left_behind = fs::remove_dir_all(data.join(REBUILT));
+            failed(&format!("cannot rebuild the base, which needs room for a second copy: {error}"))
+        })?),
+    };
+    let board = BoardProfile::default();
+    let opened = LmdbBase::open(&data.join("base"), start::map_bytes(&board));
+    let (base, reader) = opened.map_err(|error| failed(&error))?;
+    let (limits, entropy) = (start::store_limits(&board, &reader), start::entropy()?);
+    let opened = match boards {
+        Boards::One => Store::open(disk, base, limits, entropy, &mut |_, _| ()),
+        Boards::Several => Store::open_shared(disk, base, limits, entropy),
+    };
+    let (mut store, _) = opened.map_err(|error| failed(&error))?;
+    let lost = store.status().lost();
+    store.accept_degraded().map_err(|error| failed(&error))?;
+    threads::close(&mut store);
+    Ok(Accepted { lost, rebuilt })
+}
+
+/// What to do about a damaged base on a board of a cluster.
+pub fn advice_for_member(data: &Path) -> String {
+    let data = data.display();
+    format!(
+        "this board belongs to a cluster: move {data}/base and {data}/log elsewhere and start it, and it gets a \
+         copy from the other boards"
+    )
+}
+
+#[derive(Clone, Copy)]
+enum Boards {
+    One,
+    Several,
+}
+
+fn survey(data: &Path, disk: &mut FileDisk) -> Result<(Option<Salvage>, Boards), SalvageError> {
+    let mut log = Reach::read(disk)?;
+    let salvage = Salvage::survey(&data.join("base").join(FILE), &mut log)?;
+    let has_members = salvage.as_ref().is_some_and(|salvage| !salvage.mark().members.is_empty());
+    Ok((salvage, if has_members || log.is_shared()? { Boards::Several } else { Boards::One }))
+}
+
+fn lock(data: &Path, wait_max: Duration) -> Result<FileDisk, DirectoryError> {
+    let begin = Instant::now();
+    loop {
+        match FileDisk::open(&data.join("log")) {
+            Err(DirectoryError::InUse { .. }) if begin.elapsed() < wait_max => std::thread::sleep(LOCK_PAUSE),
+            locked => return locked,
+        }
+    }
+}
+
+fn rebuild(data: &Path, salvage: &Salvage) -> Result<Rebuilt, SalvageError> {
+    let (base, new) = (data.join("base"), data.join(REBUILT));
+    unless_missing(fs::remove_dir_all(&new))?;
+    let losses = salvage.losses();
+    fill(&new, salvage, &losses)?;
+    let kept = create_numbered(data, &format!("damaged-{}", utc(wall_ms())))?;
+    let list = (!losses.is_empty()).then(|| kept.join(LIST));
+    list.iter().try_for_each(|list| fs::rename(new.join(LIST), list))?;
+    // FAT has no links.
+    let (damaged, aside) = (base.join(FILE), kept.join(FILE));
+    unless_missing(fs::hard_link(&damaged, &aside).or_else(|_| fs::rename(&damaged, &aside)))?;
+    sync_directory(&kept)?;
+    files::create_directory(&base)?;
+    fs::rename(new.join(FILE), damaged)?;
+    sync_directory(&base)?;
+    fs::remove_dir_all(&new)?;
+    Ok(Rebuilt { kept, list })
+}
+
+/// Makes the new base and the list of losses durable in `directory`.
+fn fill(directory: &Path, salvage: &Salvage, losses: &[String]) -> Result<(), SalvageError> {
+    let (mut base, reader) = LmdbBase::open(directory, start::map_bytes(&BoardProfile::default()))?;
+    let mut list = BufWriter::new(private().create_new(true).open(directory.join(LIST))?);
+    losses.iter().try_for_each(|line| writeln!(list, "{line}"))?;
+    salvage.copy(&mut base, &mut list)?;
+    list.into_inner().map_err(io::Error::from)?.sync_all()?;
+    let doubtful = salvage.doubtful_groups().filter_map(KeyGroup::from_number);
+    renew(&mut base, &reader, doubtful, u32::from_le_bytes(files::random()?))?;
+    // Twice, so that both commits which LMDB keeps are complete.
+    Ok((0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(salvage.mark())))?)
+}
+
+/// Creates a directory with this name, or with a number behind it: a board without a battery repeats times.
+fn create_numbered(parent: &Path, name: &str) -> io::Result<PathBuf> {
+    let names = std::iter::once(name.to_owned()).chain((2_u32..).map(|number| format!("{name}-{number}")));
+    let path = names.map(|name| parent.join(name)).find(|path| !path.exists()).unwrap_or_default();
+    files::create_directory(&path).map(|()| path)
+}
+
+fn unless_missing(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+const FILE: &str = "data.mdb";
+const LIST: &str = "lost.txt";
+/// The directory of a base that is being rebuilt.
+const REBUILT: &str = "base.rebuilt";
+const LOCK_PAUSE: Duration = Duration::from_millis(10);

@@ -1,0 +1,300 @@
+//! Walks the B-trees of a damaged file, and notes the key ranges that it cannot read.
+
+use std::collections::BTreeSet;
+
+use super::pages::{Database, Entries, Header, Page, Pages, Sealed, free_pages, is_delete};
+use crate::host::storage::base::decode_mark;
+use crate::limits::KEY_GROUPS;
+use crate::state::key::group_number;
+use crate::store::Mark;
+use crate::store::audit::{unseal, weight};
+
+/// The sum of each key group.
+pub(super) type Sums = [u64; KEY_GROUPS as usize];
+pub(super) const NO_SUMS: Sums = [0; KEY_GROUPS as usize];
+
+/// The keys of diverted changes. They hide the entries of `values` with the same keys.
+pub(super) type Hidden = BTreeSet<Vec<u8>>;
+
+/// One commit of the base, as far as it can be read.
+pub(super) struct Version {
+    pub(super) values: Tree,
+    pub(super) meta: Meta,
+    /// The pages that the commit does not use; `None` if their list is damaged.
+    free: Option<BTreeSet<u64>>,
+    last_page: u64,
+    /// LMDB can read and change this commit safely.
+    pub(super) is_whole: bool,
+}
+
+/// The two databases that a page of LMDB's directory names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Roots {
+    pub(super) values: Database,
+    pub(super) meta: Database,
+}
+
+/// The database `meta`.
+#[derive(Default)]
+pub(super) struct Meta {
+    pub(super) record: Option<Record>,
+    /// The diverted puts.
+    pub(super) tree: Tree,
+    pub(super) hidden: Hidden,
+}
+
+/// The mark and the sums of a commit.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) mark: Mark,
+    /// `None` in a base of format 1.
+    pub(super) sums: Option<Sums>,
+}
+
+/// The leaves of a database.
+#[derive(Default)]
+pub(super) struct Tree {
+    pub(super) leaves: Vec<Leaf>,
+    /// Where entries may be missing.
+    pub(super) holes: Vec<Keys>,
+    /// The keys of entries that fail their checksums.
+    pub(super) broken: Vec<Vec<u8>>,
+    /// Every page that the walk came to.
+    pub(super) pages: BTreeSet<u64>,
+    is_whole: bool,
+}
+
+/// What a leaf adds to the sums. Its entries are read again when they are needed.
+#[derive(Clone)]
+pub(super) struct Leaf {
+    pub(super) page: u64,
+    sums: Vec<(u16, u64)>,
+    is_diverted: bool,
+    /// The entries of a damaged page.
+    rescued: Option<Entries>,
+}
+
+/// The keys from `from` on, and below `to`.
+#[derive(Clone)]
+pub(super) struct Keys {
+    pub(super) from: Vec<u8>,
+    pub(super) to: Vec<u8>,
+}
+
+impl Version {
+    pub(super) fn read(pages: &Pages, header: Option<&Header>) -> Self {
+        let roots = header.and_then(|header| Roots::of(pages, header));
+        let meta = roots.map(|roots| Meta::read(pages, &roots)).unwrap_or_default();
+        let values = roots.map_or_else(Tree::lost, |roots| Tree::of_values(pages, &roots, &meta.hidden));
+        let free = header.and_then(|header| free_list(pages, &header.free_list));
+        let last_page = header.map_or(0, |header| header.last_page);
+        let is_whole =
+            header.zip(free.as_ref()).is_some_and(|(Header { directory, .. }, (free, of_list))| {
+                let mut used =
+                    values.pages.iter().chain(&meta.tree.pages).chain(of_list).chain(&directory.root);
+                let is_apart = used.all(|page| *page <= last_page && !free.contains(page));
+                let is_inside =
+                    free.last().is_none_or(|page| *page <= last_page) && last_page < pages.count();
+                let is_plain = directory.is_plain && directory.depth == 1;
+                values.is_whole && meta.tree.is_whole && is_apart && is_inside && is_plain
+            });
+        Self { values, meta, free: free.map(|(free, _)| free), last_page, is_whole }
+    }
+
+    /// Whether the commit uses this page; `None` if that is not known.
+    pub(super) fn uses(&self, page: u64) -> Option<bool> {
+        self.free.as_ref().map(|free| page <= self.last_page && !free.contains(&page))
+    }
+}
+
+impl Roots {
+    pub(super) fn of(pages: &Pages, header: &Header) -> Option<Self> {
+        Self::decode(&pages.page(header.directory.root?)?)
+    }
+
+    pub(super) fn decode(page: &Page) -> Option<Self> {
+        let [meta, values] = &page.leaf()?[..] else { return None };
+        let is_named = |key: &[u8], name: &[u8]| key.strip_suffix(&[0]).unwrap_or(key) == name;
+        let roots = Self { values: values.database()?, meta: meta.database()? };
+        (is_named(meta.key, b"meta") && is_named(values.key, b"values")).then_some(roots)
+    }
+}
+
+impl Meta {
+    pub(super) fn read(pages: &Pages, roots: &Roots) -> Self {
+        let (mut hidden, mut own) = (Hidden::new(), Entries::new());
+        let all = Keys { from: Vec::new(), to: vec![u8::MAX] };
+        let tree = Tree::read(pages, &roots.meta, all, &mut |page, mut leaf| {
+            own.append(&mut leaf.entries.split_off(&Keys::all().to));
+            hidden.extend(leaf.entries.keys().cloned());
+            Leaf { is_diverted: true, ..Leaf::new(page, leaf, &Hidden::new()) }
+        });
+        if own.is_empty() && tree.leaves.len() == 1 {
+            // A page of `values` may lie in the place of the only leaf.
+            return Self::default();
+        }
+        let is_complete = tree.is_whole || (own.contains_key(MARK) && own.contains_key(SUMS));
+        let empty = Record { mark: Mark::default(), sums: roots.values.root.is_none().then_some(NO_SUMS) };
+        let record = if roots.meta.root.is_none() { Some(empty) } else { Record::decode(&own) };
+        Self { record: record.filter(|_| is_complete), tree, hidden }
+    }
+}
+
+impl Record {
+    pub(super) fn decode(entries: &Entries) -> Option<Self> {
+        let value = |key: &[u8]| unseal(key, entries.get(key)?).ok();
+        let (mark, sums) = (value(MARK), value(SUMS));
+        mark.or(sums)?;
+        let sums = sums.map(|bytes| bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect());
+        let sums = sums.map(|sums: Vec<u64>| Sums::try_from(sums)).transpose().ok()?;
+        Some(Self { mark: mark.map_or_else(|| Some(Mark::default()), decode_mark)?, sums })
+    }
+}
+
+impl Tree {
+    pub(super) fn of_values(pages: &Pages, roots: &Roots, hidden: &Hidden) -> Self {
+        Self::read(pages, &roots.values, Keys::all(), &mut |page, leaf| Leaf::new(page, leaf, hidden))
+    }
+
+    fn read(
+        pages: &Pages,
+        database: &Database,
+        all: Keys,
+        take: &mut dyn FnMut(u64, Sealed) -> Leaf,
+    ) -> Self {
+        let mut tree = Self { is_whole: true, ..Self::default() };
+        let mut count = 0;
+        let (reached, is_even) = walk(pages, database, all, &mut |page, keys| {
+            let number = page.as_ref().map_or(0, |(number, _)| *number);
+            let mut leaf = page.map(|(_, mut page)| pages.sealed(&mut page)).unwrap_or_default();
+            if !leaf.entries.keys().all(|key| keys.contains(key)) {
+                // An intact page with other keys is an older one, or lies in the wrong place.
+                leaf.entries.retain(|key, _| !leaf.is_whole && keys.contains(key));
+                (leaf.is_whole, leaf.is_complete) = (false, false);
+            }
+            count += leaf.entries.len() as u64;
+            tree.is_whole &= leaf.is_whole;
+            tree.holes.extend((!leaf.is_complete).then(|| keys.clone()));
+            tree.broken.extend(leaf.broken.drain(..).filter(|_| leaf.is_complete));
+            tree.pages.extend(leaf.overflow.drain(..).flatten());
+            tree.leaves.push(take(number, leaf));
+        });
+        tree.pages.extend(reached);
+        tree.is_whole &= is_even && database.size == (tree.pages.len() as u64, count);
+        tree
+    }
+
+    fn lost() -> Self {
+        Self { holes: vec![Keys::all()], ..Self::default() }
+    }
+}
+
+impl Leaf {
+    pub(super) fn new(page: u64, mut leaf: Sealed, hidden: &Hidden) -> Self {
+        leaf.entries.retain(|key, sealed| is_shown(key, sealed, hidden));
+        let mut sums: Vec<(u16, u64)> = Vec::new();
+        for (key, sealed) in &leaf.entries {
+            let (group, weight) = (group_number(key), weight(key, sealed));
+            match sums.last_mut().filter(|(last, _)| *last == group) {
+                Some((_, sum)) => *sum = sum.wrapping_add(weight),
+                None => sums.push((group, weight)),
+            }
+        }
+        Self { page, sums, is_diverted: false, rescued: (!leaf.is_whole).then_some(leaf.entries) }
+    }
+
+    /// What the leaf adds to the sum of this group; `None` if it has no entry of it.
+    pub(super) fn sum(&self, group: u16) -> Option<u64> {
+        self.sums.iter().find(|(of, _)| *of == group).map(|(_, sum)| *sum)
+    }
+
+    /// The leaf's entries of one group; `None` if the disk returns others than before.
+    pub(super) fn entries(&self, pages: &Pages, group: u16, hidden: &Hidden) -> Option<Entries> {
+        let none = Hidden::new();
+        let read = || {
+            let mut entries = pages.sealed(&mut pages.page(self.page)?).entries;
+            entries
+                .retain(|key, sealed| is_shown(key, sealed, if self.is_diverted { &none } else { hidden }));
+            Some(entries)
+        };
+        let mut entries = self.rescued.clone().or_else(read)?;
+        entries.retain(|key, _| group_number(key) == group);
+        let sum = entries.iter().fold(0_u64, |sum, (key, sealed)| sum.wrapping_add(weight(key, sealed)));
+        (Some(sum) == self.sum(group)).then_some(entries)
+    }
+}
+
+fn is_shown(key: &[u8], sealed: &[u8], hidden: &Hidden) -> bool {
+    key < &KEY_GROUPS.to_be_bytes()[..] && !hidden.contains(key) && !is_delete(key, sealed)
+}
+
+pub(super) fn add_up<'l>(leaves: impl IntoIterator<Item = &'l Leaf>) -> Sums {
+    let mut sums = NO_SUMS;
+    for (group, sum) in leaves.into_iter().flat_map(|leaf| &leaf.sums) {
+        sums[usize::from(*group)] = sums[usize::from(*group)].wrapping_add(*sum);
+    }
+    sums
+}
+
+impl Keys {
+    pub(super) fn all() -> Self {
+        Self { from: Vec::new(), to: KEY_GROUPS.to_be_bytes().to_vec() }
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        &self.from[..] <= key && key < &self.to[..]
+    }
+
+    pub(super) fn touches(&self, group: u16) -> bool {
+        self.from[..] < (group + 1).to_be_bytes()[..] && group.to_be_bytes()[..] < self.to[..]
+    }
+}
+
+/// The free pages and the pages of their list; `None` if the list is damaged.
+fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<u64>, BTreeSet<u64>)> {
+    let (mut free, mut overflow, mut count) = (BTreeSet::new(), Vec::new(), 0);
+    let mut take = |page: Option<(u64, Page)>| {
+        for node in page?.1.leaf()? {
+            let (value, pages, is_right) = pages.value(&node)?;
+            let is_new = free_pages(&value)?.into_iter().all(|page| 2 <= page && free.insert(page));
+            (is_right && is_new && node.key.len() == size_of::<usize>()).then_some(())?;
+            overflow.extend(pages);
+            count += 1;
+        }
+        Some(())
+    };
+    let mut is_whole = true;
+    let (mut used, is_even) =
+        walk(pages, database, Keys::all(), &mut |page, _| is_whole &= take(page).is_some());
+    used.extend(overflow);
+    (is_whole && is_even && count == database.size.1).then_some((free, used))
+}
+
+/// Takes each page that is no intact branch, if it can be read, with the keys that belong there.
+type Visit<'v> = dyn FnMut(Option<(u64, Page)>, &Keys) + 'v;
+
+/// Visits a tree in key order. Returns its pages, and whether its depth and flags are as stated.
+fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) -> (BTreeSet<u64>, bool) {
+    let mut reached = BTreeSet::new();
+    let mut is_even = database.is_plain && database.root.is_some() == (0 < database.depth);
+    let mut waiting: Vec<_> = database.root.map(|root| (root, 1, all)).into_iter().collect();
+    while let Some((number, depth, keys)) = waiting.pop() {
+        // A damaged branch may lead in a circle.
+        let page = reached.insert(number).then(|| pages.page(number)).flatten();
+        let Some(children) = page.as_ref().and_then(Page::branch) else {
+            is_even &= depth == database.depth;
+            visit(page.map(|page| (number, page)), &keys);
+            continue;
+        };
+        let mut to = &keys.to[..];
+        for (index, &(lowest, child)) in children.iter().enumerate().rev() {
+            let from = if index == 0 { &keys.from[..] } else { lowest.max(&keys.from[..]) };
+            waiting.push((child, depth + 1, Keys { from: from.to_vec(), to: to.to_vec() }));
+            to = from.min(&keys.to[..]);
+        }
+    }
+    (reached, is_even)
+}
+
+const MARK: &[u8] = b"mark";
+const SUMS: &[u8] = b"sums";

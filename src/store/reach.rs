@@ -1,0 +1,95 @@
+//! What the log alone says about the base that belongs to it, for the repair of a damaged base.
+//!
+//! A base is usable if the log still has every entry behind its mark. So an older version of the base is as
+//! good as the newest, for as long as the log reaches back to it.
+
+use super::entry::Content;
+use super::manifest::{Manifest, Stopped};
+use super::recovery::{Scan, Visit, scan};
+use super::segment::{Listing, SegmentHeader};
+use super::{Ballot, Disk, Mark, OpenError};
+use crate::state::epoch::Epoch;
+
+/// A log that is read without its base. Nothing is written.
+pub struct Reach<'d, D> {
+    disk: &'d mut D,
+    numbers: Vec<u64>,
+    /// The entries that the segments follow, ascending.
+    beginnings: Vec<u64>,
+    has_voted: bool,
+    stopped: Option<Stopped>,
+}
+
+impl<'d, D: Disk> Reach<'d, D> {
+    pub fn read(disk: &'d mut D) -> Result<Self, OpenError> {
+        let listing = Listing::read(disk)?;
+        let is_new = listing.manifests.is_empty() && listing.logs.is_empty();
+        let manifest = if is_new { Manifest::default() } else { Manifest::load(disk, &listing)?.0 };
+        if listing.logs.is_empty() && manifest.ready {
+            return Err(OpenError::LogLost);
+        }
+        let (mut beginnings, mut has_voted) = (Vec::new(), false);
+        for &number in &listing.logs {
+            let header = SegmentHeader::read(disk, number)?;
+            beginnings.extend(header.map(|header| header.follows));
+            has_voted |= header.is_some_and(|header| header.ballot.is_some());
+        }
+        beginnings.sort_unstable();
+        Ok(Self { disk, numbers: listing.logs, beginnings, has_voted, stopped: manifest.stopped })
+    }
+
+    /// Whether the log has every entry since the directory was created.
+    pub fn is_complete(&self) -> bool {
+        self.beginnings.first() == Some(&0)
+    }
+
+    /// Whether the board belongs to a cluster.
+    pub fn is_shared(&mut self) -> Result<bool, OpenError> {
+        // Older segments have passed their ballot on to the header of the newest.
+        let mark = Mark { entry: self.beginnings.last().copied().unwrap_or(0), ..Mark::default() };
+        Ok(self.has_voted || self.scan(mark, &mut |_, _, _| Ok(()))?.ballot != Ballot::default())
+    }
+
+    /// The last entry that a start would reach from a base with this mark; `None` if the log begins later.
+    pub fn end_from(&mut self, mark: &Mark) -> Result<Option<u64>, OpenError> {
+        match self.scan(mark.clone(), &mut |_, _, _| Ok(())) {
+            Err(OpenError::BaseLost { .. }) => Ok(None),
+            scanned => Ok(Some(scanned?.last.entry)),
+        }
+    }
+
+    /// The entry of the base's mark and the base's digest at the last clean stop.
+    pub fn base_at_stop(&self) -> Option<(u64, u64)> {
+        self.stopped.as_ref().map(|stopped| (stopped.folded, stopped.digest))
+    }
+
+    /// The earliest entry from which a start reaches as far as from any other.
+    pub fn beginning(&mut self) -> Result<Option<u64>, OpenError> {
+        let mut best = None;
+        for entry in self.beginnings.clone().into_iter().rev() {
+            let end = self.end_from(&Mark { entry, ..Mark::default() })?;
+            best = best.max(end.map(|end| (end, std::cmp::Reverse(entry))));
+        }
+        Ok(best.map(|(_, entry)| entry.0))
+    }
+
+    /// Replaces a lost mark at this entry. Epoch and time are the latest that are known, from `older` or from
+    /// the last stop, but the epoch is below that of the next frame.
+    pub fn mark_at(&mut self, entry: u64, older: &Mark) -> Result<Mark, OpenError> {
+        let stopped = self.stopped.as_ref().map(Stopped::synced).filter(|stop| older.entry < stop.entry);
+        let mut mark = Mark { entry, ..stopped.unwrap_or_else(|| older.clone()) };
+        let mut next = None;
+        self.scan(mark.clone(), &mut |_, content, _| {
+            if let Content::Frame { head, .. } = content {
+                next.get_or_insert(head.epoch());
+            }
+            Ok(())
+        })?;
+        mark.epoch = next.map_or(mark.epoch, |next| Epoch(next.0.saturating_sub(1)));
+        Ok(mark)
+    }
+
+    fn scan(&mut self, mark: Mark, visit: &mut Visit<'_>) -> Result<Scan, OpenError> {
+        scan(self.disk, &self.numbers, Some(mark).filter(|mark| *mark != Mark::default()), visit)
+    }
+}
