@@ -4,6 +4,7 @@ use super::arguments::SnapshotCommand;
 use super::ask::table;
 use super::words::{bytes, clock, count, grouped};
 use super::{Exit, Failure, say};
+use crate::admin::wording::with_data;
 use crate::host::node::snapshot::Incoming;
 use crate::host::process::clock::{LocalTime, wall_ms};
 use crate::host::snapshots;
@@ -15,13 +16,24 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
     match command {
         SnapshotCommand::Create(arguments) => {
             let place = Place::parse(&arguments.place)?;
-            say(&place.show(&snapshots::create(&arguments.data, &place)?));
+            let saved = snapshots::create(&arguments.data, &place)?;
+            say(&place.show(&saved.name));
+            if let Some(lacks) = saved.lacks {
+                let text = format!("the snapshot is not whole, so keep your older ones: {lacks}");
+                return Err(Failure(Exit::Degraded, text));
+            }
         }
         SnapshotCommand::List(arguments) => list(&Place::parse(&arguments.place)?)?,
-        SnapshotCommand::Inspect(arguments) => inspect(&arguments.file)?,
+        SnapshotCommand::Inspect(arguments) => return inspect(&arguments.file),
         SnapshotCommand::Restore(arguments) => {
-            snapshots::restore(&arguments.file, &arguments.data)?;
+            let lacks = snapshots::restore(&arguments.file, &arguments.data)?;
             say(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
+            if let Some(lacks) = lacks {
+                let accept = with_data("fogfun doctor --accept", &arguments.data);
+                say(&format!(
+                    "the snapshot is not whole: {lacks}\nthe node is degraded until you run `{accept}`"
+                ));
+            }
         }
     }
     Ok(Exit::Done)
@@ -32,19 +44,22 @@ fn list(place: &Place) -> Result<(), Failure> {
     for (name, size) in place.list()? {
         let mut input = place.open(&name)?;
         let mut row = match Incoming::open(&mut *input) {
-            Ok(Incoming { head, mark, .. }) => vec![made(head.made_ms), grouped(mark.entry), bytes(size)],
+            Ok(Incoming { head, mark, .. }) => {
+                let note = head.lacks.map(|_| "not whole".to_owned());
+                [made(head.made_ms), grouped(mark.entry), bytes(size)].into_iter().chain(note).collect()
+            }
             Err(error) => vec![error],
         };
         drop(input);
         row.insert(0, name);
         rows.push(row);
     }
-    say(&table(&["FILE", "MADE", "INDEX", "SIZE"], &rows));
+    say(&table(&["FILE", "MADE", "INDEX", "SIZE", ""], &rows));
     Ok(())
 }
 
 /// Reads and verifies the whole snapshot.
-fn inspect(file: &str) -> Result<(), Failure> {
+fn inspect(file: &str) -> Result<Exit, Failure> {
     let (place, name) = Place::of(file)?;
     let mut input = place.open(&name)?;
     let incoming = Incoming::open(&mut *input).map_err(|error| format!("{file}: {error}"))?;
@@ -53,7 +68,7 @@ fn inspect(file: &str) -> Result<(), Failure> {
     say(&format!("made   {when}\nnode   {identity:016x}\nindex  {entry}, epoch {epoch}"));
     let mut size = 0;
     let (mut functions, mut last) = (std::collections::BTreeMap::<String, u64>::new(), Vec::new());
-    incoming
+    let lacks = incoming
         .read(&mut |block, part| {
             size += block.len() as u64;
             let mut records = &part.records[..];
@@ -72,8 +87,9 @@ fn inspect(file: &str) -> Result<(), Failure> {
     for (function, ids) in functions {
         say(&format!("state  {function}: {}", count(ids, "id")));
     }
-    say(&format!("size   {}\nwhole  yes", bytes(size)));
-    Ok(())
+    let whole = lacks.as_ref().map_or_else(|| "yes".to_owned(), |lacks| format!("no: {lacks}"));
+    say(&format!("size   {}\nwhole  {whole}", bytes(size)));
+    Ok(if lacks.is_some() { Exit::Degraded } else { Exit::Done })
 }
 
 fn made(at_ms: u64) -> String {

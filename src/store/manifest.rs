@@ -194,9 +194,10 @@ pub fn set_aside<D: Disk>(disk: &mut D, identity: u64) -> io::Result<()> {
     Manifest { ready: true, ..Manifest::new(identity) }.save(disk, 1)
 }
 
-/// Declares the base complete and durable. The next start continues after its mark.
-pub fn found<D: Disk>(disk: &mut D, identity: u64) -> io::Result<()> {
-    Manifest::new(identity).save(disk, 2)
+/// Declares the base complete and durable. The next start continues after its mark, and reports what
+/// the base `lacks` as a loss.
+pub fn found<D: Disk>(disk: &mut D, identity: u64, lacks: Option<String>) -> io::Result<()> {
+    Manifest { lacks, ..Manifest::new(identity) }.save(disk, 2)
 }
 
 pub(super) fn manifest_name(number: u64) -> String {

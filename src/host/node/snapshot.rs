@@ -1,13 +1,17 @@
 //! A snapshot: the complete state of a node at one log entry, in one portable file (docs/formats/storage.md).
 //!
 //! ```text
-//! head: which node, when, which entry, sums │ part │ part │ … │ the last part
+//! head: which node, when, which entry, sums │ part │ part │ … │ gaps, if any │ the last part
 //! ```
 //! The node folds its log, takes a consistent view of the base, and streams it through the admin socket while
 //! it keeps running. The client verifies the stream ([`Incoming`]) and writes [a
 //! file](crate::host::snapshots).
+//!
+//! A snapshot of damaged storage says what it lacks. The head repeats the losses that the node has on record.
+//! The writer compares each key group with its sum, and names in [`Gaps`] those that differ.
 
 use std::io::{ErrorKind, Read, Write};
+use std::ops::ControlFlow;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
@@ -19,11 +23,12 @@ use crate::cluster::Members;
 use crate::host::operator::admin;
 use crate::host::process::clock::wall_ms;
 use crate::host::storage::base::{LmdbReader, decode_mark};
-use crate::limits::EFFECTS_BYTES_MAX;
-use crate::state::frame::take_record;
-use crate::store::audit::{self, Audit};
+use crate::limits::{EFFECTS_BYTES_MAX, KEY_GROUPS};
+use crate::state::frame::{encode_record, take_record};
+use crate::state::key::group_number;
+use crate::store::audit::{self, weight};
 use crate::store::part::{PART_BYTES, Part};
-use crate::store::{BaseError, Mark, sealed};
+use crate::store::{BaseError, BaseRead, Mark, StoreStatus, sealed};
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
@@ -44,6 +49,52 @@ pub struct Head {
     /// In a cluster, the board that wrote the snapshot.
     #[n(5)]
     pub board: Option<u64>,
+    /// The losses that the node had on record, and that the operator had not accepted.
+    #[n(6)]
+    pub lacks: Option<String>,
+}
+
+/// The block of a snapshot whose entries do not add up to the head's sums, because the base was damaged.
+#[derive(minicbor::Encode, minicbor::Decode)]
+#[cbor(map)]
+struct Gaps {
+    /// The sums of the entries that the snapshot has.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    sums: Vec<u8>,
+}
+
+/// The sums of the entries that were written or read so far.
+struct Sums([u64; KEY_GROUPS as usize]);
+
+impl Sums {
+    fn new() -> Self {
+        Self([0; KEY_GROUPS as usize])
+    }
+
+    fn add(&mut self, part: &Part) {
+        let (mut records, mut sealed) = (&part.records[..], Vec::new());
+        while let Some((key, Some(value))) = take_record(&mut records) {
+            sealed.clear();
+            sealed.extend_from_slice(value);
+            audit::seal(key, &mut sealed);
+            let sum = &mut self.0[usize::from(group_number(key))];
+            *sum = sum.wrapping_add(weight(key, &sealed));
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        self.0.map(u64::to_le_bytes).concat()
+    }
+
+    /// Names the key groups whose sums differ from the committed ones.
+    fn lacks(&self, committed: &[u8]) -> Option<String> {
+        let pairs = self.0.iter().zip(committed.as_chunks().0).enumerate();
+        let differ = pairs.filter(|(_, (sum, committed))| sum.to_le_bytes() != **committed);
+        let groups: Vec<String> = differ.map(|(group, _)| group.to_string()).collect();
+        let plural = if groups.len() == 1 { "" } else { "s" };
+        (!groups.is_empty())
+            .then(|| format!("entries of key group{plural} {} are missing or outdated", groups.join(", ")))
+    }
 }
 
 /// The status of periodic snapshots; empty if they are off.
@@ -105,7 +156,9 @@ impl Source {
             let (answer, held) = std::sync::mpsc::sync_channel(1);
             source.store.jobs.push(StoreJob::Hold { reader: source.reader.clone(), answer });
             let held = held.recv().map_err(|_| "the node is stopping".to_owned())?;
-            write(&held.map_err(|error| error.to_string())?, source.identity, to)
+            let status = source.store.summary.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let lacks = status.as_ref().and_then(StoreStatus::lost);
+            write(&held.map_err(|error| error.to_string())?, source.identity, lacks, to)
         };
         if let Err(error) = spawn(to, write) {
             log::warn!("cannot start a snapshot: {error}");
@@ -146,26 +199,66 @@ pub fn refuse(mut to: &UnixStream, text: String) {
     let _gone = to.write_all(format!("{}\n", admin::to_line(&AdminReply::Error { text })).as_bytes());
 }
 
-pub fn write(held: &LmdbReader, identity: u64, to: &mut dyn Write) -> Result<(), String> {
+/// Writes a snapshot of a held base. `lacks` describes the losses that its store has on record.
+pub fn write(
+    held: &LmdbReader,
+    identity: u64,
+    lacks: Option<String>,
+    to: &mut dyn Write,
+) -> Result<(), String> {
     let failed = |error: BaseError| error.to_string();
     let (mark, sums) = (held.encoded_mark().map_err(failed)?, held.sums().map_err(failed)?);
     let members = decode_mark(&mark).and_then(|mark| Members::decode(&mark.members));
     let board = members.as_ref().map(|_| identity);
     let identity = members.map_or(identity, |members| members.cluster);
-    let head = Head { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board };
-    let mut block = Vec::new();
+    let head = Head { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
+    let (mut block, mut from_key, mut sums) = (Vec::new(), Vec::new(), Sums::new());
     sealed::seal(&mut block, MAGIC, &head);
-    let mut from_key = Vec::new();
     loop {
         to.write_all(&block).map_err(|error| error.to_string())?;
-        let part = Part::read(held, &from_key, PART_BYTES).map_err(failed)?;
         block.clear();
+        let part = read_part(held, from_key).map_err(failed)?;
+        sums.add(&part);
+        let is_last = part.next_key.is_empty();
+        if is_last && sums.encode() != head.sums {
+            sealed::seal(&mut block, GAPS_MAGIC, &Gaps { sums: sums.encode() });
+        }
         part.encode(&mut block);
-        if part.next_key.is_empty() {
+        if is_last {
             return to.write_all(&block).map_err(|error| error.to_string());
         }
         from_key = part.next_key;
     }
+}
+
+/// Reads a part, group by group. Leaves out what it has read of a group that turns out to be damaged.
+fn read_part(held: &LmdbReader, mut from_key: Vec<u8>) -> Result<Part, BaseError> {
+    let mut part = Part { records: Vec::new(), next_key: Vec::new() };
+    for group in group_number(&from_key)..KEY_GROUPS {
+        let before = part.records.len();
+        let read = held.seek(&from_key, &mut |key, value| {
+            if group < group_number(key) {
+                return ControlFlow::Break(());
+            }
+            if PART_BYTES <= part.records.len() && from_key[..] < *key {
+                part.next_key = key.to_vec();
+                return ControlFlow::Break(());
+            }
+            encode_record(&mut part.records, key, Some(value));
+            ControlFlow::Continue(())
+        });
+        if read.is_err() {
+            // The mark is readable, unless the held view has ended.
+            held.encoded_mark()?;
+            part.records.truncate(before);
+            part.next_key.clear();
+        }
+        if !part.next_key.is_empty() {
+            break;
+        }
+        from_key = (group + 1).to_be_bytes().to_vec();
+    }
+    Ok(part)
 }
 
 /// A snapshot that is being read.
@@ -180,7 +273,7 @@ pub struct Incoming<'r> {
 impl<'r> Incoming<'r> {
     pub fn open(input: &'r mut dyn Read) -> Result<Self, String> {
         let mut block = Vec::new();
-        read_block(input, MAGIC, &mut block)?;
+        read_block(input, &[MAGIC], &mut block)?;
         let head: Head = sealed::unseal(&block, MAGIC).ok_or("the snapshot's header is damaged")?;
         if head.format != FORMAT {
             return Err(format!("the snapshot has format {}, which this version cannot read", head.format));
@@ -190,35 +283,38 @@ impl<'r> Incoming<'r> {
         Ok(Self { input, block, head, mark })
     }
 
-    /// Reads the whole snapshot and passes each block to `take`, encoded and decoded. Fails if the snapshot
-    /// is incomplete or damaged.
-    pub fn read(mut self, take: &mut dyn FnMut(&[u8], &Part) -> Result<(), String>) -> Result<(), String> {
-        let mut audit = Audit::default();
-        let mut part = Part { records: Vec::new(), next_key: Vec::new() };
-        take(&self.block, &part)?;
+    /// Reads the whole snapshot and passes each block to `take`, encoded and decoded. Returns what the
+    /// snapshot lacks of the committed state, if anything. Fails if the file is incomplete or damaged.
+    pub fn read(
+        mut self,
+        take: &mut dyn FnMut(&[u8], &Part) -> Result<(), String>,
+    ) -> Result<Option<String>, String> {
+        let (mut sums, mut gaps) = (Sums::new(), None::<Gaps>);
+        let none = Part { records: Vec::new(), next_key: Vec::new() };
+        take(&self.block, &none)?;
         loop {
-            read_block(self.input, Part::MAGIC, &mut self.block)?;
-            part = Part::decode(&self.block).ok_or("the snapshot is damaged")?;
-            let mut records = &part.records[..];
-            let mut value = Vec::new();
-            while let Some((key, Some(of_key))) = take_record(&mut records) {
-                value.clear();
-                value.extend_from_slice(of_key);
-                audit::seal(key, &mut value);
-                audit.change(key, None, Some(&value));
+            read_block(self.input, &[Part::MAGIC, GAPS_MAGIC], &mut self.block)?;
+            if let Some(read) = sealed::unseal(&self.block, GAPS_MAGIC) {
+                gaps = Some(read);
+                take(&self.block, &none)?;
+                continue;
             }
+            let part = Part::decode(&self.block).ok_or("the snapshot is damaged")?;
+            sums.add(&part);
             take(&self.block, &part)?;
             if part.next_key.is_empty() {
                 break;
             }
         }
-        let mut sums = Vec::new();
-        audit.encode(&mut sums);
-        if sums == self.head.sums { Ok(()) } else { Err("the snapshot lacks entries".to_owned()) }
+        if sums.encode() != *gaps.as_ref().map_or(&self.head.sums, |gaps| &gaps.sums) {
+            return Err("the snapshot lacks entries".to_owned());
+        }
+        let lacks: Vec<String> = sums.lacks(&self.head.sums).into_iter().chain(self.head.lacks).collect();
+        Ok((!lacks.is_empty()).then(|| lacks.join("; ")))
     }
 }
 
-fn read_block(input: &mut dyn Read, magic: [u8; 8], block: &mut Vec<u8>) -> Result<(), String> {
+fn read_block(input: &mut dyn Read, magics: &[[u8; 8]], block: &mut Vec<u8>) -> Result<(), String> {
     let failed = |error: std::io::Error| match error.kind() {
         ErrorKind::UnexpectedEof => "the snapshot is truncated".to_owned(),
         ErrorKind::WouldBlock => "the node does not answer".to_owned(),
@@ -230,7 +326,7 @@ fn read_block(input: &mut dyn Read, magic: [u8; 8], block: &mut Vec<u8>) -> Resu
     block.extend_from_slice(&head);
     // A node that fails sends a line of JSON in place of a block.
     let is_refused = head[0] == b'{';
-    if !is_refused && !head.starts_with(&magic) {
+    if !is_refused && !magics.iter().any(|magic| head.starts_with(magic)) {
         return Err("the file is not a snapshot, or is damaged".to_owned());
     }
     let length = if is_refused { REFUSAL_BYTES_MAX } else { sealed::length(&head).into() };
@@ -245,6 +341,7 @@ fn read_block(input: &mut dyn Read, magic: [u8; 8], block: &mut Vec<u8>) -> Resu
 }
 
 const MAGIC: [u8; 8] = *b"FOGFUNSN";
+const GAPS_MAGIC: [u8; 8] = *b"FOGFUNGP";
 const FORMAT: u32 = 1;
 /// The timeout between two parts. It is long because the node folds first, and disk or network may stall.
 pub const WAIT_MAX: Duration = Duration::from_secs(300);
@@ -264,7 +361,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (_base, reader) = LmdbBase::open(directory.path(), 1 << 20).unwrap();
         let mut file = Vec::new();
-        write(&reader, 7, &mut file).unwrap();
+        write(&reader, 7, None, &mut file).unwrap();
         let mut input = &file[..];
         let mut keys = 0;
         let mut count = |_: &[u8], part: &Part| {

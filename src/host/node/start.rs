@@ -384,11 +384,11 @@ pub(in crate::host) fn store_limits(board: &module::BoardProfile, base: &LmdbRea
 }
 
 /// Folds the log of a directory without a running node, as the next start would. Returns a consistent view of
-/// the base, and the node's identity.
+/// the base, the node's identity, and the losses on record.
 ///
 /// A replicated log is folded only if this board has left the cluster: a member alone cannot tell which
 /// entries are committed.
-pub(in crate::host) fn hold_at_rest(data: &Path) -> Result<(LmdbReader, u64), String> {
+pub(in crate::host) fn hold_at_rest(data: &Path) -> Result<(LmdbReader, u64, Option<String>), String> {
     require_data(data)?;
     files::become_owner(data)?;
     let board = module::BoardProfile::default();
@@ -402,7 +402,10 @@ pub(in crate::host) fn hold_at_rest(data: &Path) -> Result<(LmdbReader, u64), St
         }
     }
     threads::close(&mut store);
-    reader.hold().map(|held| (held, recovered.identity)).map_err(|error| error.to_string())
+    reader
+        .hold()
+        .map(|held| (held, recovered.identity, store.status().lost()))
+        .map_err(|error| error.to_string())
 }
 
 pub(in crate::host) fn map_bytes(board: &module::BoardProfile) -> usize {

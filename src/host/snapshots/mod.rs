@@ -14,7 +14,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use self::place::{Place, name_end};
+use self::place::{Place, Saved, name_end};
 use crate::admin::judgement::THIS_BOARD;
 use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminRequest, Status};
@@ -31,9 +31,8 @@ use crate::store::part::Part;
 use crate::store::{Base, BaseError, BaseRead, Mark, found, set_aside};
 use crate::value::key_group::KeyGroup;
 
-/// Saves a snapshot of a data directory, through its node if one runs. Returns the snapshot's name in
-/// `place`.
-pub fn create(data: &Path, place: &Place) -> Result<String, String> {
+/// Saves a snapshot of a data directory, through its node if one runs.
+pub fn create(data: &Path, place: &Place) -> Result<Saved, String> {
     let mut input = match ask(data)? {
         Some(node) => node,
         None => ask_at_rest(data)?,
@@ -53,8 +52,8 @@ fn ask_at_rest(data: &Path) -> Result<UnixStream, String> {
     let data = data.to_owned();
     // Only that thread acts as the directory's owner.
     spawn(theirs, move |to| {
-        let (held, identity) = start::hold_at_rest(&data)?;
-        write(&held, identity, to)
+        let (held, identity, lacks) = start::hold_at_rest(&data)?;
+        write(&held, identity, lacks, to)
     })
     .map_err(no_socket)?;
     Ok(ours)
@@ -65,7 +64,7 @@ pub struct Keeper {
     pub data: PathBuf,
     pub place: Place,
     pub every: Duration,
-    /// The number of snapshots to keep.
+    /// The number of snapshots to keep. The newest whole one stays in addition.
     pub keep: usize,
 }
 
@@ -99,7 +98,7 @@ impl Keeper {
         let newest = own.last().map(|newest| self.place.open(newest)).transpose()?;
         let newest = newest.and_then(|mut newest| {
             let Incoming { head, mark, .. } = Incoming::open(&mut *newest).ok()?;
-            Some((head.made_ms, mark))
+            Some((head.made_ms, (mark, head.lacks)))
         });
         // If there is no snapshot, the first board makes one now, and the others count their delay from the
         // start.
@@ -110,14 +109,30 @@ impl Keeper {
         if let Some(rest) = rest.filter(|rest| !rest.is_zero()) {
             return Ok(rest);
         }
-        if newest.is_some_and(|(_, mark)| mark == incoming.mark) {
+        if newest.is_some_and(|(_, (mark, lacks))| mark == incoming.mark && lacks == incoming.head.lacks) {
             return Ok(self.every);
         }
         let made = self.place.save(incoming)?;
-        own.retain(|name| *name != made);
-        let old = (own.len() + 1).saturating_sub(self.keep.max(1));
-        own.iter().take(old).try_for_each(|name| self.place.remove(name))?;
+        own.retain(|name| *name != made.name);
+        let mut old = own[..(own.len() + 1).saturating_sub(self.keep.max(1))].to_vec();
+        if let Some(lacks) = &made.lacks {
+            log::warn!("{} is not whole: {lacks}", self.place.show(&made.name));
+            self.spare_last_whole(&own, &mut old);
+        }
+        old.iter().try_for_each(|name| self.place.remove(name))?;
         Ok(self.every)
+    }
+
+    /// Takes the newest whole snapshot of `own` out of `old`. Also spares the newer ones that cannot be read
+    /// now, since one of them may be whole.
+    fn spare_last_whole(&self, own: &[String], old: &mut Vec<String>) {
+        for name in own.iter().rev() {
+            let lacks = self.place.lacks(name);
+            old.retain(|old| old != name || matches!(lacks, Ok(Some(_))));
+            if lacks == Ok(None) {
+                return;
+            }
+        }
     }
 
     /// This board's extra delay. Boards that share a destination are staggered, so that a board writes a
@@ -147,7 +162,9 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
 }
 
 /// Restores a snapshot into a data directory that has no state. No node starts after an interrupted restore.
-pub fn restore(file: &str, data: &Path) -> Result<(), String> {
+///
+/// Returns what the snapshot lacks. The directory is degraded with that loss until the operator accepts it.
+pub fn restore(file: &str, data: &Path) -> Result<Option<String>, String> {
     let (place, name) = Place::of(file)?;
     let mut input = place.open(&name)?;
     let of_file = |error: String| format!("{file}: {error}");
@@ -166,7 +183,10 @@ pub fn restore(file: &str, data: &Path) -> Result<(), String> {
     let done = set_aside(&mut disk, identity)
         .map_err(failed)
         .and_then(|()| fill(incoming, file, &base, &mark))
-        .and_then(|()| found(&mut disk, identity).map_err(failed));
+        .and_then(|lacks| {
+            let noted = lacks.as_ref().map(|lacks| format!("the restored snapshot was not whole: {lacks}"));
+            found(&mut disk, identity, noted).map(|()| lacks).map_err(failed)
+        });
     if done.is_err() {
         // Clean up, so that the restore can be repeated.
         for directory in [&base, &log] {
@@ -176,7 +196,7 @@ pub fn restore(file: &str, data: &Path) -> Result<(), String> {
     done
 }
 
-fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Result<(), String> {
+fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Result<Option<String>, String> {
     // LMDB may report a full disk as an I/O error.
     let failed = |error: BaseError| format!("{}: {error}; is there room?", directory.display());
     let map_bytes = start::map_bytes(&crate::module::BoardProfile::default());
@@ -185,9 +205,11 @@ fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Re
     let put = |part: &Part, base: &mut LmdbBase| part.put(base, Some(mark)).map_err(failed);
     let read =
         incoming.read(&mut |_, part| put(part, &mut base).map_err(|error| of_base.insert(error).clone()));
-    read.map_err(|error| of_base.unwrap_or_else(|| format!("{file}: {error}")))?;
+    let lacks = read.map_err(|error| of_base.unwrap_or_else(|| format!("{file}: {error}")))?;
     let random = files::random().map(u32::from_le_bytes).map_err(|error| error.to_string())?;
-    renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)
+    renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)?;
+    // A repair may fall back on the commit before the last, so that one must be complete too.
+    base.apply(&mut std::iter::empty(), Some(mark)).map(|()| lacks).map_err(failed)
 }
 
 /// Advances the message ids of key groups that went back in time, far beyond any that may have been used

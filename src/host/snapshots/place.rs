@@ -15,6 +15,13 @@ pub enum Place {
     Bucket(Box<Bucket>),
 }
 
+/// A snapshot that is complete and durable.
+pub struct Saved {
+    pub name: String,
+    /// What the snapshot lacks of the committed state, because the node's storage was damaged.
+    pub lacks: Option<String>,
+}
+
 impl Place {
     /// `s3://BUCKET/PREFIX`, or a directory.
     pub fn parse(text: &str) -> Result<Self, String> {
@@ -80,9 +87,18 @@ impl Place {
         self.told(name, removed)
     }
 
-    /// Saves a snapshot and returns its name. The name appears only when the snapshot is complete and
-    /// durable.
-    pub fn save(&self, incoming: Incoming<'_>) -> Result<String, String> {
+    /// Returns what a snapshot lacks. Reads all of it, unless its head already names a loss.
+    pub fn lacks(&self, name: &str) -> Result<Option<String>, String> {
+        let mut input = self.open(name)?;
+        let incoming = Incoming::open(&mut *input)?;
+        match incoming.head.lacks.clone() {
+            Some(lacks) => Ok(Some(lacks)),
+            None => incoming.read(&mut |_, _| Ok(())),
+        }
+    }
+
+    /// Saves a snapshot. Its name appears only when it is complete and durable.
+    pub fn save(&self, incoming: Incoming<'_>) -> Result<Saved, String> {
         let Head { identity, made_ms, board, .. } = incoming.head;
         // The name has milliseconds, because several snapshots may be made in the same second.
         let (time, millis) = (utc(made_ms), made_ms % 1000);
@@ -91,10 +107,11 @@ impl Place {
             Self::Directory(directory) => save_file(incoming, directory, board.unwrap_or(identity), &name),
             Self::Bucket(bucket) => {
                 let mut upload = bucket.upload(&name);
-                incoming.read(&mut |block, _| upload.write(block)).and_then(|()| upload.finish())
+                let lacks = incoming.read(&mut |block, _| upload.write(block));
+                lacks.and_then(|lacks| upload.finish().map(|()| lacks))
             }
         };
-        self.told("", saved).map(|()| name)
+        self.told("", saved).map(|lacks| Saved { name, lacks })
     }
 
     /// Prefixes an error with the path or URL.
@@ -108,22 +125,24 @@ impl Place {
     }
 }
 
-fn save_file(incoming: Incoming<'_>, directory: &Path, board: u64, name: &str) -> Result<(), String> {
+fn save_file(
+    incoming: Incoming<'_>,
+    directory: &Path,
+    board: u64,
+    name: &str,
+) -> Result<Option<String>, String> {
     let failed = |error: std::io::Error| error.to_string();
     let unfinished = directory.join(format!("fogfun-{board:016x}.part"));
     let mut file = open_unfinished(&unfinished).map_err(failed)?;
     let written = incoming
         .read(&mut |block, _| file.write_all(block).map_err(failed))
-        .and_then(|()| file.sync_all().map_err(failed));
-    if let Err(error) = written {
-        let _left_behind = std::fs::remove_file(&unfinished);
-        return Err(error);
-    }
+        .and_then(|lacks| file.sync_all().map(|()| lacks).map_err(failed));
+    let lacks = written.inspect_err(|_| drop(std::fs::remove_file(&unfinished)))?;
     std::fs::rename(&unfinished, directory.join(name)).map_err(failed)?;
     match sync_directory(directory) {
         // Some network file systems cannot sync a directory.
         Err(error) if error.kind() != ErrorKind::InvalidInput => Err(failed(error)),
-        _ => Ok(()),
+        _ => Ok(lacks),
     }
 }
 
@@ -183,11 +202,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (_base, reader) = LmdbBase::open(directory.path(), 1 << 20).unwrap();
         let mut bytes = Vec::new();
-        snapshot::write(&reader, 7, &mut bytes).unwrap();
+        snapshot::write(&reader, 7, None, &mut bytes).unwrap();
         let save = |made_ms: u64, input: &mut dyn Read| {
             let mut incoming = Incoming::open(input).unwrap();
             incoming.head.made_ms = made_ms;
-            Place::Directory(directory.path().to_owned()).save(incoming)
+            Place::Directory(directory.path().to_owned()).save(incoming).map(|saved| saved.name)
         };
         let mut behind_head = &bytes[..];
         Incoming::open(&mut behind_head).unwrap();

@@ -92,7 +92,7 @@ impl Simulation {
         let filled = base
             .apply(&mut changes, Some(mark))
             .and_then(|()| renew(&mut base, &reader, KeyGroup::all(), random));
-        let is_ready = set_aside(&mut disk, identity).and_then(|()| found(&mut disk, identity)).is_ok();
+        let is_ready = set_aside(&mut disk, identity).and_then(|()| found(&mut disk, identity, None)).is_ok();
         assert!(filled.is_ok() && is_ready, "seed {}: a new disk takes everything", self.plan.seed);
         let board = &mut self.boards[index.0];
         (board.disk, board.base) = (disk, base);

@@ -78,7 +78,7 @@ fn a_base_from_elsewhere_begins_a_directory() {
     for half in [&SimBase::new(&disk), &base] {
         assert!(matches!(open(&disk, half, 3), Err(OpenError::LogLost)), "half a base is refused");
     }
-    found(&mut disk, 77).unwrap();
+    found(&mut disk, 77, None).unwrap();
     let (mut store, seen) = open(&disk, &base, 4).unwrap();
     assert_eq!(
         (seen.recovered.identity, seen.recovered.epoch, seen.recovered.degraded),
