@@ -2,9 +2,11 @@
 
 mod at_rest;
 mod busy_directory;
+mod damaged_snapshots;
 mod page;
 mod refusals;
 mod released;
+mod repair;
 mod service_files;
 mod snapshot;
 mod status_shape;

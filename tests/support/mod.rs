@@ -13,6 +13,7 @@
 //! - [`fetched`]: servers in other languages, from their registries.
 //! - [`skipped`]: reports that a test cannot run on this machine.
 //! - [`trouble`]: a rig of broker, node and subscriber.
+//! - [`worn`]: a node with a history of folds, for tests that damage its files.
 //! - [`books`]: compares received records with the expected ones.
 //!
 //! These helpers share no code with `src/mqtt`, so they cannot repeat its misreadings of the protocol.
@@ -47,6 +48,7 @@ pub mod small_disk;
 pub mod subscriber;
 pub mod trouble;
 pub mod wire;
+pub mod worn;
 
 /// Polls `holds` every few milliseconds until it is true. Panics with `what` after `within`.
 pub fn wait_until(what: &str, within: Duration, mut holds: impl FnMut() -> bool) {

@@ -1,0 +1,64 @@
+//! Promise: a snapshot of a damaged base says what it lacks, and never pushes out the last whole one.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::support::node::{self, PATIENCE};
+use crate::support::worn::{IDS, Worn, key, places};
+use crate::support::{scratch, wait_until};
+
+/// A stopped node with a whole snapshot in `snapshots`, and then a damaged key of id 7.
+fn damaged(snapshots: &Path) -> (Worn, PathBuf) {
+    let mut worn = Worn::new();
+    let whole = worn.round(snapshots);
+    worn.change_base(|file| places(file, 7).into_iter().for_each(|at| file[at + 5] ^= 0x11));
+    (worn, whole)
+}
+
+fn inspect(file: &Path) -> (Option<i32>, String) {
+    let output =
+        Command::new(node::example("visitors")).args(["snapshot", "inspect"]).arg(file).output().unwrap();
+    (output.status.code(), String::from_utf8(output.stdout).unwrap())
+}
+
+#[test]
+fn a_snapshot_says_what_it_lacks_and_a_restore_repeats_it() {
+    let snapshots = scratch("snapshots");
+    let (worn, whole) = damaged(snapshots.path());
+    assert!(matches!(inspect(&whole), (Some(0), said) if said.contains("whole  yes")));
+    let group = format!("key group {} ", key(7)[1]);
+    let (code, said) = worn.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
+    assert!(code == Some(4) && said.contains(&group), "{said}");
+    let file = said.lines().next().unwrap();
+    let (code, said) = inspect(Path::new(file));
+    assert!(code == Some(4) && said.contains("whole  no") && said.contains(&group), "{said}");
+
+    let mut restored = Worn::new();
+    let (code, said) = restored.command(&["snapshot", "restore", file]);
+    assert!(code == Some(0) && said.contains(&group), "{said}");
+    restored.node.start();
+    let (status, code) = restored.node.status();
+    assert!(code == Some(4) && status["node"]["degraded"].as_str().unwrap().contains(&group), "{status}");
+    let again = restored.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
+    assert!(again.0 == Some(4) && again.1.contains(&group), "{again:?}");
+    assert!(restored.command(&["doctor", "--accept"]).1.contains(&group));
+    let counts = restored.counts();
+    assert!((0..IDS).all(|number| counts[number] == 1 || key(number)[1] == key(7)[1]), "{counts:?}");
+}
+
+#[test]
+fn the_last_whole_snapshot_outlives_any_number_of_others() {
+    let snapshots = scratch("snapshots");
+    let (mut worn, whole) = damaged(snapshots.path());
+    let place = snapshots.path().to_str().unwrap();
+    worn.node.add_arguments(&["--snapshots", place, "--every", "100ms", "--keep", "1"]);
+    worn.node.start();
+    let other = (0..IDS).find(|number| key(*number)[1] != key(7)[1]).unwrap();
+    wait_until("three further snapshots", PATIENCE, || {
+        worn.visit([other], 10);
+        3 <= worn.node.log().matches("is not whole").count()
+    });
+    let files = || std::fs::read_dir(place).unwrap().count();
+    wait_until("the others are removed", PATIENCE, || files() == 2);
+    assert_eq!(inspect(&whole).0, Some(0));
+}

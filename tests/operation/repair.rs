@@ -1,0 +1,77 @@
+//! Promise: `doctor --accept` brings one board back from any damage to its base, and lists what that costs.
+
+use std::path::Path;
+
+use crate::support::segments;
+use crate::support::worn::{BLOCK_BYTES, IDS, Worn, is_listed, places};
+
+fn zero_the_blocks_of(file: &mut [u8], number: usize) {
+    places(file, number).into_iter().for_each(|at| file[at - at % BLOCK_BYTES..][..BLOCK_BYTES].fill(0));
+}
+
+/// Accepts the loss. Returns the output, and the number of ids that do not have `count` visits.
+fn accept(worn: &Worn, count: u64) -> (String, usize) {
+    let (code, said) = worn.command(&["doctor", "--accept"]);
+    assert!(code == Some(0) && said.starts_with("accepted: "), "{said}");
+    let counts = worn.counts();
+    let wrong: Vec<usize> = (0..IDS).filter(|number| counts[*number] != count).collect();
+    assert!(wrong.iter().all(|number| is_listed(&said, *number)), "{wrong:?}: {said}");
+    assert_eq!(worn.node.status().1, Some(0));
+    (said, wrong.len())
+}
+
+fn kept_file(data: &Path) -> Vec<u8> {
+    let entries = std::fs::read_dir(data).unwrap().map(Result::unwrap);
+    let mut kept = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("damaged-"));
+    std::fs::read(kept.next().unwrap().path().join("data.mdb")).unwrap()
+}
+
+#[test]
+fn doctor_advises_a_repair_that_keeps_all_other_ids() {
+    let (mut worn, _) = Worn::after(1);
+    let damaged = worn.change_base(|file| zero_the_blocks_of(file, 7));
+    let before = worn.files();
+    let (code, said) = worn.command(&["doctor"]);
+    assert!(code == Some(1) && said.contains("FAIL  base: damaged: key group"), "{said}");
+    assert!(said.contains("`fogfun doctor --accept") && worn.files() == before, "{said}");
+    let (said, wrong) = accept(&worn, 1);
+    assert!((1..IDS / 4).contains(&wrong), "{wrong}: {said}");
+    assert!(kept_file(&worn.node.data()) == damaged);
+    assert!(worn.command(&["doctor", "--accept"]).1.starts_with("nothing was lost"));
+    worn.node.start();
+    assert_eq!(worn.visit([7], 10), [Some(1)]);
+}
+
+#[test]
+fn a_base_without_headers_or_without_any_byte_is_rebuilt() {
+    let (mut worn, _) = Worn::after(1);
+    let whole = worn.files();
+    worn.change_base(|file| file[..2 * BLOCK_BYTES].fill(0));
+    assert_eq!(accept(&worn, 1).1, 0);
+    for length in [whole[Path::new("base/data.mdb")].len() / 2, 0] {
+        worn.put(&whole);
+        worn.change_base(|file| file.truncate(length));
+        let (said, wrong) = accept(&worn, 1);
+        assert_eq!(wrong == IDS, length == 0, "{said}");
+        worn.node.start();
+        assert!(worn.visit([7], 10)[0].is_some());
+        worn.node.stop();
+    }
+}
+
+#[test]
+fn a_log_that_loses_its_end_after_a_clean_stop_is_a_loss() {
+    let mut worn = Worn::new();
+    worn.node.start();
+    (1..=5).for_each(|count| assert_eq!(worn.visit([0], 10), [Some(count)]));
+    worn.node.stop();
+    let path = segments::paths(&worn.node.data().join("log")).max().unwrap();
+    let bytes = std::fs::read(&path).unwrap();
+    std::fs::write(&path, &bytes[..segments::payloads(&bytes, segments::KIND_FRAME)[2]]).unwrap();
+    worn.node.start();
+    let (status, code) = worn.node.status();
+    assert!(
+        code == Some(4) && status["node"]["degraded"].as_str().unwrap().starts_with("lost epochs"),
+        "{status}"
+    );
+}
