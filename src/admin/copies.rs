@@ -33,7 +33,8 @@ pub fn copies(node: &HostStatus) -> Vec<BoardCopy> {
     };
     let active = cluster.boards.iter().find(|board| cluster.serves.as_ref() == Some(&board.name));
     let copy = |board: &BoardStatus| {
-        let lacks = board.synced.map_or(0, |synced| cluster.committed.saturating_sub(synced));
+        let behind = board.synced.map(|synced| cluster.committed.saturating_sub(synced));
+        let lacks = board.lacks.or(behind).unwrap_or(0);
         BoardCopy {
             name: board.name.clone(),
             is_here: board.name == THIS_BOARD,

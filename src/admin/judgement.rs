@@ -36,6 +36,13 @@ pub struct Judgement {
     pub needs: Vec<Need>,
 }
 
+impl Judgement {
+    /// Whether the node accepts no input until a problem is fixed.
+    pub fn is_stalled(&self) -> bool {
+        self.needs.iter().any(|need| need.halts)
+    }
+}
+
 #[derive(Serialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct Need {
     /// The keyword under which docs/operating/alarms.md explains the problem.

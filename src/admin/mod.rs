@@ -243,6 +243,9 @@ pub struct WorkerStatus {
     pub messages_delayed: u64,
     /// Messages for function types that the module no longer binds, by type.
     pub messages_unbound: Vec<(String, u64)>,
+    /// Records for a broker whose egress has no session: the node is stopped, or the module omits the egress.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub records_without_session: u64,
     pub dead_letters: u64,
     pub dead_letter_piles: Vec<DeadLetterSummary>,
     pub addresses_retrying: u64,
@@ -264,6 +267,10 @@ pub struct WorkerStatus {
     pub next_timers: Vec<TimerEntry>,
     /// Counters by name: invocations, events, drops by reason.
     pub counters: Vec<(String, u64)>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// Why a worker's sessions and HTTP ports accept no input.

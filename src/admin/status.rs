@@ -61,6 +61,18 @@ impl Status {
         self.workers.iter().flat_map(|worker| &worker.dead_letter_piles)
     }
 
+    /// Records accepted over MQTT and HTTP since the start.
+    pub fn came_in(&self) -> u64 {
+        let served = &self.node.http.served;
+        self.received() + served.accepted + served.replied
+    }
+
+    /// Records that brokers and HTTP clients have got since the start.
+    pub fn went_out(&self) -> u64 {
+        let served = &self.node.http.served;
+        self.published() + served.replied + served.fetched
+    }
+
     /// Records received over MQTT since the start.
     pub fn received(&self) -> u64 {
         self.sessions().map(|session| session.received).sum()
@@ -302,6 +314,9 @@ pub struct BoardStatus {
     /// Boards that still reach it, if this one does not.
     pub heard_by: Option<Vec<String>>,
     pub synced: Option<u64>,
+    /// On a standby: the committed entries that this board lacks, as the active board sees it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lacks: Option<u64>,
     pub folded: Option<u64>,
     pub version: Option<String>,
     pub faults: Vec<FaultStatus>,
@@ -410,5 +425,12 @@ mod tests {
             let status = Status::from(json!({ "node": { "cluster": cluster }, "workers": workers }));
             assert_eq!(Status::decode(&status.encode()), Ok(status));
         }
+    }
+
+    #[test]
+    fn a_record_over_http_that_got_a_reply_came_in_and_its_reply_went_out() {
+        let served = json!({ "accepted": 1, "replied": 20, "fetched": 300, "repeated": 4000 });
+        let status = Status::from(json!({ "node": { "http": { "served": served } } }));
+        assert_eq!((status.came_in(), status.went_out()), (21, 320));
     }
 }

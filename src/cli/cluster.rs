@@ -90,7 +90,7 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
         copies.iter().any(|copy| copy.away_ms.is_some()) || judgement.needs.iter().any(Need::is_of_board);
     Ok(match copies.iter().any(|copy| copy.serves) {
         false => Exit::Failed,
-        true if is_missing => Exit::Degraded,
+        true if is_missing || judgement.is_stalled() => Exit::Degraded,
         true => Exit::Done,
     })
 }

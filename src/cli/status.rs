@@ -1,5 +1,5 @@
 //! The command `status`: is all well, and if not, what should the operator do? The exit code is 4 if the node
-//! is degraded. `--healthy` is the check for service managers.
+//! is degraded or stalled. `--healthy` is the check for service managers.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     let status = Status::decode(&line)?;
     let mut judgement = judge(&status, wall_ms());
     let is_degraded = status.node.degraded.is_some() || judgement.needs.iter().any(Need::is_of_board);
-    let exit = if is_degraded { Exit::Degraded } else { Exit::Done };
+    let exit = if is_degraded || is_running && judgement.is_stalled() { Exit::Degraded } else { Exit::Done };
     if arguments.json {
         say(&line);
         return Ok(exit);
@@ -103,11 +103,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     let node = &status.node;
     let waiting = waiting(status);
     if !is_running {
-        // Without module.yaml there are no sessions, so their outboxes are not read.
-        return vec![(
-            "Waiting",
-            format!("{waiting} (results for a broker are counted only while a node runs)"),
-        )];
+        return vec![("Waiting", waiting)];
     }
     let boards = boards(status).into_iter().chain(compared(status).map(|words| ("Compared", words)));
     let own = copies(node).into_iter().find(|copy| copy.is_here).and_then(|copy| copy.computes);
@@ -116,7 +112,6 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     if !node.serving && node.cluster.is_some() {
         return boards.collect();
     }
-    let came = status.received() + node.http.served.accepted;
     let connected = status.sessions().filter(|session| session.is_connected()).count();
     let uptime = duration(node.uptime_ms);
     let written = bytes(node.store.as_ref().map_or(0, |store| store.bytes_written));
@@ -124,7 +119,10 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     let sessions = count(status.sessions().count() as u64, "MQTT session");
     let mut rows = vec![
         ("Running", format!("for {uptime}, {connected} of {sessions} connected")),
-        ("Messages", format!("{} came in, {} went out", grouped(came), grouped(status.published()))),
+        (
+            "Messages",
+            format!("{} came in, {} went out", grouped(status.came_in()), grouped(status.went_out())),
+        ),
         ("Waiting", waiting),
         ("Memory", format!("{memory} of {}", bytes(status.sum(|worker| worker.memory_bytes_max)))),
         ("Storage", format!("{written} written since the start")),
@@ -134,9 +132,11 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
 }
 
 fn waiting(status: &Status) -> String {
+    let results = status.sessions().map(|session| session.outbox_entries).sum::<u64>()
+        + status.sum(|worker| worker.records_without_session);
     let kinds = [
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
-        (status.sessions().map(|session| session.outbox_entries).sum(), "result", " for a broker"),
+        (results, "result", " for a broker"),
         (status.sum(|worker| worker.messages_delayed), "timer", ""),
     ];
     let kinds = kinds.iter().filter(|(number, ..)| 0 < *number);

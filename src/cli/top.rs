@@ -113,9 +113,9 @@ impl Moment {
             sum.failing += function.ids_failing;
             sum.ids += function.ids;
         }
-        let came_in = status.received() + status.node.http.served.accepted;
+        let came_in = status.came_in();
         let timers = status.sum(|worker| worker.messages_delayed);
-        Self { at: Some(Instant::now()), came_in, went_out: status.published(), timers, functions }
+        Self { at: Some(Instant::now()), came_in, went_out: status.went_out(), timers, functions }
     }
 
     fn total(&self, way: &Way) -> u64 {

@@ -158,6 +158,8 @@ pub struct Raft {
     committed_known: u64,
     /// The highest committed index known to have been on each board's disk. A shorter log means data loss.
     had: BTreeMap<BoardId, u64>,
+    /// How many committed entries each board lacked when a leader last reported on it.
+    lacks: BTreeMap<BoardId, u64>,
     /// This board's base contains every entry up to this index.
     folded: u64,
     open: BTreeSet<BoardId>,
@@ -202,6 +204,7 @@ impl Raft {
             committed: folded,
             committed_known: folded,
             had: BTreeMap::new(),
+            lacks: BTreeMap::new(),
             folded,
             open: BTreeSet::new(),
             wanted: None,
@@ -329,6 +332,15 @@ impl Raft {
         copies
     }
 
+    /// How many committed entries each member lacks, as the leader sees it. Empty unless this board follows.
+    ///
+    /// A follower cannot derive this from [`copies`](Self::copies): each heartbeat reports on one member
+    /// only, and the commit index advances meanwhile.
+    pub fn lacks(&self) -> BTreeMap<BoardId, u64> {
+        let own = (self.id, self.committed_known.saturating_sub(self.disk.synced));
+        self.lacks.clone().into_iter().chain([own]).filter(|_| self.follows()).collect()
+    }
+
     /// The last index that this board's base contains.
     pub fn folded(&self) -> u64 {
         self.folded
@@ -414,6 +426,7 @@ impl Raft {
             Rpc::AppendEntries { previous, is_oldest, committed, round, runtime_ms, had, entries } => {
                 self.follow(now, from);
                 self.note_runtime(now, runtime_ms);
+                self.lacks.extend(had.map(|(board, index)| (board, committed.saturating_sub(index))));
                 self.note_had(had);
                 self.committed_known = self.committed_known.max(committed);
                 self.on_append_entries(from, previous, is_oldest, round, entries);
@@ -457,6 +470,7 @@ impl Raft {
             *known = index.max(*known);
             let members = self.log.members();
             self.had.retain(|board, _| members.all().any(|member| member == *board));
+            self.lacks.retain(|board, _| self.had.contains_key(board));
         }
     }
 

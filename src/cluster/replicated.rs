@@ -152,6 +152,8 @@ pub struct MemberStatus {
     pub checkpoint: Option<Checkpoint>,
     /// The last durable index of each member, as far as this board knows.
     pub synced: BTreeMap<BoardId, u64>,
+    /// On a follower: how many committed entries each member lacks, as the leader sees it.
+    pub lacks: BTreeMap<BoardId, u64>,
     /// Why the store cannot write.
     pub write_blocked: Option<String>,
     /// When the write in flight began.
@@ -159,9 +161,10 @@ pub struct MemberStatus {
 }
 
 impl MemberStatus {
-    /// Whether `board`'s last known durable index is at most `ENTRIES_UNDER_WAY` behind the commit index.
+    /// Whether `board` lacks at most `ENTRIES_UNDER_WAY` committed entries, as far as this board knows.
     pub fn has_all(&self, board: BoardId) -> bool {
-        self.committed <= self.synced.get(&board).copied().unwrap_or(0) + ENTRIES_UNDER_WAY
+        let behind = self.committed.saturating_sub(self.synced.get(&board).copied().unwrap_or(0));
+        self.lacks.get(&board).copied().unwrap_or(behind) <= ENTRIES_UNDER_WAY
     }
 }
 
@@ -329,6 +332,7 @@ impl ReplicatedStore {
             folded: self.raft.folded(),
             checkpoint: self.checkpoint,
             synced: self.raft.copies(),
+            lacks: self.raft.lacks(),
             write_blocked: self.write_blocked.clone(),
             writes_since: self.raft.writes_since(),
         }

@@ -148,6 +148,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             messages_unsent: self.channels.iter().map(|channel| channel.unsent_count() as u64).sum(),
             messages_delayed: self.delayed.count() as u64,
             messages_unbound: unbound.into_iter().collect(),
+            records_without_session: self.records_without_session.clone()?,
             dead_letters: self.dead_letters.count(),
             dead_letter_piles: self.dead_letter_piles(),
             addresses_retrying: retrying,

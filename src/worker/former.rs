@@ -43,11 +43,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Ends the sessions that the module no longer names. Called after the module's sessions are opened.
     pub(crate) fn leave_sessions(&mut self, now: Instant) -> Result<(), BaseError> {
         for (id, recovered) in self.read_unnamed()? {
-            let mut records = recovered.waiting() as u64;
-            if let Some(session) = self.replayed.backlogs.iter().find(|session| session.id() == id) {
-                records += self.recover_backlog(session)?.records;
-            }
+            let records = self.records_of(&id, &recovered)?;
             if 0 < records {
+                self.records_without_session.iter_mut().for_each(|sum| *sum += records);
                 let text = format!(
                     "module.yaml does not name `{id}` any more, and {records} records wait to be sent by it: they go out once it is named again"
                 );
@@ -68,6 +66,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         Ok(())
+    }
+
+    /// Counts the records that wait for brokers. An offline command has no module, so it names no session.
+    pub(super) fn count_records_at_rest(&mut self) -> Result<u64, BaseError> {
+        self.read_unnamed()?.iter().map(|(id, recovered)| self.records_of(id, recovered)).sum()
+    }
+
+    /// The number of records in a stored session's outbox and backlog.
+    fn records_of(&self, id: &str, recovered: &RecoveredSession) -> Result<u64, BaseError> {
+        let session = self.replayed.backlogs.iter().find(|session| session.id() == id);
+        let backlog = session.map(|session| self.recover_backlog(session)).transpose()?;
+        Ok(recovered.waiting() as u64 + backlog.map_or(0, |backlog| backlog.records))
     }
 
     /// Ends a session of the module at the places that it has moved away from.

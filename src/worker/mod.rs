@@ -285,6 +285,8 @@ pub struct Worker<B, N> {
     identity: u64,
     ids: u64,
     is_at_rest: bool,
+    /// The stored records of egresses that have no session in this process, or why they cannot be counted.
+    records_without_session: Result<u64, String>,
     stop: Option<Instant>,
     is_stopped: bool,
     replayed: Replayed,
@@ -356,6 +358,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             calls: Calls::default(),
             random: fastrand::Rng::with_seed(config.seed),
             is_at_rest: false,
+            records_without_session: Ok(0),
             stop: None,
             is_stopped: false,
             replayed: Replayed::default(),

@@ -141,7 +141,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.open_sessions(now, sessions)?;
                 self.resend(now);
             }
-            None => self.is_at_rest = true,
+            None => {
+                self.is_at_rest = true;
+                self.records_without_session =
+                    self.count_records_at_rest().map_err(|error| error.to_string());
+            }
         }
         self.replayed = Replayed::default();
         self.settle(now);

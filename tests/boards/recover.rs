@@ -133,6 +133,12 @@ fn a_restored_state_is_served_once_the_others_have_given_it_up() {
     let waits = |board: &Node| cluster(board)["brings"] == true;
     wait_until("it to wait", node::PATIENCE, || waits(&rack.boards[0]));
     assert!(!recover(&rack.boards[0], &["--yes"]).status.success(), "the others serve");
+    // The others have not met the missing member since their start, and its place answers under another id.
+    let names_it = |board: &Node| {
+        let cluster = cluster(board);
+        cluster["links"]["not_reached"] == serde_json::json!({}) && cluster["away"][0].is_string()
+    };
+    wait_until("the others to name it", node::PATIENCE, || rack.boards[1..].iter().all(names_it));
     // Peers that do not answer may still have the old data.
     stop(&mut rack.boards[1..]);
     rack.boards[0].stop();

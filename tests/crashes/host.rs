@@ -217,6 +217,8 @@ fn a_full_disk_is_a_state_that_ends_by_itself() {
     let write_blocked = |rig: &Rig| rig.node.status().0["node"]["store"]["latched"].clone();
     wait_until("status says that the disk is full", PATIENCE, || write_blocked(&rig).is_string());
     assert!(write_blocked(&rig).as_str().unwrap().contains("space"), "{}", write_blocked(&rig));
+    let (code, text) = rig.command(&["status"]);
+    assert!(code == Some(4) && text.starts_with("Stalled"), "{code:?}: {text}");
     let received = rig.subscriber.count();
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(rig.subscriber.count(), received, "what is not durable is not told");

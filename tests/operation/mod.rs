@@ -9,5 +9,6 @@ mod released;
 mod repair;
 mod service_files;
 mod snapshot;
+mod status_counts;
 mod status_shape;
 mod watched;

@@ -83,6 +83,8 @@ pub enum MemberOutput {
         handoff: Handoff,
         /// The messages on which other boards have crashed.
         suspects: Vec<Suspect>,
+        /// Whether another board was active a moment ago.
+        is_takeover: bool,
     },
     /// The leadership is over. The node must not send anything more.
     Deposed,
@@ -148,6 +150,8 @@ pub struct MemberThread {
     repairs_from: Option<BoardId>,
     /// When the leader will have served long enough to clear the other boards' suspects.
     clear_suspects_at: Option<Instant>,
+    /// When this board last knew that another one leads.
+    followed_at: Option<Instant>,
     /// The last summary of which board serves and which are away.
     summary: String,
     look_at: Option<Instant>,
@@ -182,6 +186,7 @@ impl MemberThread {
             set_aside,
             repairs_from: None,
             clear_suspects_at: None,
+            followed_at: None,
             summary: String::new(),
             look_at: None,
             ends_at: None,
@@ -216,6 +221,9 @@ impl MemberThread {
             }
             if self.table.poll_timeout() <= now() {
                 self.gossip();
+            }
+            if self.membership.leader().is_some_and(|leader| leader != self.own()) {
+                self.followed_at = Some(now());
             }
             self.leave_if_possible();
             if self.look_at.take_if(|due| *due <= now()).is_some() {
@@ -407,7 +415,13 @@ impl MemberThread {
             ReplicatedOutput::Leads { up_to, handoff } => {
                 self.on_other_leader();
                 (self.emit)(MemberOutput::Compute(ComputeInput::Lead { term: handoff.term }));
-                MemberOutput::Leads { up_to, handoff, suspects: peer_info::suspects(&self.table) }
+                let is_takeover = self.followed_at.is_some_and(|at| now() < at + TAKEOVER_TIME_MAX);
+                MemberOutput::Leads {
+                    up_to,
+                    handoff,
+                    suspects: peer_info::suspects(&self.table),
+                    is_takeover,
+                }
             }
             ReplicatedOutput::Deposed => return self.depose("this board is no longer active"),
             ReplicatedOutput::Raft(RaftEvent::Follows { .. }) => return self.on_other_leader(),
@@ -479,6 +493,8 @@ const COPY: u8 = 2;
 const COMPUTE: u8 = 6;
 /// Long enough for all boards to know the leader.
 const SETTLING_TIME: Ticks = Ticks::from_secs(1);
+/// A longer time without a leader is an outage, in which a broker may have crashed and restarted unnoticed.
+const TAKEOVER_TIME_MAX: Ticks = Ticks::from_secs(5);
 /// How long an exiting leader waits for another board to take over.
 const HAND_OVER_TIME_MAX: Ticks = Ticks::from_secs(2);
 

@@ -196,9 +196,9 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         Follower { paths, watchdog, orders: Arc::clone(&orders), snapshots, compute, about, application };
     let served = match smol::block_on(executor.run(follower.wait_for_lead())) {
         Ok(Some(lead)) => {
-            let suspects = lead.suspects.clone();
+            let (suspects, is_takeover) = (lead.suspects.clone(), lead.is_takeover);
             let (executor, programs) = (Rc::clone(&executor), programs.clone());
-            let joined = Joined { executor, programs, orders: Arc::clone(&orders), suspects };
+            let joined = Joined { executor, programs, orders: Arc::clone(&orders), suspects, is_takeover };
             lead.serve(ground, &path, placement, &reader, joined)
         }
         Ok(None) => Ok(()),
@@ -275,6 +275,7 @@ struct Lead {
     up_to: u64,
     handoff: Handoff,
     suspects: Vec<Suspect>,
+    is_takeover: bool,
 }
 
 impl Follower {
@@ -288,10 +289,10 @@ impl Follower {
             self.paths.main.take(&mut events);
             while let Some(event) = events.pop_front() {
                 match event {
-                    Event::Member(MemberOutput::Leads { up_to, handoff, suspects }) => {
+                    Event::Member(MemberOutput::Leads { up_to, handoff, suspects, is_takeover }) => {
                         // Leave the remaining events to the new node.
                         events.drain(..).for_each(|event| self.paths.main.push(event));
-                        return Ok(Some(Lead { up_to, handoff, suspects }));
+                        return Ok(Some(Lead { up_to, handoff, suspects, is_takeover }));
                     }
                     Event::Member(MemberOutput::Failed { text }) => return Err(text),
                     Event::Member(MemberOutput::Happened { kind, text }) | Event::Happened { kind, text }

@@ -91,6 +91,8 @@ pub struct Joined {
     pub orders: Arc<Inbox<Order>>,
     /// The invocations during which other boards crashed.
     pub suspects: Vec<Suspect>,
+    /// Whether another board was active a moment ago.
+    pub is_takeover: bool,
 }
 
 pub struct Shell {
@@ -177,6 +179,7 @@ impl Shell {
         let http = http.reading_again(secrets.collect()).with_programs(programs.clone());
         let server = HttpServer::new(Arc::clone(application), config.boot, &executor, Arc::clone(inbox));
         let attempts = Some(vec![Attempt::UnderWay; application.sessions.len()]);
+        let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = Some(clock.now());
         Self {
             config,
@@ -195,7 +198,7 @@ impl Shell {
             executor,
             questions: BTreeMap::new(),
             questions_asked: 0,
-            alarms: Alarms::default(),
+            alarms: if is_takeover { Alarms::after_takeover() } else { Alarms::default() },
             attempts,
             started: std::time::Instant::now(),
             clock_proof_due,

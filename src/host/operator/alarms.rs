@@ -13,6 +13,9 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(in crate::host) struct Alarms {
     counts: BTreeMap<&'static str, u64>,
     told: Vec<Told>,
+    /// Set from a takeover until a broker fails. The last leader's unfinished releases are then expected, and
+    /// a broker that stayed up has their records.
+    expects_releases: bool,
 }
 
 #[derive(Debug)]
@@ -34,9 +37,19 @@ struct Trouble {
 }
 
 impl Alarms {
+    /// The alarms of a node that takes over from a board which was active a moment ago.
+    pub(in crate::host) fn after_takeover() -> Self {
+        Self { expects_releases: true, ..Self::default() }
+    }
+
     /// Counts an event. Returns whether to log it now.
     pub(in crate::host) fn happened(&mut self, now: Instant, kind: &'static str, text: &str) -> bool {
         *self.counts.entry(kind).or_default() += 1;
+        self.expects_releases &= !OF_FAILED_BROKER.contains(&kind);
+        if self.expects_releases && kind == "release-unproven" {
+            log::debug!("{kind}: {text}");
+            return false;
+        }
         let trouble = Trouble::of(text);
         let (mut of_kind, mut of_subject, mut nearest) = (0, 0, None);
         for (at, told) in self.told.iter_mut().enumerate().filter(|(_, told)| told.kind == kind) {
@@ -99,6 +112,16 @@ impl Trouble {
     }
 }
 
+/// The events after which a broker may have lost a session, or restored an older one.
+const OF_FAILED_BROKER: [&str; 7] = [
+    "disconnected",
+    "connect-refused",
+    "connect-timeout",
+    "ping-lost",
+    "broker-disconnects",
+    "broker-broke-protocol",
+    "session-lost",
+];
 /// A problem is logged at most once per interval.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Distinct problems per kind. Each costs about 200 bytes, and at most one log line a minute.
@@ -165,5 +188,16 @@ mod tests {
         assert_eq!(alarms.counts()[FAILED], 2_001);
         let more: u64 = alarms.told.iter().map(|told| 1 + told.repeats).sum();
         assert_eq!(more, 2_001, "each is told or among the repeats");
+    }
+
+    #[test]
+    fn a_takeover_warns_of_releases_only_after_a_broker_has_failed() {
+        let warns = |alarms: &mut Alarms| alarms.happened(Instant::MIN, "release-unproven", "a/out: t: m");
+        assert!(warns(&mut Alarms::default()));
+        let mut alarms = Alarms::after_takeover();
+        assert!(!warns(&mut alarms) && alarms.poll_timeout().is_none());
+        assert!(alarms.happened(Instant::MIN, "disconnected", "a/out: refused"));
+        assert!(warns(&mut alarms));
+        assert_eq!(alarms.counts()["release-unproven"], 2);
     }
 }

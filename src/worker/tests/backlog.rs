@@ -85,6 +85,7 @@ fn a_removed_egress_keeps_its_backlog() {
     bench.remove_egress();
     bench.live();
     assert!(bench.told("egress-removed")[0].contains("50 records"));
+    assert_eq!(bench.status(0).records_without_session, 50);
     bench.restart_with(1, module(|_, _| Ok(())));
     assert_eq!(waiting(&mut bench), 50);
 }

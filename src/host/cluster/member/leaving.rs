@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use embassy_time::{Duration, Instant};
 
 use super::{LEAVE, MemberOutput, MemberThread, frame, now};
-use crate::admin::copies::ENTRIES_UNDER_WAY;
 use crate::cluster::BoardId;
 
 #[derive(Default)]
@@ -63,10 +62,7 @@ impl MemberThread {
     fn may_leave(&self) -> bool {
         let Some(status) = self.membership.status() else { return true };
         let here = status.members.voters.iter().filter(|board| self.is_here(**board)).count();
-        let has_all = |board: &&BoardId| {
-            let synced = status.synced.get(board).copied().unwrap_or(0);
-            self.is_here(**board) && status.committed <= synced + ENTRIES_UNDER_WAY
-        };
+        let has_all = |board: &&BoardId| self.is_here(**board) && status.has_all(**board);
         let stay = status
             .members
             .voters

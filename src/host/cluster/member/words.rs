@@ -65,6 +65,7 @@ impl MemberThread {
                             .get(board)
                             .copied()
                             .or(peer_info.map(|peer_info| peer_info.synced)),
+                        lacks: now.lacks.get(board).copied(),
                         folded: peer_info.map(|peer_info| peer_info.folded),
                         version: peer_info.map(|peer_info| peer_info.version.clone()),
                         faults: self.faults_told(*board),
@@ -135,12 +136,16 @@ impl MemberThread {
     }
 
     /// Names are not stored, so a voter that has been down since this board's start has none. It is taken for
-    /// one of the unreachable peers, if there are as many of those as voters without a name.
+    /// one of the peers that are unreachable or run outside the cluster, if there are as many of those as
+    /// voters without a name.
     fn inferred_name(&self, board: BoardId) -> Option<String> {
         let voters = self.membership.status()?.members.voters;
         let known: Vec<_> = voters.iter().filter_map(|voter| self.known_name(*voter)).collect();
-        let peers = self.links.status().not_reached.into_keys();
-        let peers: Vec<_> = peers.filter(|peer| !known.contains(peer)).collect();
+        let outside = self.links.boards().into_iter().filter(|board| !voters.contains(&BoardId(*board)));
+        let outside = outside.filter_map(|board| self.links.name_of(board));
+        let peers = self.links.status().not_reached.into_keys().chain(outside);
+        let peers: BTreeSet<_> = peers.filter(|peer| !known.contains(peer)).collect();
+        let peers = Vec::from_iter(peers);
         (voters.contains(&board) && known.len() + peers.len() == voters.len()).then(|| match &peers[..] {
             [only] => only.clone(),
             several => format!("{} ({:08x})", several.join(" or "), board.0 & 0xffff_ffff),
@@ -155,15 +160,21 @@ impl MemberThread {
             let mut hosts = others.map(|(_, peer_info)| &peer_info.host).chain([&self.about.host]);
             hosts.all(|other| other != host).then(|| host.clone())
         };
-        self.links.name_of(board.0).or_else(host)
+        self.links.name_of(board.0).or_else(host).filter(|name| !name.is_empty())
     }
 
-    /// Names the members without a link to this board. If a name is unknown, lists the unreachable peers.
+    /// Names the members without a link to this board. If a name is unknown, lists the unreachable peers,
+    /// unless they are too few to account for those members.
     fn away(&self, members: &Members) -> Vec<String> {
-        let away = members.voters.iter().filter(|board| !self.is_here(**board));
-        let named: Option<Vec<String>> = away.map(|board| self.known_name(*board)).collect();
+        let away: Vec<BoardId> =
+            members.voters.iter().copied().filter(|board| !self.is_here(*board)).collect();
+        let is_named = away.iter().all(|board| self.known_name(*board).is_some());
         let is_whole = self.membership.boards() <= members.voters.len();
-        named.filter(|_| is_whole).unwrap_or_else(|| self.links.not_reached())
+        let peers = self.links.not_reached();
+        if is_named && is_whole || peers.len() < away.len() {
+            return away.into_iter().map(|board| self.name_of(board)).collect();
+        }
+        peers
     }
 
     /// Boards whose state belongs to another cluster.
