@@ -15,6 +15,8 @@ pub struct BoardCopy {
     pub lacks: u64,
     /// Whether the board cannot write, so that its copy falls behind.
     pub keeps_no_copy: bool,
+    /// Whether the board lacks its brokers or functions, or is damaged.
+    pub cannot_serve: bool,
     /// How long the asked board has had no link to this one, in milliseconds.
     pub away_ms: Option<u64>,
     /// Boards that still reach this one, if the asked board does not.
@@ -41,6 +43,7 @@ pub fn copies(node: &HostStatus) -> Vec<BoardCopy> {
             serves: cluster.serves.as_ref() == Some(&board.name),
             lacks: if lacks <= ENTRIES_UNDER_WAY { 0 } else { lacks },
             keeps_no_copy: keeps_no_copy(board),
+            cannot_serve: !board.obstacles.is_empty(),
             away_ms: board.away_ms,
             heard_by: board.heard_by.clone().unwrap_or_default(),
             version: board.version.clone(),

@@ -12,6 +12,7 @@ mod faults;
 mod former;
 mod helpers;
 pub mod intake;
+pub mod obstacles;
 mod programs;
 
 use std::collections::BTreeMap;
@@ -23,7 +24,7 @@ use super::wording::{cause_first, split_call};
 use super::{DeadLetterSummary, SessionStatus, Status};
 use boards::of_boards;
 pub(super) use faults::keeps_no_copy;
-pub use faults::{BASE_FULL, DEGRADED, DISK_FULL, DISK_HANGS, READ_ONLY, WRITE_FAILED};
+pub use faults::{BASE_FULL, DEGRADED, DISK_FULL, DISK_HANGS, READ_ONLY, WRITE_FAILED, gets_copy};
 use faults::{has_own, of_faults, of_other_number};
 use intake::of_intake;
 use programs::with_programs;
@@ -104,6 +105,8 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(former::of_former_sessions(node));
         needs.extend(with_programs(node, of_endpoints(status, &clock)));
     }
+    needs.extend(obstacles::of_obstacles(cluster, &needs));
+    needs.extend(obstacles::of_other_code(cluster));
     needs.extend(of_dead_letters(status, &clock));
     needs.extend(of_unbound(status));
     let (mut needs, others): (Vec<_>, Vec<_>) = needs.into_iter().partition(|need| need.halts);

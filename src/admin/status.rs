@@ -290,6 +290,11 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
+    /// Whether a board could not serve.
+    pub fn has_obstacles(&self) -> bool {
+        self.boards.iter().any(|board| !board.obstacles.is_empty())
+    }
+
     fn has_field(&self, name: &str) -> bool {
         let is_member = 0 < self.majority;
         let is_founding = !is_member && self.outside.is_none();
@@ -320,6 +325,12 @@ pub struct BoardStatus {
     pub folded: Option<u64>,
     pub version: Option<String>,
     pub faults: Vec<FaultStatus>,
+    /// What would keep this board from serving.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub obstacles: Vec<FaultStatus>,
+    /// The binary and the programs in which this board differs from the one that was asked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_code: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compute: Option<ComputeStatus>,
 }
@@ -346,7 +357,7 @@ pub struct FunctionRate {
     pub per_second: u64,
 }
 
-/// A storage fault that a board reports about itself.
+/// A storage fault or an obstacle that a board reports about itself.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct FaultStatus {

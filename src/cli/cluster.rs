@@ -90,7 +90,7 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
         copies.iter().any(|copy| copy.away_ms.is_some()) || judgement.needs.iter().any(Need::is_of_board);
     Ok(match copies.iter().any(|copy| copy.serves) {
         false => Exit::Failed,
-        true if is_missing || judgement.is_stalled() => Exit::Degraded,
+        true if is_missing || cluster.has_obstacles() || judgement.is_stalled() => Exit::Degraded,
         true => Exit::Done,
     })
 }
@@ -170,6 +170,7 @@ fn told(copy: &BoardCopy, version: Option<&str>) -> String {
         ),
         _ if copy.serves => "active".to_owned(),
         _ if copy.keeps_no_copy => "standby, cannot write".to_owned(),
+        _ if copy.cannot_serve => "standby, cannot serve".to_owned(),
         // Scripts wait for the words "has everything".
         (None, 0) => "standby, has everything".to_owned(),
         (None, lacks) => format!("standby, {} behind", count(lacks, "epoch")),

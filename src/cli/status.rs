@@ -10,6 +10,7 @@ use super::words::{bytes, clock, count, duration, grouped};
 use super::{Exit, Failure, arguments, ask, say};
 use crate::admin::copies::{BoardCopy, computes, copies};
 use crate::admin::judgement::{Judgement, Need, judge};
+use crate::admin::status::ClusterStatus;
 use crate::admin::wording::with_data;
 use crate::admin::{AdminRequest, Status};
 use crate::host::process::clock::{LocalTime, wall_ms};
@@ -24,7 +25,9 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     };
     let status = Status::decode(&line)?;
     let mut judgement = judge(&status, wall_ms());
-    let is_degraded = status.node.degraded.is_some() || judgement.needs.iter().any(Need::is_of_board);
+    let has_obstacles = status.node.cluster.as_ref().is_some_and(ClusterStatus::has_obstacles);
+    let is_degraded =
+        status.node.degraded.is_some() || has_obstacles || judgement.needs.iter().any(Need::is_of_board);
     let exit = if is_degraded || is_running && judgement.is_stalled() { Exit::Degraded } else { Exit::Done };
     if arguments.json {
         say(&line);

@@ -9,7 +9,8 @@
 //! - [`raft`] is the Raft core inside that, in three parts: election, follower and leader.
 //! - [`message`] defines Raft's messages, [`members`] its configuration, and [`log`] the log in memory.
 //! - [`peer_info`] is the gossip table, and [`checkpoint`] compares the boards' bases.
-//! - [`reach`] moves leadership to a board that reaches the brokers.
+//! - [`fitness`] and [`reach`] move leadership to a board that can serve, and reaches the brokers.
+//! - [`repair`] decides when a damaged board copies another's base.
 //!
 //! A single board uses none of this. The shell owns sockets and threads, and the node interprets entries.
 //! Assertions carry the names of the Raft paper's invariants. docs/protocols/replica.md describes the
@@ -17,6 +18,7 @@
 
 pub mod checkpoint;
 mod disk;
+pub mod fitness;
 pub mod founding;
 pub mod log;
 pub mod members;
@@ -25,6 +27,7 @@ pub mod message;
 pub mod peer_info;
 pub mod raft;
 pub mod reach;
+pub mod repair;
 pub mod replicated;
 pub mod served;
 

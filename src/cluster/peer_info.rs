@@ -62,6 +62,27 @@ pub struct PeerInfo {
     /// What the board's helpers do; `None` with `--compute leader`.
     #[n(11)]
     pub compute: Option<ComputeInfo>,
+    /// What would keep the board from [serving](super::fitness); `None` if its version does not say.
+    #[n(12)]
+    pub obstacles: Option<Vec<Fault>>,
+    /// Names and fingerprints of the binary and the programs that the board runs.
+    #[n(13)]
+    pub code: Option<Vec<(String, u64)>>,
+    /// The Unix time at which the board's base was last [repaired](super::repair).
+    #[n(14)]
+    pub repaired_ms: Option<u64>,
+}
+
+impl PeerInfo {
+    /// Names the code that differs between two boards. A binary's name includes its platform, so across
+    /// platforms only the versions are compared.
+    pub fn other_code(&self, other: &Self) -> Vec<String> {
+        let (Some(own), Some(others), true) = (&self.code, &other.code, self.version == other.version) else {
+            return vec!["version of FogFun".to_owned()];
+        };
+        let differs = |(name, hash): &&(String, u64)| others.iter().any(|it| it.0 == *name && it.1 != *hash);
+        own.iter().filter(differs).map(|(name, _)| name.clone()).collect()
+    }
 }
 
 /// The load of a board's helpers in the last second, as a CBOR array in its [`PeerInfo`].
@@ -97,15 +118,15 @@ pub struct ReachInfo {
     /// while the follower is probing.
     #[n(1)]
     pub sessions: Option<u32>,
-    /// The runtime time at which leadership last moved because of the brokers; 0 if it never did.
+    /// The runtime time at which leadership last moved to a board that can serve; 0 if it never did.
     #[n(2)]
     pub moved_ms: u64,
-    /// For this long after `moved_ms`, leadership does not move again because of the brokers.
+    /// For this long after `moved_ms`, leadership does not move again for that reason.
     #[n(3)]
     pub pause_ms: u64,
 }
 
-/// A fault of a board, as a CBOR array.
+/// A fault or an obstacle of a board, as a CBOR array.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Fault {
     /// The fault's name in `status`. A board that does not know the kind shows `text`.
@@ -114,6 +135,15 @@ pub struct Fault {
     /// The error from the operating system or the store.
     #[n(1)]
     pub text: String,
+}
+
+impl Fault {
+    /// Shortens the text, to keep gossip messages small.
+    pub fn new(kind: &str, text: &str) -> Self {
+        Self { kind: kind.to_owned(), text: text.chars().take(Self::TEXT_CHARS_MAX).collect() }
+    }
+
+    pub const TEXT_CHARS_MAX: usize = 160;
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -182,7 +212,11 @@ impl Table {
                 }
                 Some(known) if row.number <= known.number => {}
                 None if !has_room => {}
-                _ => {
+                known => {
+                    // The board's earlier reports describe a base that has been replaced.
+                    if known.is_some_and(|known| known.peer_info.repaired_ms != row.peer_info.repaired_ms) {
+                        self.checkpoints.note(row.board, None);
+                    }
                     self.changed.insert(row.board);
                     self.checkpoints.note(row.board, row.peer_info.checkpoint);
                     self.rows.insert(row.board, row);

@@ -109,6 +109,20 @@ impl Reach {
         }
     }
 
+    /// Whether this board's node runs, with all its sessions connected.
+    pub fn is_connected(&self) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.away.iter().all(Option::is_none))
+    }
+
+    /// Starts the pause for a move that has another reason. Returns false during a pause.
+    pub fn begin_move(&mut self, runtime_ms: u64) -> bool {
+        let may_move = self.info.is_over(runtime_ms);
+        if may_move {
+            self.info.note_move(runtime_ms);
+        }
+        may_move
+    }
+
     /// What this board gossips; `None` while there is nothing to report.
     pub fn peer_info(&self) -> Option<ReachInfo> {
         Some(self.info).filter(|info| *info != ReachInfo::default())
@@ -154,11 +168,17 @@ impl Reach {
             let info = view.table.of(board)?.reach.filter(|info| info.asked_ms == self.info.asked_ms)?;
             Some((info.sessions? as usize, Reverse(board)))
         };
-        let answers: Vec<_> = view.successors.iter().filter_map(|board| answer(*board)).collect();
+        // A board with an obstacle is chosen only if every successor has one.
+        let is_sound = |board: &&BoardId| {
+            view.table.of(**board).is_none_or(|row| row.obstacles.as_ref().is_none_or(Vec::is_empty))
+        };
+        let has_sound = view.successors.iter().any(|board| is_sound(&board));
+        let successors: Vec<_> =
+            view.successors.iter().filter(|board| !has_sound || is_sound(board)).collect();
+        let answers: Vec<_> = successors.iter().filter_map(|board| answer(**board)).collect();
         let best = answers.iter().max().copied();
         let reaches_all = best.is_some_and(|(sessions, _)| self.sessions <= sessions);
-        let is_answered =
-            reaches_all || answers.len() == view.successors.len() || asked + ANSWER_WAIT_MAX <= now;
+        let is_answered = reaches_all || answers.len() == successors.len() || asked + ANSWER_WAIT_MAX <= now;
         let has_probed = lead.probed.is_some() || asked + OWN_PROBE_MAX <= now;
         if !is_answered || !has_probed {
             return;

@@ -21,9 +21,11 @@
 //!   complete.
 //! - The leader's own disk need not be in the majority. Its lag is bounded; if it hangs, the leader hands
 //!   over.
+//! - A board that is elected while a [fitter](super::fitness) one is connected passes the leadership on, and
+//!   builds no node. If that takes too long, it serves after all.
 //! - Boards fold in turn, to keep a majority of the disks fast. A full log or a request overrides that.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
@@ -49,11 +51,12 @@ pub enum ReplicatedInput {
     Built,
     /// Makes a follower fold all committed entries, even out of turn. On a leader, the node requests folds.
     FoldWanted,
-    /// This board differs from the majority, and must copy the base of `from`. A leader only hands over, so
-    /// the caller repeats this input later.
+    /// This board is damaged, and must copy the base of `from`. Meanwhile it folds only if its log is full.
     Repair {
         from: BoardId,
     },
+    /// The connected voters that could serve better than this board.
+    Fitter(BTreeSet<BoardId>),
 }
 
 impl From<RaftInput> for ReplicatedInput {
@@ -188,6 +191,7 @@ pub struct ReplicatedStore {
     write_blocked: Option<String>,
     /// When this board last handed over on its own initiative.
     handed_over: Option<Instant>,
+    fitter: BTreeSet<BoardId>,
     outputs: VecDeque<ReplicatedOutput>,
 }
 
@@ -224,6 +228,7 @@ enum LeadPhase {
     /// `Leads` has not been output yet: the node cannot be built while a fold step is changing the base.
     New {
         is_degraded: bool,
+        since: Instant,
     },
     Building,
     Built,
@@ -255,6 +260,7 @@ impl ReplicatedStore {
             fold_retry: None,
             write_blocked: None,
             handed_over: None,
+            fitter: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -272,7 +278,7 @@ impl ReplicatedStore {
                 }
             }
             ReplicatedInput::FoldWanted => self.is_fold_wanted = true,
-            ReplicatedInput::Repair { .. } if self.lead.is_some() => self.give_lead_away(now),
+            ReplicatedInput::Fitter(boards) => self.fitter = boards,
             ReplicatedInput::Repair { from } => self.repairs = Some(Repairing { from, is_asked: false }),
         }
         self.advance(now);
@@ -342,12 +348,30 @@ impl ReplicatedStore {
         self.propose(now);
         self.compare(now);
         self.hand_over_if_disk_hangs(now);
-        while let Some(output) = self.raft.poll_output() {
-            self.on_raft(output);
+        self.drain_raft(now);
+        if self.passes_on(now) {
+            self.raft.pass_on(now, &self.fitter);
+            self.drain_raft(now);
+        } else {
+            self.announce_lead(now);
         }
-        self.announce_lead(now);
         self.answer_node(now);
         self.feed_store(now);
+    }
+
+    fn drain_raft(&mut self, now: Instant) {
+        while let Some(output) = self.raft.poll_output() {
+            self.on_raft(now, output);
+        }
+    }
+
+    /// Whether this board was just elected, and leaves the serving to a fitter one. A degraded leader serves,
+    /// because its successor would not know of the loss.
+    fn passes_on(&self, now: Instant) -> bool {
+        let Some(Lead { phase: LeadPhase::New { is_degraded: false, since }, .. }) = self.lead else {
+            return false;
+        };
+        !self.fitter.is_empty() && now < since + PASS_ON_MAX
     }
 
     fn on_node(&mut self, now: Instant, command: StoreCommand) {
@@ -413,19 +437,14 @@ impl ReplicatedStore {
     /// Hands over if the leader's disk hangs, while the followers still have the whole log.
     fn hand_over_if_disk_hangs(&mut self, now: Instant) {
         let hangs = self.raft.writes_since().is_some_and(|since| since + DISK_WAIT_MAX <= now);
-        if self.lead.is_some() && hangs {
-            self.give_lead_away(now);
-        }
-    }
-
-    fn give_lead_away(&mut self, now: Instant) {
-        if self.handed_over.is_none_or(|last| last + HAND_OVER_EVERY <= now) {
+        let may_again = self.handed_over.is_none_or(|last| last + HAND_OVER_EVERY <= now);
+        if self.lead.is_some() && hangs && may_again {
             self.handed_over = Some(now);
             self.raft.handle_input(now, RaftInput::HandOver);
         }
     }
 
-    fn on_raft(&mut self, output: RaftOutput) {
+    fn on_raft(&mut self, now: Instant, output: RaftOutput) {
         match output {
             RaftOutput::Write(write) => {
                 assert_eq!(self.write.replace(write), None, "Raft requests one write at a time");
@@ -436,7 +455,7 @@ impl ReplicatedStore {
                 self.lead = Some(Lead {
                     term,
                     up_to,
-                    phase: LeadPhase::New { is_degraded },
+                    phase: LeadPhase::New { is_degraded, since: now },
                     entry: up_to,
                     epoch: Epoch::default(),
                     proposed: VecDeque::new(),
@@ -460,7 +479,7 @@ impl ReplicatedStore {
     fn announce_lead(&mut self, now: Instant) {
         let Some(lead) = &mut self.lead else { return };
         let is_folding = matches!(self.store, StorePhase::Folding);
-        if let LeadPhase::New { is_degraded } = lead.phase
+        if let LeadPhase::New { is_degraded, .. } = lead.phase
             && !is_folding
         {
             lead.phase = LeadPhase::Building;
@@ -604,6 +623,8 @@ impl ReplicatedStore {
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(600);
 /// A leader hands over if one write takes this long.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long a new leader tries to pass the leadership on: time for a restarted board to catch up (chosen).
+const PASS_ON_MAX: Duration = Duration::from_secs(5);
 /// Minimum time between a leader's own handovers, so that a disk that often stalls does not cause many.
 const HAND_OVER_EVERY: Duration = Duration::from_secs(60);
 /// Bytes of entries that the leader's disk may lack. They are in memory twice; more would slow a restart.

@@ -19,7 +19,7 @@ mod outbound;
 mod place;
 mod progress;
 mod queue;
-mod reason;
+pub(crate) mod reason;
 mod reconnect;
 pub mod record;
 pub mod session;

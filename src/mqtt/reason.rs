@@ -11,7 +11,7 @@ pub(super) fn broker_says(reason: u8) -> String {
 }
 
 /// Explains a CONNACK that refuses a CONNECT of this protocol version.
-pub(super) fn connack_says(protocol: Protocol, reason: u8) -> String {
+pub(crate) fn connack_says(protocol: Protocol, reason: u8) -> String {
     match (protocol, reason) {
         (Protocol::V5, 0x01 | 0x84) => {
             "this broker speaks only MQTT 3.1.1: write `protocol: 3.1.1`".to_owned()

@@ -43,6 +43,13 @@ impl UrlTemplate {
         Ok(Self::Text(text.to_owned()))
     }
 
+    /// The server of all the URLs; `None` for a program, or if the server depends on the function's name.
+    pub fn server(&self) -> Option<Server> {
+        let Self::Text(text) = self else { return None };
+        let server = |name| Url::parse(&text.replace(PLACEHOLDER, name)).ok().map(|url| url.server);
+        server("a").filter(|one| Some(one) == server("b").as_ref())
+    }
+
     /// Returns the URL for this type, or `None` if its name has characters that are invalid in a URL.
     pub fn url(&self, function_type: &TypeName) -> Option<Arc<Url>> {
         match self {

@@ -229,6 +229,12 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.replace_manifest(manifest)
     }
 
+    /// Records that a copy has replaced the base, and with it any damage.
+    pub fn forget_damage(&mut self) -> io::Result<()> {
+        let mut repaired = self.manifest.clone();
+        repaired.damaged.take().map_or(Ok(()), |_| self.replace_manifest(repaired))
+    }
+
     fn replace_manifest(&mut self, manifest: Manifest) -> io::Result<()> {
         let before = self.manifest_number;
         let old = std::mem::replace(&mut self.manifest, manifest);

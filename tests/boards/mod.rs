@@ -4,6 +4,7 @@ mod board_faults;
 mod cluster;
 mod compute;
 mod cuts;
+mod fitness;
 mod no_broker;
 mod recover;
 mod shared_snapshots;

@@ -70,8 +70,7 @@ pub(super) fn of_boards(cluster: &ClusterStatus) -> Option<Need> {
     }
     if let Some(other @ [_, ..]) = cluster.compared.as_ref().map(|compared| &compared.other[..]) {
         let text = format!("{} had a copy that differed from the other boards'", other.join(", "));
-        let advice =
-            "It fetches a new copy by itself, at most once a day. If this happens again, replace its disk.";
+        let advice = "It fetches a new copy by itself. If this happens again, replace its disk.";
         return Some(Need::new("copies-differ", text, advice));
     }
     if !cluster.other_module.is_empty() {

@@ -1,5 +1,6 @@
 //! Storage faults in a cluster. Each board gossips its own, so every board reports them all.
 
+use super::obstacles::DAMAGED;
 use super::{Need, THIS_BOARD, because};
 use crate::admin::status::{BoardStatus, ClusterStatus, FaultStatus};
 
@@ -15,7 +16,21 @@ pub(super) fn of_faults(cluster: &ClusterStatus) -> Vec<Need> {
     let ClusterStatus { boards, majority, .. } = cluster;
     let copies = boards.iter().filter(|board| board.away_ms.is_none() && !keeps_no_copy(board)).count();
     let told = boards.iter().flat_map(|board| board.faults.iter().map(move |fault| (board, fault)));
-    told.map(|(board, fault)| of_fault(&board.name, fault, copies.checked_sub(*majority))).collect()
+    let need = |(board, fault): (&BoardStatus, &FaultStatus)| {
+        if fault.kind != DEGRADED || !gets_copy(cluster, board) {
+            return of_fault(&board.name, fault, copies.checked_sub(*majority));
+        }
+        let text = because(format!("The storage of {} is damaged", board.name), &fault.text);
+        let advice = "Nothing is lost: it gets a copy from another board by itself. If this happens again, replace its disk.";
+        Need::new(DEGRADED, text, advice)
+    };
+    told.map(need).collect()
+}
+
+/// Whether `board` is damaged, and a sound board is there to repair it.
+pub fn gets_copy(cluster: &ClusterStatus, board: &BoardStatus) -> bool {
+    let is_damaged = |board: &BoardStatus| board.obstacles.iter().any(|obstacle| obstacle.kind == DAMAGED);
+    is_damaged(board) && cluster.boards.iter().any(|other| other.away_ms.is_none() && !is_damaged(other))
 }
 
 /// Whether the board reports that it cannot write.

@@ -152,9 +152,9 @@ fn foreign_peers_are_forgotten_and_garbage_is_refused() {
 fn a_later_version_may_say_more() {
     let mut bytes = minicbor::Encoder::new(Vec::new());
     bytes.array(1).unwrap().array(4).unwrap().u64(7).unwrap().u64(1).unwrap();
-    bytes.array(14).unwrap().str("attic").unwrap().str("9.0").unwrap().u64(1).unwrap();
+    bytes.array(17).unwrap().str("attic").unwrap().str("9.0").unwrap().u64(1).unwrap();
     bytes.array(0).unwrap().u64(5).unwrap().u64(4).unwrap().array(0).unwrap();
-    for _ in 0..5 {
+    for _ in 0..8 {
         bytes.null().unwrap();
     }
     bytes.map(1).unwrap().u8(1).unwrap().str("new").unwrap().str("newer").unwrap().str("newest").unwrap();
@@ -164,4 +164,34 @@ fn a_later_version_may_say_more() {
         table.of(BoardId(7)).map(|peer_info| (&peer_info.host[..], peer_info.synced)),
         Some(("attic", 5))
     );
+}
+
+#[test]
+fn a_repair_withdraws_a_boards_earlier_digests() {
+    let members = Members::of([1, 2, 3].map(BoardId));
+    let mut table = Table::new(Instant::MIN, BoardId(9), 1, PeerInfo::default());
+    let mut differing = |board, number, index, digest, repaired_ms| {
+        let position = crate::cluster::Position { term: 1, index };
+        let checkpoint = Some(Checkpoint { position, digest, runtime_ms: 0 });
+        let peer_info = PeerInfo { checkpoint, repaired_ms, ..PeerInfo::default() };
+        table.handle_gossip(&encode([Row { board: BoardId(board), number, peer_info }].iter())).unwrap();
+        table.checkpoints().whole(&members).map_or(0, |whole| whole.other.len())
+    };
+    assert_eq!(
+        [differing(1, 1, 5, 7, None), differing(2, 1, 5, 7, None), differing(3, 1, 5, 8, None)],
+        [0, 0, 1]
+    );
+    assert_eq!([differing(3, 2, 6, 9, None), differing(3, 3, 6, 4, Some(1))], [1, 0]);
+}
+
+#[test]
+fn code_is_compared_by_name() {
+    let with = |code: &[(&str, u64)]| {
+        let code = Some(code.iter().map(|(name, hash)| ((*name).to_owned(), *hash)).collect());
+        PeerInfo { code, ..PeerInfo::default() }
+    };
+    let own = with(&[("binary for arm", 1), ("f.py", 2)]);
+    assert_eq!(own.other_code(&with(&[("binary for aarch64", 3), ("f.py", 4)])), ["f.py"]);
+    assert_eq!(own.other_code(&with(&[("binary for arm", 3), ("f.py", 2)])), ["binary for arm"]);
+    assert_eq!(own.other_code(&PeerInfo::default()), ["version of FogFun"]);
 }

@@ -3,7 +3,7 @@
 //! Until the leader knows where a follower's log matches its own, it probes with heartbeats. From the
 //! matching index on, it pipelines entries up to a bound.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
@@ -265,6 +265,14 @@ impl Raft {
 
     pub(super) fn hand_over(&mut self, now: Instant) {
         self.choose_successor(now, |_| true);
+    }
+
+    /// Starts a leadership transfer to one of `boards`, unless a transfer is in progress.
+    pub fn pass_on(&mut self, now: Instant, boards: &BTreeSet<BoardId>) {
+        if matches!(&self.role, Role::Leader(lead) if lead.successor.is_none()) {
+            self.choose_successor(now, |board| boards.contains(&board));
+            self.ask_successor();
+        }
     }
 
     /// Starts a leadership transfer to the most up-to-date voter that is live, wanted and `may_lead`.

@@ -434,7 +434,7 @@ fn every_board_ends_a_fold_where_all_are_compared_and_an_idle_cluster_compares_n
 }
 
 #[test]
-fn a_board_under_repair_does_not_fold_and_a_leader_hands_over_first() {
+fn a_board_under_repair_does_not_fold() {
     let mut cluster = Cluster::led();
     cluster.append(1);
     cluster.boards[1].log = LogFill::FoldDue;
@@ -459,10 +459,6 @@ fn a_board_under_repair_does_not_fold_and_a_leader_hands_over_first() {
             .iter()
             .any(|output| matches!(output, ReplicatedOutput::Store(StoreCommand::FoldUpTo { .. })))
     );
-    cluster.input(0, ReplicatedInput::Repair { from: BoardId(3) });
-    cluster.pass(Duration::from_secs(1));
-    assert!(cluster.leader().is_some_and(|leader| leader != 0));
-    assert_eq!(copies(&cluster.boards[0]), 0);
 }
 
 #[test]
@@ -498,4 +494,44 @@ fn a_node_is_built_on_a_base_at_rest_and_hears_of_later_folds_only() {
     cluster.input(1, ReplicatedInput::Node(StoreCommand::Fold));
     cluster.answer(1, true);
     assert_eq!(cluster.node_events(1), ["folded true"]);
+}
+
+#[test]
+fn an_elected_board_passes_the_leadership_to_a_fitter_one_without_serving() {
+    let mut cluster = Cluster::new(3);
+    cluster.input(0, ReplicatedInput::Fitter([BoardId(3)].into()));
+    cluster.lead(0);
+    assert_eq!(cluster.leader(), Some(2));
+    let served = |output: &ReplicatedOutput| {
+        matches!(output, ReplicatedOutput::Leads { .. } | ReplicatedOutput::Deposed)
+    };
+    assert!(!cluster.boards[0].heard.iter().any(served));
+}
+
+#[test]
+fn an_elected_board_serves_if_the_fitter_one_never_catches_up() {
+    let mut cluster = Cluster::new(3);
+    cluster.boards[2].hangs_with_entries = true;
+    cluster.input(0, ReplicatedInput::Fitter([BoardId(3)].into()));
+    cluster.lead(0);
+    cluster.pass(PASS_ON_MAX / 2);
+    assert_eq!(cluster.leader(), None);
+    cluster.pass(PASS_ON_MAX);
+    assert_eq!(cluster.leader(), Some(0));
+}
+
+#[test]
+fn a_follower_calls_only_a_slow_board_behind() {
+    let mut cluster = Cluster::led();
+    let mut epochs = 1..;
+    let mut have_all = |cluster: &mut Cluster| {
+        epochs.by_ref().take(300).for_each(|epoch| cluster.append(epoch));
+        cluster.pass(Duration::from_secs(1));
+        // The commit index advances after the last heartbeat.
+        epochs.by_ref().take(300).for_each(|epoch| cluster.append(epoch));
+        [1, 2, 3].map(|board| cluster.boards[1].member.status().has_all(BoardId(board)))
+    };
+    assert_eq!(have_all(&mut cluster), [true; 3]);
+    cluster.boards[2].hangs = true;
+    assert_eq!(have_all(&mut cluster), [true, true, false]);
 }

@@ -23,10 +23,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::repair::Repairs;
 use crate::host::storage::base::{LmdbBase, LmdbReader, decode_mark};
 use crate::host::storage::files::sync_directory;
-use crate::store::BaseError;
 use crate::store::part::{Copy, PART_BYTES, Part};
+use crate::store::{Base, BaseError, Disk, Store};
 
 #[derive(Debug)]
 pub enum CopyJob {
@@ -184,6 +185,8 @@ impl Copier {
     }
 
     fn finish(&self) -> io::Result<()> {
+        std::fs::File::create(self.data.join(PART).join(FRESH))?;
+        sync_directory(&self.data.join(PART))?;
         std::fs::rename(self.data.join(PART), self.data.join(NEW))?;
         sync_directory(&self.data)?;
         (self.emit)(CopyOutput::Complete);
@@ -223,6 +226,25 @@ pub fn settle(data: &Path, map_bytes: usize) -> io::Result<()> {
     Ok(())
 }
 
+/// Ends the alarm about a damaged base once [`settle`] has replaced that base.
+pub fn end_alarm<D: Disk, B: Base>(data: &Path, store: &mut Store<D, B>) -> io::Result<()> {
+    let base = data.join("base");
+    if base.join(FRESH).try_exists()? {
+        store.forget_damage()?;
+        std::fs::remove_file(base.join(FRESH))?;
+        sync_directory(&base)?;
+    }
+    Ok(())
+}
+
+/// Reads the file [`REPAIRED`]: the time of the last repair, and how many there were in a row.
+pub fn repairs(data: &Path) -> Repairs {
+    let text = std::fs::read_to_string(data.join(REPAIRED)).unwrap_or_default();
+    let (at_ms, in_a_row) = text.split_once(' ').unwrap_or((&text, "1"));
+    let both = at_ms.parse().ok().zip(in_a_row.parse().ok());
+    both.map(|(at_ms, in_a_row)| Repairs { at_ms, in_a_row }).unwrap_or_default()
+}
+
 fn remove(directory: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -234,8 +256,10 @@ fn failed(error: io::Error) -> BaseError {
     BaseError::Failed(error.to_string())
 }
 
-/// The file that records when this board's base was last replaced because it differed from the majority's.
+/// The file that records when this board's base was last replaced because it was damaged.
 pub const REPAIRED: &str = "log/healed";
+/// A file in the directory of a copy. It stays until the store has forgotten the previous base's damage.
+const FRESH: &str = "fresh";
 /// The directory of a copy in progress.
 const PART: &str = "base.part";
 /// The directory of a complete copy.
@@ -250,7 +274,7 @@ mod tests {
     use std::ops::ControlFlow;
 
     use super::*;
-    use crate::store::{Base, BaseRead, Mark};
+    use crate::store::{BaseRead, Mark};
 
     const MAP_BYTES: usize = 16 * 1024 * 1024;
 

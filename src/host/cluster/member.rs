@@ -18,13 +18,15 @@ use embassy_time::{Duration as Ticks, Instant};
 
 use super::copy::{self, CopyJob};
 use super::links::{LinkEvent, Links};
-use super::replace::keep_served;
+use super::replace::{keep_failure, keep_served};
 use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminReply, AdminRequest};
+use crate::cluster::fitness::Fitness;
 use crate::cluster::founding::MemberList;
 use crate::cluster::membership;
-use crate::cluster::peer_info::{ComputeInfo, PeerInfo, Table};
+use crate::cluster::peer_info::{ComputeInfo, Fault, PeerInfo, Table};
 use crate::cluster::reach::Reach;
+use crate::cluster::repair::{Repair, Repairs};
 use crate::cluster::{
     BoardId, Handoff, MemberStart, Membership, MembershipInput, MembershipOutput, Message, RaftEvent,
     RaftInput, ReplicatedInput, ReplicatedOutput,
@@ -51,6 +53,12 @@ pub enum Order {
         asked_ms: u64,
         sessions: usize,
     },
+    /// The answer to [`MemberOutput::Probe`]: the brokers and endpoints that this board cannot use.
+    Unreachable(Vec<Fault>),
+    /// The obstacles that this board's programs and calls show.
+    Seen(Vec<Fault>),
+    /// The fingerprints of this board's binary and programs.
+    Code(Vec<(String, u64)>),
     Copier(copy::CopyOutput),
     /// Sends messages of the compute thread, each to one board or to all.
     Compute(Vec<(Option<BoardId>, ComputeMessage)>),
@@ -94,6 +102,8 @@ pub enum MemberOutput {
     Failed { text: String },
     /// Probe the module's brokers, and answer with [`Order::Probed`].
     ProbeBrokers { asked_ms: u64 },
+    /// Probe the module's endpoints, and its brokers if asked. Answer with [`Order::Unreachable`].
+    Probe { with_brokers: bool },
     /// A job for the copier.
     Copy(CopyJob),
     /// An input for the compute thread.
@@ -104,8 +114,8 @@ pub enum MemberOutput {
     Summary { text: String },
     /// Another board has served for a while, so it has survived the messages on which this one crashed.
     SuspectsCleared,
-    /// The copy that repairs this board's base is complete. Record the time.
-    Repaired,
+    /// The copy that repairs this board's base is complete. Record it for the next process.
+    Repaired(Repairs),
     /// A newer branch has superseded this board's. Keep its data, but never serve it again.
     LeftBehind { text: String },
     /// The next start must set this board's data aside, and join the others as a new board.
@@ -117,8 +127,10 @@ pub enum MemberOutput {
 /// The operator's options, and what earlier processes have recorded.
 pub struct Settings {
     pub membership: membership::Settings,
-    /// The Unix time of the last [`MemberOutput::Repaired`]; 0 if there was none.
-    pub repaired_ms: u64,
+    /// The last [`MemberOutput::Repaired`].
+    pub repairs: Repairs,
+    /// How the functions failed when the previous process led.
+    pub failure: Option<String>,
     /// Directories with data that was set aside.
     pub set_aside: Vec<PathBuf>,
     /// The part of this board's gossip that is known at startup.
@@ -144,10 +156,9 @@ pub struct MemberThread {
     /// The gossip table.
     table: Table,
     reach: Reach,
-    repaired_ms: u64,
+    fitness: Fitness,
+    repair: Repair,
     set_aside: Vec<PathBuf>,
-    /// The board whose base this one is copying, because its own differs from the majority's.
-    repairs_from: Option<BoardId>,
     /// When the leader will have served long enough to clear the other boards' suspects.
     clear_suspects_at: Option<Instant>,
     /// When this board last knew that another one leads.
@@ -169,7 +180,7 @@ impl MemberThread {
         emit: Box<dyn Fn(MemberOutput) + Send>,
         replace: Box<dyn Fn(&str) + Send>,
     ) -> Self {
-        let Settings { membership, repaired_ms, set_aside, about, store, sessions } = settings;
+        let Settings { membership, repairs, failure, set_aside, about, store, sessions } = settings;
         let table = Table::new(now(), start.raft.id, wall_ms(), about.clone());
         Self {
             links,
@@ -182,9 +193,9 @@ impl MemberThread {
             store,
             table,
             reach: Reach::new(sessions),
-            repaired_ms,
+            fitness: Fitness::new(now(), failure),
+            repair: Repair::new(repairs),
             set_aside,
-            repairs_from: None,
             clear_suspects_at: None,
             followed_at: None,
             summary: String::new(),
@@ -276,7 +287,8 @@ impl MemberThread {
             LinkEvent::Closed { board } => {
                 self.look_soon();
                 (self.emit)(MemberOutput::Compute(ComputeInput::Closed { board: BoardId(board) }));
-                RaftInput::Closed { board: BoardId(board) }.into()
+                self.handle_replicated(RaftInput::Closed { board: BoardId(board) }.into());
+                return self.note_fitter();
             }
             LinkEvent::Heard { board } => RaftInput::Heard { board: BoardId(board) }.into(),
             LinkEvent::Frame { board, frame } => return self.on_frame(BoardId(board), frame),
@@ -308,7 +320,10 @@ impl MemberThread {
                 }
             },
             GOSSIP => return self.on_gossip(from, &rest),
-            LEAVE => return self.leaving.handle_leave(from),
+            LEAVE => {
+                self.leaving.handle_leave(from);
+                return self.note_fitter();
+            }
             COPY => return (self.emit)(MemberOutput::Copy(CopyJob::Frame { from: from.0, frame: rest })),
             COMPUTE => {
                 let input =
@@ -326,6 +341,7 @@ impl MemberThread {
             Order::Replicated(input) => {
                 if matches!(input, ReplicatedInput::Built) {
                     self.reach.handle_built(now());
+                    self.fitness.handle_built();
                 }
                 input
             }
@@ -333,6 +349,9 @@ impl MemberThread {
                 return self.reach.handle_session(now(), session.0, is_reached);
             }
             Order::Probed { asked_ms, sessions } => return self.reach.handle_probed(asked_ms, sessions),
+            Order::Unreachable(obstacles) => return self.fitness.handle_probed(now(), obstacles),
+            Order::Seen(obstacles) => return self.fitness.handle_seen(obstacles),
+            Order::Code(code) => return self.about.code = Some(code),
             Order::Copier(output) => return self.on_copier(output),
             Order::Compute(messages) => {
                 return messages.iter().for_each(|(to, it)| self.send_compute(*to, it));
@@ -373,9 +392,10 @@ impl MemberThread {
         match output {
             copy::CopyOutput::Send { board, bytes } => self.links.send(board, frame(COPY, &bytes)),
             copy::CopyOutput::Complete => {
-                if self.repairs_from.is_some() {
-                    (self.emit)(MemberOutput::Repaired);
+                if let Some(repairs) = self.repair.handle_copied(wall_ms()) {
+                    (self.emit)(MemberOutput::Repaired(repairs));
                 }
+                keep_failure(self.fitness.failure());
                 (self.replace)("this board has copied another board's state");
             }
             copy::CopyOutput::Failed { text } => {
@@ -449,6 +469,7 @@ impl MemberThread {
     fn depose(&self, why: &str) {
         if !self.is_stopping {
             keep_served(&self.membership.served(now()));
+            keep_failure(self.fitness.failure());
             (self.replace)(why);
         }
         (self.emit)(MemberOutput::Deposed);

@@ -17,6 +17,8 @@ use crate::host::process::clock::monotonic_micros;
 static IS_TO_END: AtomicBool = AtomicBool::new(false);
 /// The value that [`served`] reads after the process is re-executed.
 static SERVED: Mutex<String> = Mutex::new(String::new());
+/// The value that [`failure`] reads after the process is re-executed.
+static FAILURE: Mutex<String> = Mutex::new(String::new());
 
 /// Saves the periods with a leader for the re-executed process, as start and end in milliseconds ago.
 pub fn keep_served(spans: &[(u64, u64)]) {
@@ -33,6 +35,16 @@ pub fn served() -> Vec<(u64, u64)> {
     std::env::var(VARIABLE).unwrap_or_default().split(',').filter_map(span).collect()
 }
 
+/// Saves for the re-executed process how the functions failed. A restart by the operator forgets it.
+pub fn keep_failure(text: Option<&str>) {
+    *FAILURE.lock().unwrap_or_else(PoisonError::into_inner) = text.unwrap_or_default().replace('\0', " ");
+}
+
+/// The text that [`keep_failure`] saved before the process was re-executed.
+pub fn failure() -> Option<String> {
+    std::env::var(FAILURE_VARIABLE).ok().filter(|text| !text.is_empty())
+}
+
 /// Collects the exit status of the previous program's child processes, which ended when it was re-executed.
 pub fn reap_children() {
     if std::env::var_os(VARIABLE).is_some() {
@@ -42,6 +54,7 @@ pub fn reap_children() {
 
 /// The periods are passed in the environment, because the disk may be hanging.
 const VARIABLE: &str = "FOGFUN_SERVED";
+const FAILURE_VARIABLE: &str = "FOGFUN_FAILURE";
 
 /// Blocks SIGTERM, SIGINT and SIGHUP in this thread and all threads that it starts. Also installs a handler
 /// that records a stop signal immediately, since the thread that acts on it may be busy. Handlers that are
@@ -105,9 +118,11 @@ fn re_execute(arguments: &[CString]) -> io::Error {
 }
 
 fn environment() -> Vec<CString> {
-    let served = SERVED.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let others = std::env::vars_os().filter(|(name, _)| name != VARIABLE);
-    let variables = others.chain([(VARIABLE.into(), served.into())]);
+    let kept = [(VARIABLE, &SERVED), (FAILURE_VARIABLE, &FAILURE)].map(|(name, value)| {
+        (name.into(), value.lock().unwrap_or_else(PoisonError::into_inner).clone().into())
+    });
+    let others = std::env::vars_os().filter(|(name, _)| name != VARIABLE && name != FAILURE_VARIABLE);
+    let variables = others.chain(kept);
     let text = |(name, value): (OsString, OsString)| {
         CString::new([name.as_bytes(), b"=", value.as_bytes()].concat())
     };

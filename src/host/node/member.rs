@@ -22,14 +22,15 @@ use super::shell::{Joined, common_status, listen_to_people, to_ticks};
 use super::snapshot::{self, Source};
 use super::start::{self, Ground, Start, entropy, no_thread};
 use super::threads::{self, StoreJob, StorePath};
-use super::trial;
 use super::watchdog::Watchdog;
+use super::{readiness, trial};
+use crate::admin::judgement::{THIS_BOARD, gets_copy};
 use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status};
 use crate::cluster::membership;
 use crate::cluster::peer_info::PeerInfo;
 use crate::cluster::{BoardId, Handoff, MemberStart, Members, RaftInput, ReplicatedInput, ReplicatedOutput};
-use crate::host::cluster::copy::{Copier, REPAIRED};
+use crate::host::cluster::copy::{self, Copier, REPAIRED};
 use crate::host::cluster::key::ClusterKey;
 use crate::host::cluster::links::Links;
 use crate::host::cluster::member::{MemberOutput, MemberThread, Order, Settings};
@@ -80,6 +81,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let supervisor = Supervisor::from_environment();
     let _progress = StartProgress::new(&supervisor);
     let (mut store, recovered, reader) = start::open_shared(&start.board, &start.data)?;
+    copy::end_alarm(&start.data, &mut store).map_err(|error| format!("{}: {error}", start.data.display()))?;
     let (links, left_behind) = meet(&mut store, &recovered, &others, &start.data)?;
     let brings = (!recovered.is_shared).then_some(recovered.identity);
     cut_contradicted(&mut store)?;
@@ -87,8 +89,6 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     found.checkpoint_every = to_ticks(others.compare_every);
     let (data, placement) = (start.data.clone(), Placement::new(usize::from(start.board.workers)));
     let map_bytes = start::map_bytes(&start.board);
-    let sessions: Vec<_> =
-        start.application.sessions.iter().map(|session| Arc::clone(&session.config)).collect();
     let (reload, about) = (start.reload.clone(), start::about(&recovered, &start.board));
     let (path, kept) = (StorePath::default(), start.kept.clone());
     let snapshots = Source {
@@ -108,6 +108,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     }
     let programs = Programs::start(&application, &data, &executor, &ground.paths.main);
     let orders = Arc::<Inbox<Order>>::default();
+    readiness::watch(&application, &executor, &ground.paths.main, &orders);
     let reported = Arc::clone(&orders);
     ground.start_compute(Some(BoardId(links.board())), move |report| match report {
         Report::Send(messages) => reported.push(Order::Compute(messages)),
@@ -131,8 +132,9 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let copies = copies.spawn().map_err(no_thread)?;
     let (directory, repaired) = (data.clone(), data.join(REPAIRED));
     let suspects = ground.notes.suspects().into_iter();
+    let repairs = copy::repairs(&data);
     let settings = Settings {
-        sessions: sessions.len(),
+        sessions: application.sessions.len(),
         store: Arc::clone(&path.summary),
         membership: membership::Settings {
             boards: others.boards,
@@ -143,18 +145,21 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
             served: replace::served(),
         },
         set_aside: outside::set_aside(&data),
-        repaired_ms: std::fs::read_to_string(&repaired).ok().and_then(|text| text.parse().ok()).unwrap_or(0),
+        repairs,
+        failure: replace::failure(),
         about: PeerInfo {
             host: sensors::host_name(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             module: others.module,
             boards: Some(others.boards as u64),
             died_on: suspects.map(|of| (of.address_hash, of.message_hash, of.ends)).collect(),
+            code: Some(Vec::new()),
+            repaired_ms: Some(repairs.at_ms),
             ..PeerInfo::default()
         },
     };
     let cleared = Arc::clone(&ground.notes);
-    let (own, probed) = (recovered.identity, Arc::clone(&orders));
+    let (own, probed, module) = (recovered.identity, Arc::clone(&orders), Arc::clone(&application));
     let emit = move |output| match output {
         MemberOutput::Replicated(ReplicatedOutput::Store(command)) => jobs.push(StoreJob::Command(command)),
         // The copier lives as long as this sender.
@@ -166,13 +171,20 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         }
         MemberOutput::MayStop => main.push(Event::Stop),
         MemberOutput::ProbeBrokers { asked_ms } => {
-            let (sessions, probed) = (sessions.clone(), Arc::clone(&probed));
-            trial::begin(sessions, own, move |sessions| probed.push(Order::Probed { asked_ms, sessions }));
+            let probed = Arc::clone(&probed);
+            trial::count_sessions(&module, own, move |sessions| {
+                probed.push(Order::Probed { asked_ms, sessions })
+            });
+        }
+        MemberOutput::Probe { with_brokers } => {
+            let probed = Arc::clone(&probed);
+            let tell = move |obstacles| probed.push(Order::Unreachable(obstacles));
+            trial::find_obstacles(&module, with_brokers.then_some(own), tell);
         }
         MemberOutput::LeftBehind { text } => outside::note(&directory.join(LEFT_BEHIND), &text),
         MemberOutput::GivesWay { text } => outside::note(&directory.join(GIVES_WAY), &text),
         MemberOutput::LooksAgain => drop(std::fs::remove_file(directory.join(LEFT_BEHIND))),
-        MemberOutput::Repaired => outside::note(&repaired, &wall_ms().to_string()),
+        MemberOutput::Repaired(it) => outside::note(&repaired, &format!("{} {}", it.at_ms, it.in_a_row)),
         MemberOutput::SuspectsCleared => cleared.clear_suspects(),
         output => main.push(Event::Member(output)),
     };
@@ -192,8 +204,16 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     supervisor.ready();
     let (paths, watchdog) = (ground.paths.clone(), Arc::clone(&ground.watchdog));
     let compute = ground.compute.clone();
-    let follower =
-        Follower { paths, watchdog, orders: Arc::clone(&orders), snapshots, compute, about, application };
+    let follower = Follower {
+        paths,
+        watchdog,
+        orders: Arc::clone(&orders),
+        snapshots,
+        compute,
+        about,
+        application,
+        programs: programs.clone(),
+    };
     let served = match smol::block_on(executor.run(follower.wait_for_lead())) {
         Ok(Some(lead)) => {
             let (suspects, is_takeover) = (lead.suspects.clone(), lead.is_takeover);
@@ -268,6 +288,7 @@ struct Follower {
     compute: Option<Compute>,
     about: HostStatus,
     application: Arc<Application>,
+    programs: Programs,
 }
 
 /// What a newly elected board needs to build its node.
@@ -339,10 +360,14 @@ impl Follower {
         if question == AdminRequest::BeginAnew {
             return self.recover(answer);
         }
+        if question == AdminRequest::AcceptDegraded {
+            return self.accept_loss(answer);
+        }
         if question.is_of_boards() {
             return self.orders.push(Order::Boards { question, answer: admin::replier(answer) });
         }
         let mut node = common_status(&self.about, &self.snapshots, self.compute.as_ref());
+        node.programs = self.programs.status();
         let asked = move |cluster: ClusterStatus| {
             let reply = if question == AdminRequest::Status {
                 node.cluster = Some(cluster);
@@ -362,6 +387,19 @@ impl Follower {
 }
 
 impl Follower {
+    /// Handles `doctor --accept`. Refuses if another board still has what this one has lost.
+    fn accept_loss(&self, answer: smol::channel::Sender<AdminAnswer>) {
+        let jobs = Arc::clone(&self.snapshots.store.jobs);
+        let asked = move |cluster: ClusterStatus| {
+            if !cluster.boards.iter().any(|board| board.name == THIS_BOARD && gets_copy(&cluster, board)) {
+                return jobs.push(StoreJob::AcceptDegraded { answer });
+            }
+            let text = "nothing is lost: this board gets a copy from another one by itself".to_owned();
+            admin::replier(answer)(AdminReply::Error { text });
+        };
+        self.orders.push(Order::Status(Box::new(asked)));
+    }
+
     /// Handles `cluster recover`. Refuses if a broker shows that other boards are still serving.
     fn recover(&self, answer: smol::channel::Sender<AdminAnswer>) {
         let (orders, application) = (Arc::clone(&self.orders), Arc::clone(&self.application));

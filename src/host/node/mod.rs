@@ -4,6 +4,7 @@ pub mod embedded;
 pub mod member;
 pub mod operations;
 pub mod pause;
+mod readiness;
 pub mod shell;
 pub mod snapshot;
 pub mod start;

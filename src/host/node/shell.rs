@@ -553,7 +553,8 @@ impl Shell {
             | MemberOutput::Compute(_)
             | MemberOutput::ProbeBrokers { .. }
             | MemberOutput::SuspectsCleared
-            | MemberOutput::Repaired
+            | MemberOutput::Probe { .. }
+            | MemberOutput::Repaired(_)
             | MemberOutput::LeftBehind { .. }
             | MemberOutput::GivesWay { .. }
             | MemberOutput::LooksAgain => {

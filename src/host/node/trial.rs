@@ -1,38 +1,95 @@
-//! Checks whether a standby can reach the module's brokers.
+//! Probes whether a board of a cluster can use the module's brokers and endpoints.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use crate::admin::judgement::obstacles::{NO_BROKER, NO_FUNCTIONS};
+use crate::cluster::peer_info::Fault;
+use crate::host::connections::dial;
 use crate::host::operator::examine;
+use crate::module::Application;
 use crate::mqtt::config::SessionConfig;
+use crate::remote::url::Server;
+use crate::value::credentials::Secret;
 
-/// Probes all brokers on background threads, then calls `tell` with the number of sessions that this board
-/// could serve.
-pub(in crate::host) fn begin(
-    sessions: Vec<Arc<SessionConfig>>,
+/// Probes all brokers in the background, then calls `tell` with the number of sessions that this board could
+/// serve. `board` makes the client ids unique.
+pub(super) fn count_sessions(
+    module: &Arc<Application>,
     board: u64,
     tell: impl FnOnce(usize) + Send + 'static,
 ) {
-    let body = move || tell(reached(&sessions, board));
-    if let Err(error) = std::thread::Builder::new().name("trial".to_owned()).spawn(body) {
-        log::warn!("cannot start a thread to probe the brokers: {error}");
-    }
+    let module = Arc::clone(module);
+    let count = move || {
+        let refused = refusals(&module, &format!("trial-{board:016x}"));
+        tell(module.sessions.len() - refused.iter().map(|(sessions, _)| sessions).sum::<usize>());
+    };
+    smol::unblock(count).detach();
 }
 
-/// Counts the reachable sessions, with one probe per broker and login. `board` makes the client id unique.
-fn reached(sessions: &[Arc<SessionConfig>], board: u64) -> usize {
-    let mut logins = Vec::<(&SessionConfig, usize)>::new();
-    for session in sessions {
+/// Probes all endpoints in the background, and all brokers if `board` is given. Then calls `tell` with those
+/// that this board cannot use.
+pub(super) fn find_obstacles(
+    module: &Arc<Application>,
+    board: Option<u64>,
+    tell: impl FnOnce(Vec<Fault>) + Send + 'static,
+) {
+    let module = Arc::clone(module);
+    let find = move || {
+        let refused = board.into_iter().flat_map(|board| refusals(&module, &format!("ready-{board:016x}")));
+        tell(refused.map(|(_, obstacle)| obstacle).chain(unreachable_endpoints(&module)).collect());
+    };
+    smol::unblock(find).detach();
+}
+
+/// Probes each broker once per login. Returns the failures, each with the number of sessions that it affects.
+fn refusals(module: &Application, name: &str) -> Vec<(usize, Fault)> {
+    let mut logins = Vec::<(SessionConfig, usize)>::new();
+    for declared in &module.sessions {
+        let mut session = SessionConfig::clone(&declared.config);
+        // A session rereads its password for each connection too.
+        let corrected = declared.password_file().and_then(|file| Secret::of_file(std::fs::read(file).ok()?));
+        session.password = corrected.or(session.password);
         let login = |of: &SessionConfig| (of.broker.clone(), of.user.clone(), of.password.clone());
-        match logins.iter_mut().find(|(other, _)| login(other) == login(session)) {
+        match logins.iter_mut().find(|(other, _)| login(other) == login(&session)) {
             Some((_, count)) => *count += 1,
             None => logins.push((session, 1)),
         }
     }
-    let name = format!("trial-{board:016x}");
-    std::thread::scope(|scope| {
-        let admits = |session| examine::admits(session, &name).unwrap_or(false);
-        let trial = |(session, count)| scope.spawn(move || if admits(session) { count } else { 0 });
-        let trials: Vec<_> = logins.into_iter().map(trial).collect();
-        trials.into_iter().map(|trial| trial.join().unwrap_or(0)).sum()
+    failures(logins, |(session, count)| {
+        let error = examine::log_in(&session, name).err()?;
+        let what = format!("There is no connection to the broker {}", session.broker.place());
+        Some((count, obstacle(NO_BROKER, &what, &error)))
     })
 }
+
+/// Connects once to each server of an endpoint's URL, and sends nothing.
+fn unreachable_endpoints(module: &Application) -> Vec<Fault> {
+    let servers: BTreeSet<Server> = module.endpoints.iter().filter_map(|it| it.config.url.server()).collect();
+    failures(servers, |server| {
+        let error = smol::block_on(dial::open(&server, async { Ok(None) }, CONNECT_TIME_MAX)).err()?;
+        Some(obstacle(NO_FUNCTIONS, "Functions do not answer", &error))
+    })
+}
+
+/// Runs all probes at the same time, since each may wait for a timeout.
+fn failures<P: Send, F: Send>(
+    probes: impl IntoIterator<Item = P>,
+    run: impl Fn(P) -> Option<F> + Sync,
+) -> Vec<F> {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = probes.into_iter().map(|probe| scope.spawn(|| run(probe))).collect();
+        threads.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
+    })
+}
+
+fn obstacle(kind: &str, what: &str, error: &io::Error) -> Fault {
+    let error = error.to_string();
+    let cause = error.split_once(" (os error").map_or(&*error, |(cause, _)| cause);
+    Fault::new(kind, &format!("{what}: {cause}"))
+}
+
+/// Shorter than a leader waits before it hands over, so that a standby knows by then of an outage they share.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(4);

@@ -1,4 +1,4 @@
-//! The faults that a board gossips, so that `status` on every board shows them.
+//! The faults and obstacles that a board gossips, so that `status` on every board shows them.
 
 use std::sync::PoisonError;
 
@@ -6,8 +6,8 @@ use super::{MemberThread, Ticks, now};
 use crate::admin::judgement::{BASE_FULL, DEGRADED, DISK_FULL, DISK_HANGS, READ_ONLY, WRITE_FAILED};
 use crate::admin::status::FaultStatus;
 use crate::cluster::membership::Stage;
-use crate::cluster::peer_info::Fault;
-use crate::cluster::{BoardId, MemberStatus};
+use crate::cluster::peer_info::{Fault, PeerInfo};
+use crate::cluster::{BoardId, MemberStatus, Members};
 use crate::store::{StoreFailure, StoreStatus};
 
 impl MemberThread {
@@ -19,10 +19,23 @@ impl MemberThread {
         (!faults.is_empty()).then_some(faults)
     }
 
-    /// The faults that `board` last reported. Empty if it is away, since they may be outdated.
-    pub(super) fn faults_told(&self, board: BoardId) -> Vec<FaultStatus> {
+    /// This board's obstacles.
+    pub(super) fn obstacles(&self, members: &Members) -> Vec<Fault> {
+        let store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
+        let whole = self.table.checkpoints().whole(members);
+        let differs = whole.is_some_and(|whole| whole.other.contains(&self.own()));
+        let found = store.as_ref().and_then(|store| store.damaged.as_deref());
+        self.fitness.obstacles(found.or(differs.then_some("this board's state differs from the majority's")))
+    }
+
+    /// The faults or obstacles that `board` last reported. Empty if it is away, since they may be outdated.
+    pub(super) fn told(
+        &self,
+        board: BoardId,
+        which: fn(&PeerInfo) -> &Option<Vec<Fault>>,
+    ) -> Vec<FaultStatus> {
         let peer_info = self.table.of(board).filter(|_| self.is_here(board));
-        let faults = peer_info.and_then(|peer_info| peer_info.faults.as_deref()).unwrap_or_default();
+        let faults = peer_info.and_then(|peer_info| which(peer_info).as_deref()).unwrap_or_default();
         faults.iter().cloned().map(|Fault { kind, text }| FaultStatus { kind, text }).collect()
     }
 
@@ -42,10 +55,7 @@ impl MemberThread {
 }
 
 fn faults_of(store: Option<&StoreStatus>, write_blocked: Option<&str>, hangs: bool) -> Vec<Fault> {
-    let fault = |kind: &str, text: &str| Fault {
-        kind: kind.to_owned(),
-        text: text.chars().take(TEXT_CHARS_MAX).collect(),
-    };
+    let fault = Fault::new;
     let of_log = store.and_then(|store| store.write_blocked.as_ref());
     let disk = match (of_log, write_blocked) {
         (Some((StoreFailure::DiskFull, text)), _) => Some(fault(DISK_FULL, text)),
@@ -61,8 +71,6 @@ fn faults_of(store: Option<&StoreStatus>, write_blocked: Option<&str>, hangs: bo
 
 /// A write that takes this long is reported to the operator.
 const HANGS_AFTER: Ticks = Ticks::from_secs(5);
-/// Keeps gossip messages small.
-const TEXT_CHARS_MAX: usize = 160;
 
 #[cfg(test)]
 mod tests {
@@ -89,7 +97,7 @@ mod tests {
     fn a_fault_has_one_kind_and_a_short_text() {
         let kinds = |write_blocked, text, hangs| {
             let faults = faults_of(Some(&store(write_blocked)), text, hangs);
-            assert!(faults.iter().all(|fault| fault.text.chars().count() <= TEXT_CHARS_MAX));
+            assert!(faults.iter().all(|fault| fault.text.chars().count() <= Fault::TEXT_CHARS_MAX));
             faults.into_iter().map(|fault| fault.kind).collect::<Vec<_>>()
         };
         assert_eq!(kinds(None, None, false), [""; 0]);

@@ -24,6 +24,11 @@ impl Leaving {
         self.until
     }
 
+    /// Whether another board was asked to stop.
+    pub(super) fn includes(&self, board: BoardId) -> bool {
+        self.others.contains(&board)
+    }
+
     pub(super) fn handle_leave(&mut self, board: BoardId) {
         self.others.insert(board);
     }

@@ -5,59 +5,60 @@
 //! that an identical later message is not blamed.
 
 use super::{GOSSIP, MemberOutput, MemberThread, Ticks, frame, now};
+use crate::admin::judgement::obstacles::DAMAGED;
+use crate::cluster::fitness::obstacles_of;
 use crate::cluster::peer_info::{PeerInfo, Table};
-use crate::cluster::{BoardId, MemberStatus, Members, ReplicatedInput};
+use crate::cluster::repair::{RepairOutput, RepairView};
+use crate::cluster::{BoardId, MemberStatus, Members, ReplicatedInput, ReplicatedOutput};
 use crate::host::process::clock::wall_ms;
 use crate::worker::Suspect;
 
 impl MemberThread {
     /// Runs a round of gossip.
     pub(super) fn gossip(&mut self) {
+        let successor = self.look_for_successor();
         let (peer_info, members) = match self.membership.status() {
             Some(status) => {
                 let synced = status.synced.get(&self.own()).copied().unwrap_or(0);
-                let faults = self.faults(&status);
+                let (faults, obstacles) = (self.faults(&status), Some(self.obstacles(&status.members)));
                 let MemberStatus { folded, checkpoint, members, .. } = status;
-                (PeerInfo { synced, folded, checkpoint, faults, ..self.about.clone() }, members)
+                (PeerInfo { synced, folded, checkpoint, faults, obstacles, ..self.about.clone() }, members)
             }
             None => (self.about.clone(), Members::default()),
         };
         let hears = self.links.boards().into_iter().map(BoardId).collect();
-        let successor = self.look_for_brokers();
         self.table.handle_timeout(
             now(),
             PeerInfo { hears, reach: self.reach.peer_info(), ..peer_info },
             &members,
         );
         self.send_gossip();
+        self.note_fitter();
         self.hand_over_to(successor);
-        self.repair_if_needed();
+        self.repair_if_needed(&members);
     }
 
-    /// Starts copying another board's base if this board's differs from the majority's.
-    fn repair_if_needed(&mut self) {
-        let (own, Some(status)) = (self.own(), self.membership.status()) else { return };
-        let MemberStatus { members, leader, .. } = status;
-        let is_repairing = self.repairs_from.is_some_and(|from| self.is_here(from));
-        let same = self.table.checkpoints().repairs_from(own, &members).filter(|_| !is_repairing);
-        // Prefer a follower as the source, since the leader is busy.
-        let here = same.into_iter().flatten().filter(|board| self.is_here(*board));
-        let Some(from) = here.min_by_key(|board| Some(*board) == leader) else { return };
-        let is_again = wall_ms().abs_diff(self.repaired_ms) < REPAIRS_EVERY_MS;
-        self.repairs_from = (leader != Some(own)).then_some(from);
-        let follows = match self.repairs_from {
-            None => "handing over to another board".to_owned(),
-            Some(_) if is_again => {
-                "it was already repaired in the last 24 hours: replace its disk".to_owned()
+    fn repair_if_needed(&mut self, members: &Members) {
+        let (own, leader) = (self.own(), self.membership.leader());
+        let view = RepairView { own, leader, members, table: &self.table, wall_ms: wall_ms() };
+        let input = match self.repair.handle_turn(&view) {
+            None => return,
+            Some(RepairOutput::Fold) if leader == Some(own) => {
+                return (self.emit)(MemberOutput::Replicated(ReplicatedOutput::FoldWanted));
             }
-            Some(_) => format!("copying the state from {}", self.name_of(from)),
+            Some(RepairOutput::Fold) => ReplicatedInput::FoldWanted,
+            Some(RepairOutput::Copy { from, is_again }) => {
+                let damage = obstacles_of(&self.table, own).iter().find(|obstacle| obstacle.kind == DAMAGED);
+                let (damage, name) = (damage.map_or("", |damage| &damage.text), self.name_of(from));
+                let advice =
+                    if is_again { ". This is not the first repair today: replace the disk" } else { "" };
+                let text = format!("{damage}; copying the state from {name}{advice}");
+                (self.emit)(MemberOutput::Happened { kind: "copies-differ", text });
+                ReplicatedInput::Repair { from }
+            }
         };
-        let text = format!("this board's state differs from the majority's; {follows}");
-        (self.emit)(MemberOutput::Happened { kind: "copies-differ", text });
-        if self.repairs_from.is_none() || !is_again {
-            self.handle_replicated(ReplicatedInput::Repair { from });
-            self.drain();
-        }
+        self.handle_replicated(input);
+        self.drain();
     }
 
     pub(super) fn send_gossip(&mut self) {
@@ -76,6 +77,7 @@ impl MemberThread {
         if !now.is_empty() && now != before {
             self.clear_suspects_soon();
         }
+        self.note_fitter();
         self.look_soon();
     }
 
@@ -101,6 +103,12 @@ impl MemberThread {
         others.map(|(board, _)| self.name_of(board)).collect()
     }
 
+    /// The code in which a connected board differs from this one.
+    pub(super) fn other_code(&self, board: BoardId) -> Vec<String> {
+        let other = self.table.of(board).filter(|_| board != self.own() && self.is_here(board));
+        other.map(|other| self.about.other_code(other)).unwrap_or_default()
+    }
+
     /// The names of connected boards that have a link to `board`.
     pub(super) fn heard_by(&self, board: BoardId) -> Vec<String> {
         let others = self
@@ -117,7 +125,5 @@ pub(super) fn suspects(table: &Table) -> Vec<Suspect> {
     died_on.map(|(address_hash, message_hash, ends)| Suspect { address_hash, message_hash, ends }).collect()
 }
 
-/// A board that differs again within this time has a bad disk, and more copies would only load the others.
-const REPAIRS_EVERY_MS: u64 = 24 * 3_600_000;
 /// Covers a new leader's first attempt at a suspect, and a retry some seconds later.
 const LIVES_FOR: Ticks = Ticks::from_secs(30);

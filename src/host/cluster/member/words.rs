@@ -68,7 +68,9 @@ impl MemberThread {
                         lacks: now.lacks.get(board).copied(),
                         folded: peer_info.map(|peer_info| peer_info.folded),
                         version: peer_info.map(|peer_info| peer_info.version.clone()),
-                        faults: self.faults_told(*board),
+                        faults: self.told(*board, |peer_info| &peer_info.faults),
+                        obstacles: self.told(*board, |peer_info| &peer_info.obstacles),
+                        other_code: self.other_code(*board),
                         compute: peer_info.and_then(|peer_info| peer_info.compute.as_ref()).map(status_of),
                     }
                 };

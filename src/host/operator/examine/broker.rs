@@ -14,6 +14,7 @@ use crate::host::connections::network::open;
 use crate::host::connections::stream::Stream;
 use crate::mqtt::codec::{self, ConnAck, Connect, Filter, Packet, Publish, RetainHandling};
 use crate::mqtt::config::{Qos, Role, SessionConfig};
+use crate::mqtt::reason::connack_says;
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// `$SYS` topics are retained, so they arrive at once or not at all.
@@ -57,15 +58,14 @@ pub fn broker(session: &SessionConfig) -> io::Result<Broker> {
     Ok(Broker { ack, version, dropped, keeps_qos_0 })
 }
 
-/// Whether the broker accepts a connection from this board. Uses the session's client id with `name`
+/// Fails unless the broker accepts a connection from this board. Uses the session's client id with `name`
 /// appended, and leaves no session behind.
-pub fn admits(session: &SessionConfig, name: &str) -> io::Result<bool> {
+pub fn log_in(session: &SessionConfig, name: &str) -> io::Result<()> {
     let mut link = Link::open(session)?;
-    let ack = link.connect(name, true, Duration::ZERO)?;
-    if ack.reason == 0 {
-        link.send(&Packet::Disconnect { reason: 0 })?;
+    match link.connect(name, true, Duration::ZERO)?.reason {
+        0 => link.send(&Packet::Disconnect { reason: 0 }),
+        reason => Err(io::Error::other(connack_says(session.broker.protocol, reason))),
     }
-    Ok(ack.reason == 0)
 }
 
 /// Subscribes, disconnects, publishes one record with QoS 0 and one with QoS 1, and checks which of them the

@@ -1,0 +1,114 @@
+//! What would keep a board of a cluster from serving, and boards that run other code.
+//!
+//! Each board gossips its own obstacles, so every board reports them all.
+
+use std::collections::BTreeMap;
+
+use super::{Need, THIS_BOARD, judge, with_programs};
+use crate::admin::Status;
+use crate::admin::status::{BoardStatus, ClusterStatus, FaultStatus};
+
+/// The kinds of obstacles in gossip.
+pub const NO_BROKER: &str = "no-broker";
+pub const NO_FUNCTIONS: &str = "no-functions";
+pub const FUNCTIONS_FAIL: &str = "functions-fail";
+pub const DAMAGED: &str = "damaged";
+
+/// The obstacles that a board's own programs and calls show.
+pub fn seen(status: &Status) -> Vec<FaultStatus> {
+    let node = &status.node;
+    let needs = if node.serving { judge(status, 0).needs } else { with_programs(node, Vec::new()) };
+    let obstacle = |need: Need| {
+        let kind = match need.kind {
+            "program-ended" | "program-silent" => NO_FUNCTIONS,
+            "endpoint-down" | "endpoint-failing" | "program-hung" => FUNCTIONS_FAIL,
+            _ => return None,
+        };
+        Some(FaultStatus { kind: kind.to_owned(), text: need.text })
+    };
+    needs.into_iter().filter_map(obstacle).collect()
+}
+
+/// Returns one need per obstacle, however many boards have it. `told` are the needs found so far, which may
+/// describe this board's obstacles already. Damage is reported with the storage faults.
+pub(super) fn of_obstacles(cluster: &ClusterStatus, told: &[Need]) -> Vec<Need> {
+    let is_told = |board: &BoardStatus, kind: &str| {
+        let needs: &[&str] = if kind == NO_BROKER { &["disconnected"] } else { &["program-", "endpoint-"] };
+        let describes = |need: &Need| needs.iter().any(|begin| need.kind.starts_with(begin));
+        kind == DAMAGED || board.name == THIS_BOARD && told.iter().any(describes)
+    };
+    let mut boards = BTreeMap::<(&str, &str), Vec<&str>>::new();
+    for board in &cluster.boards {
+        for obstacle in board.obstacles.iter().filter(|obstacle| !is_told(board, &obstacle.kind)) {
+            boards.entry((&obstacle.kind, &obstacle.text)).or_default().push(&board.name);
+        }
+    }
+    boards.into_iter().map(|((kind, text), names)| of_obstacle(kind, text, &names.join(", "))).collect()
+}
+
+fn of_obstacle(kind: &str, text: &str, names: &str) -> Need {
+    let (when, advice) = match kind {
+        NO_BROKER => ("", "Check the broker, and the network, password and certificates there."),
+        FUNCTIONS_FAIL => (" when last active", "Fix the functions there, then restart the node there."),
+        _ => ("", "Fix the program there, or start it. The node notices that by itself."),
+    };
+    let verb = if when.is_empty() { "cannot" } else { "could not" };
+    let names = names.replacen(THIS_BOARD, "This board", usize::from(names.starts_with(THIS_BOARD)));
+    Need::new("cannot-serve", format!("{names} {verb} serve{when}. {text}"), advice)
+}
+
+/// Reports the boards that run another binary or program than this one.
+pub(super) fn of_other_code(cluster: &ClusterStatus) -> Option<Need> {
+    let others = cluster.boards.iter().filter(|board| !board.other_code.is_empty());
+    let told = |board: &BoardStatus| format!("{} runs another {}", board.name, board.other_code.join(", "));
+    let told: Vec<String> = others.map(told).collect();
+    let advice = "Your functions may behave differently after a failover. Put the same files on every board, and restart each.";
+    (!told.is_empty()).then(|| Need::new("two-programs", told.join("; "), advice))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn texts(boards: &Value) -> Vec<String> {
+        let cluster = json!({ "serves": "attic", "majority": 2, "boards": boards });
+        let needs = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).needs;
+        needs.into_iter().map(|need| need.text).collect()
+    }
+
+    #[test]
+    fn an_obstacle_of_several_boards_is_told_once() {
+        let obstacles = json!([{ "kind": NO_BROKER, "text": "No broker" }]);
+        let with = |name: &str| json!({ "name": name, "obstacles": obstacles });
+        let boards = json!([with(THIS_BOARD), { "name": "attic", "other_code": ["f.py"] }, with("cellar")]);
+        assert_eq!(texts(&boards), ["This board, cellar cannot serve. No broker", "attic runs another f.py"]);
+    }
+
+    #[test]
+    fn damage_is_a_loss_only_without_a_sound_board() {
+        let damaged = json!({
+            "name": "cellar",
+            "faults": [{ "kind": "degraded", "text": "a bit" }],
+            "obstacles": [{ "kind": DAMAGED }],
+        });
+        assert_eq!(
+            texts(&json!([damaged, { "name": "attic" }])),
+            ["The storage of cellar is damaged: a bit"]
+        );
+        assert_eq!(
+            texts(&json!([damaged, { "away_ms": 1 }])),
+            ["The storage of cellar has lost data: a bit"]
+        );
+    }
+
+    #[test]
+    fn a_standbys_program_that_keeps_ending_is_an_obstacle() {
+        let program =
+            json!({ "program": "f.py", "state": "away", "ended": "SyntaxError", "pause_ms": 1_600 });
+        let obstacles = seen(&json!({ "node": { "programs": [program] } }).into());
+        let text = "The functions in `f.py` do not run: SyntaxError".to_owned();
+        assert_eq!(obstacles, [FaultStatus { kind: NO_FUNCTIONS.to_owned(), text }]);
+    }
+}

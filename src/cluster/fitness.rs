@@ -1,0 +1,260 @@
+//! Keeps the leadership on a board that can serve.
+//!
+//! Each board gossips its *obstacles*: whatever would keep it from serving.
+//!
+//! | kind | found by |
+//! |---|---|
+//! | [`NO_BROKER`] | a probe of each broker, with the module's login |
+//! | [`NO_FUNCTIONS`] | a probe of each endpoint, and the supervisor of the programs |
+//! | [`FUNCTIONS_FAIL`] | the leader's calls. A standby makes none, so it remembers its last leadership |
+//! | [`DAMAGED`] | the store, and the [comparison](super::checkpoint) of the copies |
+//!
+//! Obstacles do not affect elections, because a board with one may have the only complete log. A board that
+//! wins an election passes the leadership to a [`fitter`] one before it builds a node, and a leader that gets
+//! an obstacle hands over.
+//!
+//! Invariants:
+//! - Leadership moves only to a strictly fitter board. So a fault that all boards share moves nothing, and
+//!   functions that fail everywhere are tried once on each board.
+//! - An outage shorter than [`OUTAGE_MIN`] is no obstacle.
+//!
+//! Left to other modules: the probes, gossip, the transfer, and the handover of a leader that lacks only its
+//! brokers ([`reach`](super::reach)). docs/protocols/replica.md has the schedules.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use embassy_time::{Duration, Instant};
+
+use super::members::BoardId;
+use super::peer_info::{Fault, Table};
+use super::reach::{Reach, View};
+use crate::admin::judgement::obstacles::{DAMAGED, FUNCTIONS_FAIL, NO_BROKER, NO_FUNCTIONS};
+
+/// Each process has one. After each call, drain [`poll_output`](Self::poll_output).
+pub struct Fitness {
+    probes: Probes,
+    /// The obstacles that the programs and the node's calls show.
+    seen: Vec<Fault>,
+    /// The calls fail because the functions are unreachable. They may go on failing until their next retry.
+    is_failure_explained: bool,
+    failed: Option<Failed>,
+    /// Whether the leader was in trouble at the last round.
+    is_alarmed: bool,
+    /// Whether this board's node runs, with all its sessions connected.
+    is_connected: bool,
+    departure: Departure,
+    outputs: VecDeque<FitnessOutput>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FitnessOutput {
+    /// Probe the endpoints, and the brokers if asked. Then call [`Fitness::handle_probed`].
+    Probe { with_brokers: bool },
+    /// Transfer leadership to this board, after sending the current round of gossip.
+    HandOver { to: BoardId },
+}
+
+/// The schedule and the results of this board's probes.
+struct Probes {
+    due: Instant,
+    /// When the probe in progress began.
+    began: Option<Instant>,
+    /// When the first of the failed probes in a row began.
+    failing_since: Option<Instant>,
+    obstacles: Vec<Fault>,
+}
+
+/// The functions failed on every message when this board last led.
+struct Failed {
+    text: String,
+    /// The latest leader on which they failed too. If they recover there, this board was not the cause.
+    shared_with: Option<BoardId>,
+}
+
+/// A leader's progress towards a handover.
+#[derive(Clone, Copy)]
+enum Departure {
+    Stays,
+    /// A fitter board has been available since then.
+    Waits {
+        since: Instant,
+    },
+    /// The handover has begun, and is repeated then if this board still leads.
+    Leaves {
+        again_at: Instant,
+    },
+}
+
+impl Fitness {
+    /// `failed` is the previous process's [`failure`](Self::failure).
+    pub fn new(now: Instant, failed: Option<String>) -> Self {
+        Self {
+            probes: Probes { due: now, began: None, failing_since: None, obstacles: Vec::new() },
+            seen: Vec::new(),
+            is_failure_explained: false,
+            failed: failed.map(|text| Failed { text, shared_with: None }),
+            is_alarmed: false,
+            is_connected: false,
+            departure: Departure::Stays,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// This board's node has been built, so its calls show anew whether the functions work.
+    pub fn handle_built(&mut self) {
+        self.failed = None;
+    }
+
+    /// Takes the obstacles that the programs and the node's calls show at present.
+    pub fn handle_seen(&mut self, obstacles: Vec<Fault>) {
+        self.seen = obstacles;
+    }
+
+    /// Takes the result of [`FitnessOutput::Probe`].
+    pub fn handle_probed(&mut self, now: Instant, obstacles: Vec<Fault>) {
+        let probes = &mut self.probes;
+        let began = probes.began.take().unwrap_or(now);
+        probes.failing_since = probes.failing_since.or(Some(began)).filter(|_| !obstacles.is_empty());
+        let has_lasted = probes.failing_since.is_some_and(|since| since + OUTAGE_MIN <= now);
+        let wait = if obstacles.is_empty() { PROBE_EVERY } else { OUTAGE_MIN };
+        probes.due = probes.due.min(now + wait);
+        probes.obstacles = if has_lasted { obstacles } else { Vec::new() };
+    }
+
+    /// Advances the protocol. Call it at each round of gossip. `reach` keeps the pause between moves.
+    pub fn handle_turn(&mut self, now: Instant, view: &View<'_>, reach: &mut Reach) {
+        let is_leader = view.leader == Some(view.own);
+        self.is_connected = reach.is_connected();
+        let is_unreachable = has(&self.probes.obstacles, NO_FUNCTIONS) || has(&self.seen, NO_FUNCTIONS);
+        self.is_failure_explained =
+            has(&self.seen, FUNCTIONS_FAIL) && (self.is_failure_explained || is_unreachable);
+        if let Some(leader) = view.leader.filter(|_| !is_leader) {
+            self.compare_failure(leader, obstacles_of(view.table, leader));
+        }
+        let has_trouble = view.leader.is_some_and(|leader| !obstacles_of(view.table, leader).is_empty());
+        self.probe(now, has_trouble || is_leader && !self.is_connected);
+        match fitter(view.own, view.table, &view.successors).first().filter(|_| is_leader) {
+            Some(to) => self.depart(now, *to, view, reach),
+            None => self.departure = Departure::Stays,
+        }
+    }
+
+    /// The obstacles that this board gossips. `damage` describes what is wrong with its base.
+    pub fn obstacles(&self, damage: Option<&str>) -> Vec<Fault> {
+        let probed = self.probes.obstacles.iter().filter(|it| it.kind != NO_BROKER || !self.is_connected);
+        let programs = self.seen.iter().filter(|it| it.kind != FUNCTIONS_FAIL);
+        let damage = damage.map(|text| Fault::new(DAMAGED, text));
+        let failure = self.failure().map(|text| Fault::new(FUNCTIONS_FAIL, text));
+        damage.into_iter().chain(failure).chain(programs.chain(probed).cloned()).take(OBSTACLES_MAX).collect()
+    }
+
+    /// How the functions fail on this board, or failed when it last led. Pass it to the next process.
+    pub fn failure(&self) -> Option<&str> {
+        let failing = self.seen.iter().find(|it| it.kind == FUNCTIONS_FAIL && !self.is_failure_explained);
+        failing.map(|it| &*it.text).or(self.failed.as_ref().map(|failed| &*failed.text))
+    }
+
+    pub fn poll_output(&mut self) -> Option<FitnessOutput> {
+        self.outputs.pop_front()
+    }
+
+    fn compare_failure(&mut self, leader: BoardId, of_leader: &[Fault]) {
+        let Some(failed) = &mut self.failed else { return };
+        if has(of_leader, FUNCTIONS_FAIL) {
+            failed.shared_with = Some(leader);
+        } else if failed.shared_with == Some(leader) {
+            self.failed = None;
+        }
+    }
+
+    /// Probes when that is due, and whenever the leader's trouble begins or ends: all boards may share it.
+    fn probe(&mut self, now: Instant, is_alarmed: bool) {
+        let probes = &mut self.probes;
+        if std::mem::replace(&mut self.is_alarmed, is_alarmed) != is_alarmed {
+            probes.due = now;
+        }
+        if probes.began.is_none() && probes.due <= now {
+            (probes.began, probes.due) = (Some(now), Instant::MAX);
+            self.outputs.push_back(FitnessOutput::Probe { with_brokers: !self.is_connected });
+        }
+    }
+
+    fn depart(&mut self, now: Instant, to: BoardId, view: &View<'_>, reach: &mut Reach) {
+        let [own, other] = [view.own, to].map(|board| Handicap::of(view.table, board));
+        if (Handicap { brokers: 0, ..own }) <= (Handicap { brokers: 0, ..other }) {
+            self.departure = Departure::Stays;
+            return;
+        }
+        let is_due = match self.departure {
+            Departure::Leaves { again_at } => again_at <= now,
+            // Damage is this board's own and outlasts a restart, so it cannot pass leadership back and forth.
+            _ if other.damage < own.damage => true,
+            Departure::Waits { since } => since + PATIENCE <= now && reach.begin_move(view.runtime_ms),
+            Departure::Stays => {
+                self.departure = Departure::Waits { since: now };
+                false
+            }
+        };
+        if is_due {
+            self.departure = Departure::Leaves { again_at: now + HAND_OVER_EVERY };
+            self.outputs.push_back(FitnessOutput::HandOver { to });
+        }
+    }
+}
+
+/// The fittest of the `candidates`, if they are fitter than `own`.
+pub fn fitter(own: BoardId, table: &Table, candidates: &BTreeSet<BoardId>) -> BTreeSet<BoardId> {
+    let handicap = |board: &BoardId| Handicap::of(table, *board);
+    let least = candidates.iter().map(handicap).min().filter(|least| *least < handicap(&own));
+    candidates.iter().filter(|board| Some(handicap(board)) == least).copied().collect()
+}
+
+/// The obstacles that `board` gossips. A version that does not gossip them counts as having none.
+pub fn obstacles_of(table: &Table, board: BoardId) -> &[Fault] {
+    table.of(board).and_then(|peer_info| peer_info.obstacles.as_deref()).unwrap_or_default()
+}
+
+pub(super) fn has(faults: &[Fault], kind: &str) -> bool {
+    faults.iter().any(|fault| fault.kind == kind)
+}
+
+/// A board's obstacles by kind. Those that stop most come first: damage stops only the key groups it hit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+struct Handicap {
+    brokers: usize,
+    /// Includes the kinds of later versions.
+    unreachable: usize,
+    failing: usize,
+    damage: usize,
+}
+
+impl Handicap {
+    fn of(table: &Table, board: BoardId) -> Self {
+        let mut handicap = Self::default();
+        for obstacle in obstacles_of(table, board) {
+            *match &*obstacle.kind {
+                NO_BROKER => &mut handicap.brokers,
+                FUNCTIONS_FAIL => &mut handicap.failing,
+                DAMAGED => &mut handicap.damage,
+                _ => &mut handicap.unreachable,
+            } += 1;
+        }
+        handicap
+    }
+}
+
+/// Interval between successful probes. Each costs the broker a connection and two lines of its log (chosen).
+const PROBE_EVERY: Duration = Duration::from_secs(20);
+/// Probes must fail for this long to count, and are repeated this often meanwhile. A restart takes less.
+pub const OUTAGE_MIN: Duration = Duration::from_secs(3);
+/// How long another board must look fitter: time for it to find out that it has the same obstacle.
+const PATIENCE: Duration = Duration::from_secs(9);
+/// Interval between attempts to hand over. Each holds up commits for half a second at most.
+const HAND_OVER_EVERY: Duration = Duration::from_secs(3);
+/// Obstacles in a board's gossip. Each takes less than 700 bytes.
+const OBSTACLES_MAX: usize = 4;
+
+const _: () = assert!(2 * OUTAGE_MIN.as_ticks() < PATIENCE.as_ticks());
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,203 @@
+//! The protocol's schedules. Each board has its own gossip table, so a report takes one round to arrive.
+
+use super::*;
+use crate::cluster::members::Members;
+use crate::cluster::peer_info::PeerInfo;
+
+/// Three connected boards. Board 0 leads at first.
+struct Cluster {
+    now: Instant,
+    leader: usize,
+    boards: Vec<Board>,
+    moves: Vec<usize>,
+    /// Transfers fail, as if the successor did not catch up in time.
+    loses_moves: bool,
+}
+
+struct Board {
+    table: Table,
+    reach: Reach,
+    fitness: Fitness,
+    /// The kind of obstacle that a probe finds.
+    probed: Option<&'static str>,
+    /// The functions fail on every message while this board leads.
+    fails: bool,
+    is_damaged: bool,
+}
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+fn id(at: usize) -> BoardId {
+    BoardId(at as u64 + 1)
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let now = Instant::from_secs(100);
+        let board = |at| Board {
+            table: Table::new(now, id(at), 1, PeerInfo::default()),
+            reach: Reach::new(0),
+            fitness: Fitness::new(now, None),
+            probed: None,
+            fails: false,
+            is_damaged: false,
+        };
+        let mut cluster =
+            Self { now, leader: 0, boards: ALL.map(board).into(), moves: Vec::new(), loses_moves: false };
+        cluster.boards[0].reach.handle_built(now);
+        cluster.pass(5);
+        cluster
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.now += Duration::from_secs(1);
+            let successors = ALL.map(|at| self.turn(at));
+            for at in ALL {
+                while let Some((to, bytes)) = self.boards[at].table.poll_output() {
+                    self.boards[usize::try_from(to.0).unwrap() - 1].table.handle_gossip(&bytes).unwrap();
+                }
+            }
+            successors.into_iter().flatten().for_each(|to| self.hand_over(to));
+        }
+    }
+
+    fn turn(&mut self, at: usize) -> Option<usize> {
+        let (now, board) = (self.now, &mut self.boards[at]);
+        let others: BTreeSet<_> = ALL.into_iter().filter(|other| *other != at).map(id).collect();
+        let fails = board.fails && self.leader == at;
+        board.fitness.handle_seen(fails.then(|| Fault::new(FUNCTIONS_FAIL, "raises")).into_iter().collect());
+        let (leader, successors) = (Some(id(self.leader)), others.clone());
+        let view = View { own: id(at), leader, runtime_ms: now.as_millis(), table: &board.table, successors };
+        board.reach.handle_turn(now, &view);
+        board.fitness.handle_turn(now, &view, &mut board.reach);
+        let mut successor = None;
+        while let Some(output) = board.fitness.poll_output() {
+            match output {
+                FitnessOutput::Probe { .. } => {
+                    board
+                        .fitness
+                        .handle_probed(now, board.probed.iter().map(|it| Fault::new(it, "")).collect());
+                }
+                FitnessOutput::HandOver { to } => successor = Some(usize::try_from(to.0).unwrap() - 1),
+            }
+        }
+        let obstacles = Some(board.fitness.obstacles(board.is_damaged.then_some("a bit")));
+        let row =
+            PeerInfo { hears: others, obstacles, reach: board.reach.peer_info(), ..PeerInfo::default() };
+        board.table.handle_timeout(now, row, &Members::of(ALL.map(id)));
+        successor
+    }
+
+    /// The old leader's process restarts, and the new one builds its node.
+    fn hand_over(&mut self, to: usize) {
+        self.moves.push(to);
+        if self.loses_moves {
+            return;
+        }
+        let old = &mut self.boards[std::mem::replace(&mut self.leader, to)];
+        old.fitness = Fitness::new(self.now, old.fitness.failure().map(str::to_owned));
+        old.reach = Reach::new(0);
+        self.boards[to].fitness.handle_built();
+        self.boards[to].reach.handle_built(self.now);
+    }
+
+    /// The kinds of each board's obstacles, which all boards must agree on.
+    fn kinds(&self) -> [String; 3] {
+        let seen_by = |board: &Board| {
+            ALL.map(|at| obstacles_of(&board.table, id(at)).iter().map(|it| &*it.kind).collect::<String>())
+        };
+        assert!(self.boards.iter().all(|board| seen_by(board) == seen_by(&self.boards[0])));
+        seen_by(&self.boards[0])
+    }
+}
+
+#[test]
+fn every_board_knows_a_standbys_obstacle_while_it_lasts() {
+    let mut cluster = Cluster::new();
+    cluster.boards[1].probed = Some(NO_BROKER);
+    cluster.pass(25);
+    assert_eq!(cluster.kinds(), ["", NO_BROKER, ""]);
+    let fitter = |at: usize| fitter(id(at), &cluster.boards[at].table, &ALL.map(id).into());
+    assert_eq!([fitter(1), fitter(2)], [[id(0), id(2)].into(), [].into()]);
+    cluster.boards[1].probed = None;
+    cluster.pass(5);
+    assert_eq!((cluster.kinds(), cluster.moves.len()), (Default::default(), 0));
+}
+
+#[test]
+fn a_short_outage_is_no_obstacle() {
+    for begin in 0..25 {
+        let mut cluster = Cluster::new();
+        for second in 0..50 {
+            cluster.boards[1].probed = (begin..begin + 2).contains(&second).then_some(NO_BROKER);
+            cluster.pass(1);
+            assert_eq!(cluster.kinds(), ["", "", ""]);
+        }
+    }
+}
+
+#[test]
+fn a_leader_without_functions_hands_over_to_the_board_that_has_them() {
+    let mut cluster = Cluster::new();
+    (cluster.boards[0].probed, cluster.boards[1].probed) = (Some(NO_FUNCTIONS), Some(NO_FUNCTIONS));
+    cluster.pass(600);
+    assert_eq!(cluster.moves, [2]);
+}
+
+#[test]
+fn an_endpoint_that_is_down_for_all_moves_nothing() {
+    for begin in 0..25 {
+        let mut cluster = Cluster::new();
+        cluster.pass(begin);
+        cluster.boards.iter_mut().for_each(|board| (board.probed, board.fails) = (Some(NO_FUNCTIONS), true));
+        cluster.pass(60);
+        cluster.boards.iter_mut().for_each(|board| board.probed = None);
+        // The leader's calls wait for their next retry.
+        cluster.pass(60);
+        assert_eq!((cluster.kinds(), cluster.moves.len()), (Default::default(), 0));
+    }
+}
+
+#[test]
+fn boards_on_which_the_functions_fail_stay_marked() {
+    let mut cluster = Cluster::new();
+    (cluster.boards[0].fails, cluster.boards[1].fails) = (true, true);
+    cluster.pass(3_000);
+    assert_eq!(cluster.moves, [1, 2]);
+    assert_eq!(cluster.kinds(), [FUNCTIONS_FAIL, FUNCTIONS_FAIL, ""]);
+}
+
+#[test]
+fn functions_that_fail_everywhere_are_tried_once_on_each_board_and_blamed_on_none() {
+    let mut cluster = Cluster::new();
+    cluster.boards.iter_mut().for_each(|board| board.fails = true);
+    cluster.pass(3_000);
+    cluster.boards.iter_mut().for_each(|board| board.fails = false);
+    cluster.pass(60);
+    assert_eq!((cluster.kinds(), cluster.moves), (Default::default(), vec![1, 2]));
+}
+
+#[test]
+fn a_damaged_leader_hands_over_at_once_and_until_it_succeeds() {
+    let mut cluster = Cluster::new();
+    (cluster.boards[0].is_damaged, cluster.boards[1].is_damaged, cluster.loses_moves) = (true, true, true);
+    cluster.pass(2);
+    assert_eq!(cluster.moves, [2]);
+    cluster.loses_moves = false;
+    cluster.pass(60);
+    assert_eq!((cluster.leader, cluster.moves), (2, vec![2, 2]));
+}
+
+#[test]
+fn a_damaged_leader_stays_if_the_others_would_serve_nothing() {
+    let mut cluster = Cluster::new();
+    (cluster.boards[1].probed, cluster.boards[2].probed) = (Some(NO_BROKER), Some(NO_FUNCTIONS));
+    cluster.pass(25);
+    cluster.boards[0].is_damaged = true;
+    cluster.pass(60);
+    assert_eq!(
+        (cluster.kinds(), cluster.moves.len()),
+        ([DAMAGED, NO_BROKER, NO_FUNCTIONS].map(str::to_owned), 0)
+    );
+}

@@ -1,0 +1,223 @@
+//! Decides when a damaged board copies the base of another, and whose.
+//!
+//! A board is damaged if its store has found damage, or if it differs from a majority at a
+//! [checkpoint](super::checkpoint). It gossips that as an [obstacle](super::fitness), so it hands over if it
+//! leads. As a follower it copies the base of a sound board.
+//!
+//! Invariants:
+//! - The source is connected, and knows of no damage. If that changes, the copy begins anew from another.
+//! - The source has folded at least as far as this board, whose log reaches back no further. Sound boards
+//!   fold to make that true, because an idle cluster would never do so.
+//! - Repairs never cease, but the pause between them doubles: a failing disk must not keep the others busy.
+//!
+//! Left to other modules: finding damage, gossip, and the copy itself.
+
+use std::collections::BTreeSet;
+
+use super::fitness::{has, obstacles_of};
+use super::members::{BoardId, Members};
+use super::peer_info::Table;
+use crate::admin::judgement::DEGRADED;
+use crate::admin::judgement::obstacles::DAMAGED;
+
+/// Each process has one.
+pub struct Repair {
+    history: Repairs,
+    /// The board whose base this one is copying.
+    from: Option<BoardId>,
+}
+
+/// The repairs that this board has had.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Repairs {
+    /// The Unix time of the last one; 0 if there was none.
+    pub at_ms: u64,
+    /// How many followed each other within [`REMEMBERED_MS`].
+    pub in_a_row: u32,
+}
+
+/// This board's view of the cluster after a round of gossip.
+pub struct RepairView<'a> {
+    pub own: BoardId,
+    pub leader: Option<BoardId>,
+    pub members: &'a Members,
+    pub table: &'a Table,
+    pub wall_ms: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairOutput {
+    /// Copy the base of this board. `is_again`: this board's disk has needed a repair before.
+    Copy { from: BoardId, is_again: bool },
+    /// Fold all committed entries, so that a damaged board can use this board's base.
+    Fold,
+}
+
+impl Repair {
+    pub fn new(history: Repairs) -> Self {
+        Self { history, from: None }
+    }
+
+    /// Advances the protocol. Call it after each round of gossip.
+    pub fn handle_turn(&mut self, view: &RepairView<'_>) -> Option<RepairOutput> {
+        if !view.is_damaged(view.own) {
+            let is_ahead = |board| view.is_damaged(board) && view.folded(view.own) < view.folded(board);
+            return view.connected().any(is_ahead).then_some(RepairOutput::Fold);
+        }
+        let sources = view.sources();
+        let is_copying = self.from.is_some_and(|from| sources.contains(&from));
+        if is_copying || view.leader == Some(view.own) || self.history.is_pausing(view.wall_ms) {
+            return None;
+        }
+        let usable = sources.into_iter().filter(|board| view.folded(view.own) <= view.folded(*board));
+        // Prefer a follower as the source, since the leader is busy.
+        let from = usable.min_by_key(|board| Some(*board) == view.leader)?;
+        self.from = Some(from);
+        Some(RepairOutput::Copy { from, is_again: 0 < self.history.recent(view.wall_ms) })
+    }
+
+    /// A copy is complete. If it was a repair, returns the history for the next process.
+    pub fn handle_copied(&self, wall_ms: u64) -> Option<Repairs> {
+        self.from
+            .map(|_| Repairs { at_ms: wall_ms, in_a_row: self.history.recent(wall_ms).saturating_add(1) })
+    }
+}
+
+impl Repairs {
+    fn recent(self, wall_ms: u64) -> u32 {
+        if wall_ms.abs_diff(self.at_ms) < REMEMBERED_MS { self.in_a_row } else { 0 }
+    }
+
+    fn is_pausing(self, wall_ms: u64) -> bool {
+        let pause_ms = PAUSE_FIRST_MS << self.in_a_row.saturating_sub(1).min(DOUBLINGS_MAX);
+        0 < self.in_a_row && wall_ms.abs_diff(self.at_ms) < pause_ms
+    }
+}
+
+impl RepairView<'_> {
+    /// The connected voters whose base may replace this board's.
+    fn sources(&self) -> BTreeSet<BoardId> {
+        let whole = self.table.checkpoints().whole(self.members);
+        let differs = |board| whole.as_ref().is_some_and(|whole| whole.other.contains(&board));
+        let majority = self.table.checkpoints().repairs_from(self.own, self.members).unwrap_or_default();
+        let is_trusted = |board| if differs(self.own) { majority.contains(&board) } else { !differs(board) };
+        self.connected().filter(|board| is_trusted(*board) && !self.may_be_damaged(*board)).collect()
+    }
+
+    fn connected(&self) -> impl Iterator<Item = BoardId> {
+        let hears = self.table.of(self.own).into_iter().flat_map(|own| &own.hears);
+        hears.copied().filter(|board| self.members.voters.contains(board))
+    }
+
+    fn is_damaged(&self, board: BoardId) -> bool {
+        has(obstacles_of(self.table, board), DAMAGED)
+    }
+
+    /// A version that gossips no obstacles reports damage as a fault.
+    fn may_be_damaged(&self, board: BoardId) -> bool {
+        self.table.of(board).is_none_or(|row| match &row.obstacles {
+            Some(obstacles) => has(obstacles, DAMAGED),
+            None => has(row.faults.as_deref().unwrap_or_default(), DEGRADED),
+        })
+    }
+
+    fn folded(&self, board: BoardId) -> u64 {
+        self.table.of(board).map_or(0, |row| row.folded)
+    }
+}
+
+/// The pause after a first repair (chosen).
+const PAUSE_FIRST_MS: u64 = 1_000;
+/// How often the pause doubles: to 68 minutes, in which the others copy their base at most once.
+const DOUBLINGS_MAX: u32 = 12;
+/// A board that needs another repair within this time has a bad disk.
+const REMEMBERED_MS: u64 = 24 * 3_600_000;
+
+#[cfg(test)]
+mod tests {
+    use embassy_time::Instant;
+
+    use super::*;
+    use crate::cluster::Position;
+    use crate::cluster::checkpoint::Checkpoint;
+    use crate::cluster::peer_info::{Fault, PeerInfo};
+
+    const WALL_MS: u64 = 1_700_000_000_000;
+
+    fn sound(folded: u64) -> PeerInfo {
+        PeerInfo { folded, obstacles: Some(Vec::new()), ..PeerInfo::default() }
+    }
+
+    fn damaged(folded: u64) -> PeerInfo {
+        PeerInfo { obstacles: Some(vec![Fault::new(DAMAGED, "")]), ..sound(folded) }
+    }
+
+    /// A turn of board 1, with the rows of boards 1, 2 and 3.
+    fn turn(repair: &mut Repair, leader: u64, rows: [PeerInfo; 3], wall_ms: u64) -> Option<RepairOutput> {
+        let (own, members) = (BoardId(1), Members::of([1, 2, 3].map(BoardId)));
+        let mut table = Table::new(Instant::MIN, own, 1, PeerInfo::default());
+        for (board, row) in [2, 3].into_iter().zip(&rows[1..]) {
+            let mut other = Table::new(Instant::MIN, BoardId(board), 1, row.clone());
+            other.handle_opened(own);
+            table.handle_gossip(&other.poll_output().unwrap().1).unwrap();
+        }
+        let row = PeerInfo { hears: [2, 3].map(BoardId).into(), ..rows[0].clone() };
+        table.handle_timeout(Instant::MIN, row, &members);
+        let leader = Some(BoardId(leader));
+        repair.handle_turn(&RepairView { own, leader, members: &members, table: &table, wall_ms })
+    }
+
+    fn first(leader: u64, rows: [PeerInfo; 3]) -> Option<RepairOutput> {
+        turn(&mut Repair::new(Repairs::default()), leader, rows, WALL_MS)
+    }
+
+    fn copy(from: u64) -> RepairOutput {
+        RepairOutput::Copy { from: BoardId(from), is_again: false }
+    }
+
+    #[test]
+    fn a_damaged_follower_copies_a_sound_base_that_is_not_older() {
+        assert_eq!(first(2, [damaged(5), sound(5), sound(5)]), Some(copy(3)));
+        assert_eq!(first(2, [damaged(5), sound(5), sound(4)]), Some(copy(2)));
+        assert_eq!(first(2, [damaged(5), sound(5), damaged(5)]), Some(copy(2)));
+        let older = PeerInfo { obstacles: None, faults: Some(vec![Fault::new(DEGRADED, "")]), ..sound(5) };
+        assert_eq!(first(2, [damaged(5), damaged(5), older]), None);
+        assert_eq!(first(1, [damaged(5), sound(5), sound(5)]), None, "a leader hands over first");
+    }
+
+    #[test]
+    fn a_sound_board_folds_until_a_damaged_one_can_use_its_base() {
+        assert_eq!(first(2, [sound(4), sound(9), damaged(5)]), Some(RepairOutput::Fold));
+        assert_eq!(first(2, [sound(5), sound(9), damaged(5)]), None);
+    }
+
+    #[test]
+    fn a_copy_begins_anew_only_if_its_source_turns_out_damaged() {
+        let mut repair = Repair::new(Repairs::default());
+        let mut with = |third| turn(&mut repair, 2, [damaged(5), sound(5), third], WALL_MS);
+        assert_eq!([with(sound(5)), with(sound(6)), with(damaged(6))], [Some(copy(3)), None, Some(copy(2))]);
+    }
+
+    #[test]
+    fn a_board_that_differs_from_the_majority_is_no_source() {
+        let with = |digest, row| {
+            let position = Position { term: 1, index: 5 };
+            PeerInfo { checkpoint: Some(Checkpoint { position, digest, runtime_ms: 0 }), ..row }
+        };
+        assert_eq!(first(2, [with(7, damaged(5)), with(7, sound(5)), with(8, sound(5))]), Some(copy(2)));
+    }
+
+    #[test]
+    fn a_board_is_repaired_every_time_with_growing_pauses() {
+        let (mut history, mut seconds) = (Repairs::default(), Vec::new());
+        for second in 0..40 {
+            let (mut repair, wall_ms) = (Repair::new(history), WALL_MS + second * 1_000);
+            if turn(&mut repair, 2, [damaged(5), sound(5), sound(5)], wall_ms).is_some() {
+                history = repair.handle_copied(wall_ms).unwrap();
+                seconds.push(second);
+            }
+        }
+        assert_eq!(seconds, [0, 1, 3, 7, 15, 31]);
+        assert_eq!(history.recent(WALL_MS + 2 * REMEMBERED_MS), 0);
+    }
+}

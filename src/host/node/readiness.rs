@@ -1,0 +1,154 @@
+//! Tells the member thread which code this board runs, and whether its functions work.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use smol::{LocalExecutor, Timer};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::admin::judgement::obstacles;
+use crate::admin::{AdminAnswer, AdminRequest};
+use crate::cluster::peer_info::Fault;
+use crate::host::cluster::member::Order;
+use crate::host::event::Event;
+use crate::host::process::inbox::Inbox;
+use crate::module::Application;
+use crate::remote::config::UrlTemplate;
+use crate::remote::program::Program;
+
+/// Starts a task that outlasts this board's time as a standby.
+pub(super) fn watch(
+    module: &Arc<Application>,
+    executor: &LocalExecutor<'static>,
+    main: &Arc<Inbox<Event>>,
+    orders: &Arc<Inbox<Order>>,
+) {
+    let (module, main, orders) = (Arc::clone(module), Arc::clone(main), Arc::clone(orders));
+    let task = async move {
+        let report_code = async |binary: &Option<(String, u64)>| {
+            let module = Arc::clone(&module);
+            let programs = smol::unblock(move || of_programs(&module)).await;
+            orders.push(Order::Code(binary.iter().cloned().chain(programs).collect()));
+        };
+        let binary = smol::unblock(of_binary).await;
+        report_code(&binary).await;
+        let mut starts = None;
+        while !module.endpoints.is_empty() {
+            let (answer, answered) = smol::channel::bounded(1);
+            main.push(Event::Admin { question: AdminRequest::Status, answer });
+            if let Ok(AdminAnswer::Status(status)) = answered.recv().await {
+                let seen = obstacles::seen(&status).into_iter().map(|it| Fault::new(&it.kind, &it.text));
+                orders.push(Order::Seen(seen.collect()));
+                // A program runs the files that it found at its start.
+                let now: u64 = status.node.programs.iter().map(|program| program.starts).sum();
+                if starts.replace(now).is_some_and(|before| before != now) {
+                    report_code(&binary).await;
+                }
+            }
+            Timer::after(LOOK_EVERY).await;
+        }
+    };
+    executor.spawn(task).detach();
+}
+
+fn of_binary() -> Option<(String, u64)> {
+    Some((format!("binary for {}", platform()), hash(Path::new("/proc/self/exe"), 0).ok()?))
+}
+
+/// Machine code for another platform differs although its source is the same.
+fn platform() -> String {
+    format!("{}{}", std::env::consts::ARCH, if cfg!(target_env = "musl") { "-musl" } else { "" })
+}
+
+fn of_programs(module: &Application) -> BTreeMap<String, u64> {
+    let programs = module.endpoints.iter().filter_map(|endpoint| match &endpoint.config.url {
+        UrlTemplate::Program(program) => Some(program),
+        UrlTemplate::Text(_) => None,
+    });
+    programs.flat_map(|program| of_program(program)).take(FILES_MAX).collect()
+}
+
+/// Fingerprints the files that a program's arguments name. If they name none, the command is the program and
+/// not its interpreter.
+fn of_program(program: &Program) -> Vec<(String, u64)> {
+    let is_file = |word: &&String| program.directory.join(word).is_file();
+    let mut names: Vec<&String> = program.words.iter().skip(1).filter(is_file).collect();
+    if names.is_empty() {
+        names.extend(program.words.first().filter(|word| is_file(word) && !word.contains("python")));
+    }
+    let of_file = |name: &String| {
+        let path = program.directory.join(name);
+        let hash = with_imports(&path).iter().try_fold(0, |seed, file| hash(file, seed)).ok()?;
+        let is_native = head(&path).starts_with(b"\x7fELF");
+        Some((if is_native { format!("{name} for {}", platform()) } else { name.clone() }, hash))
+    };
+    names.into_iter().filter_map(of_file).collect()
+}
+
+/// A file, and those of its kind in its directory that it may import: it mentions their names, or they
+/// mention each other's.
+fn with_imports(path: &Path) -> BTreeSet<PathBuf> {
+    let entries =
+        path.parent().and_then(|directory| directory.read_dir().ok()).into_iter().flatten().flatten();
+    let is_alike = |other: &PathBuf| path.extension().is_some() && other.extension() == path.extension();
+    let siblings: BTreeSet<PathBuf> = entries.map(|entry| entry.path()).filter(is_alike).collect();
+    let (mut found, mut unread) = (BTreeSet::from([path.to_owned()]), vec![path.to_owned()]);
+    while let Some(file) = unread.pop().filter(|_| found.len() < FILES_MAX) {
+        let text = String::from_utf8_lossy(&head(&file)).into_owned();
+        let lines =
+            text.lines().filter(|line| ["import", "require", "from"].iter().any(|it| line.contains(it)));
+        let is_gap = |letter: char| !letter.is_alphanumeric() && !"_-".contains(letter);
+        let words: BTreeSet<&str> = lines.flat_map(|line| line.split(is_gap)).collect();
+        let is_named =
+            |it: &&PathBuf| it.file_stem().is_some_and(|stem| words.contains(&*stem.to_string_lossy()));
+        unread.extend(siblings.iter().filter(is_named).filter(|it| found.insert((*it).clone())).cloned());
+    }
+    found
+}
+
+/// The beginning of a file; empty if it cannot be read.
+fn head(path: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let _unreadable =
+        std::fs::File::open(path).and_then(|file| file.take(CHUNK_BYTES).read_to_end(&mut bytes));
+    bytes
+}
+
+fn hash(path: &Path, mut seed: u64) -> io::Result<u64> {
+    let (file, mut chunk) = (std::fs::File::open(path)?, Vec::new());
+    while 0 < (&file).take(CHUNK_BYTES).read_to_end(&mut chunk)? {
+        seed = xxh3_64_with_seed(&chunk, seed);
+        chunk.clear();
+    }
+    Ok(seed)
+}
+
+/// Interval between looks at the board's own status, which visits every address in memory.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Fingerprints in a board's gossip, and files in one fingerprint.
+const FILES_MAX: usize = 32;
+const CHUNK_BYTES: u64 = 64 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fingerprint_covers_the_script_and_its_imports_but_not_its_interpreter() {
+        let directory = tempfile::tempdir().unwrap();
+        let words = ["./run", "-u", "f.py"].map(str::to_owned).into();
+        let program = Program { words, directory: directory.path().to_owned() };
+        let changes = |name: &str, text: &str| {
+            let before = of_program(&program);
+            std::fs::write(directory.path().join(name), text).unwrap();
+            of_program(&program) != before
+        };
+        assert!(changes("f.py", "import prices") && changes("prices.py", "from tax import rate"));
+        assert!(changes("tax.py", "rate = 1") && changes("tax.py", "rate = 2"));
+        assert!(!changes("run", "an interpreter") && !changes("test_f.py", "import f"));
+        assert_eq!(of_program(&program)[0].0, "f.py");
+    }
+}
