@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::CLUSTER_PORT;
 use crate::host::process::inbox::Inbox;
-use crate::host::process::names;
+use crate::host::process::last_addresses;
 
 /// A name or address with a port. A name may resolve to several boards, including this one.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Peer {
         }
         let (host, port, inbox) = (self.host.clone(), self.port, Arc::clone(resolved));
         let body = move || {
-            let addresses = names::resolve(&host, port);
+            let addresses = last_addresses::resolve(&host, port);
             inbox.push(Resolved { peer, addresses: addresses.map_err(|error| error.to_string()) });
         };
         if let Err(error) = std::thread::Builder::new().name("resolver".to_owned()).spawn(body) {

@@ -15,7 +15,7 @@ use smol::{Async, Timer};
 
 use super::stream::Stream;
 use super::tls;
-use crate::host::process::names;
+use crate::host::process::last_addresses;
 use crate::remote::url::Server;
 
 /// Connects to `server` within `time_max`, with TLS if `tls` yields a configuration.
@@ -54,7 +54,7 @@ async fn tcp(host: &str, port: u16, time_max: Duration) -> io::Result<Async<TcpS
         Ok(address) => vec![SocketAddr::new(address, port)],
         Err(_) => {
             let name = host.to_owned();
-            let resolved = smol::unblock(move || names::resolve(&name, port)).await;
+            let resolved = smol::unblock(move || last_addresses::resolve(&name, port)).await;
             resolved.map_err(|error| io::Error::new(error.kind(), format!("host `{host}`: {error}")))?
         }
     };

@@ -45,6 +45,7 @@ use crate::host::operator::{admin, metrics};
 use crate::host::process::AbortOnPanic;
 use crate::host::process::clock::wall_ms;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::last_addresses;
 use crate::host::process::notify::{StartProgress, Supervisor};
 use crate::host::process::sensors;
 use crate::host::storage::base::{LmdbBase, LmdbReader};
@@ -82,6 +83,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let _progress = StartProgress::new(&supervisor);
     let (mut store, recovered, reader) = start::open_shared(&start.board, &start.data)?;
     copy::end_alarm(&start.data, &mut store).map_err(|error| format!("{}: {error}", start.data.display()))?;
+    last_addresses::keep_in(&start.data);
     let (links, left_behind) = meet(&mut store, &recovered, &others, &start.data)?;
     let brings = (!recovered.is_shared).then_some(recovered.identity);
     cut_contradicted(&mut store)?;

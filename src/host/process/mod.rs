@@ -5,6 +5,7 @@ pub(super) mod bell;
 pub mod clock;
 pub mod failpoint;
 pub mod inbox;
+pub(super) mod last_addresses;
 pub mod logger;
 pub(super) mod names;
 pub mod notify;
