@@ -21,6 +21,7 @@ use crate::host::node::snapshot::Kept;
 use crate::host::node::start::{self, Start};
 use crate::host::operator::page;
 use crate::host::process::signals::Reload;
+use crate::host::repair::needs_copy;
 use crate::host::snapshots::Keeper;
 use crate::host::snapshots::place::Place;
 use crate::host::storage::base::is_of_first_version;
@@ -126,7 +127,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };
     let types = application.function_types().map(|name| xxh3_64(name.as_str().as_bytes()));
     let module = types.fold(xxh3_64(text.as_bytes()), |module, name| module ^ name);
-    Ok(Some(Others { key, peers, port, boards, module, replace_after, compare_every, replace }))
+    Ok(Some(Others { key, peers, port, boards, module, replace_after, compare_every, replace, needs_copy }))
 }
 
 fn seconds(option: &str, seconds: u64, least: u64) -> Result<Duration, Failure> {

@@ -83,6 +83,21 @@ impl Repair {
     }
 }
 
+/// The source for a board that cannot open its base, and so does not know how far that was folded: the sound
+/// one of the `members` that has folded furthest.
+pub fn source_for_lost_base(table: &Table, members: &BTreeSet<BoardId>) -> Option<BoardId> {
+    let sound = members.iter().copied().filter(|board| !may_be_damaged(table, *board));
+    sound.max_by_key(|board| table.of(*board).map(|row| row.folded))
+}
+
+/// A version that gossips no obstacles reports damage as a fault.
+fn may_be_damaged(table: &Table, board: BoardId) -> bool {
+    table.of(board).is_none_or(|row| match &row.obstacles {
+        Some(obstacles) => has(obstacles, DAMAGED),
+        None => has(row.faults.as_deref().unwrap_or_default(), DEGRADED),
+    })
+}
+
 impl Repairs {
     fn recent(self, wall_ms: u64) -> u32 {
         if wall_ms.abs_diff(self.at_ms) < REMEMBERED_MS { self.in_a_row } else { 0 }
@@ -101,7 +116,7 @@ impl RepairView<'_> {
         let differs = |board| whole.as_ref().is_some_and(|whole| whole.other.contains(&board));
         let majority = self.table.checkpoints().repairs_from(self.own, self.members).unwrap_or_default();
         let is_trusted = |board| if differs(self.own) { majority.contains(&board) } else { !differs(board) };
-        self.connected().filter(|board| is_trusted(*board) && !self.may_be_damaged(*board)).collect()
+        self.connected().filter(|board| is_trusted(*board) && !may_be_damaged(self.table, *board)).collect()
     }
 
     fn connected(&self) -> impl Iterator<Item = BoardId> {
@@ -111,14 +126,6 @@ impl RepairView<'_> {
 
     fn is_damaged(&self, board: BoardId) -> bool {
         has(obstacles_of(self.table, board), DAMAGED)
-    }
-
-    /// A version that gossips no obstacles reports damage as a fault.
-    fn may_be_damaged(&self, board: BoardId) -> bool {
-        self.table.of(board).is_none_or(|row| match &row.obstacles {
-            Some(obstacles) => has(obstacles, DAMAGED),
-            None => has(row.faults.as_deref().unwrap_or_default(), DEGRADED),
-        })
     }
 
     fn folded(&self, board: BoardId) -> u64 {

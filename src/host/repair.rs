@@ -57,6 +57,11 @@ pub fn examine(data: &Path) -> Result<Condition, String> {
     })
 }
 
+/// Whether the base is damaged, and other boards have the state.
+pub fn needs_copy(data: &Path) -> bool {
+    matches!(examine(data), Ok(Condition::NeedsCopy))
+}
+
 /// Rebuilds the base if it is damaged, and accepts all losses. Waits up to `wait_max` for a node to stop.
 pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, String> {
     start::require_data(data)?;
@@ -93,8 +98,8 @@ pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, String> {
 pub fn advice_for_member(data: &Path) -> String {
     let data = data.display();
     format!(
-        "this board belongs to a cluster: move {data}/base and {data}/log elsewhere and start it, and it gets a \
-         copy from the other boards"
+        "this board belongs to a cluster: start it on {data} while the other boards run, and it gets a copy \
+         from them by itself"
     )
 }
 

@@ -188,6 +188,12 @@ impl Manifest {
     }
 }
 
+/// The identity of a directory whose store does not open.
+pub fn identity<D: Disk>(disk: &mut D) -> Result<u64, OpenError> {
+    let listing = Listing::read(disk)?;
+    Ok(Manifest::load(disk, &listing)?.0.identity)
+}
+
 /// Reserves an empty directory for a base from elsewhere. Until [`found`], the directory looks as if it had
 /// lost its log, so every start refuses it.
 pub fn set_aside<D: Disk>(disk: &mut D, identity: u64) -> io::Result<()> {

@@ -115,6 +115,18 @@ fn a_damaged_board_gets_a_copy_every_time_and_the_alarm_ends() {
         assert_ne!(serving(&boards, None), damaged);
         assert_eq!(count("kitchen", 2 * round + 1), format!("{} x", round + 1));
     }
+
+    // The board also gets a copy if its base does not open.
+    wait_for_equal_copies(&boards);
+    boards[damaged].kill();
+    let file = std::fs::File::options().write(true).open(boards[damaged].data().join("base/data.mdb"));
+    file.unwrap().set_len(5_000).unwrap();
+    for other in (0..3).filter(|other| *other != damaged) {
+        boards[other].command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
+    }
+    boards[damaged].start();
+    wait_until_well(&boards);
+    assert_eq!(boards[damaged].log().matches("has copied another board's state").count(), 3);
     boards.iter_mut().for_each(Node::kill);
 }
 

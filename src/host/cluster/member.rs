@@ -524,6 +524,7 @@ mod faults;
 mod leaving;
 mod peer_info;
 mod reach;
+pub mod rescue;
 mod words;
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ use crate::cluster::{BoardId, Handoff, MemberStart, Members, RaftInput, Replicat
 use crate::host::cluster::copy::{self, Copier, REPAIRED};
 use crate::host::cluster::key::ClusterKey;
 use crate::host::cluster::links::Links;
+use crate::host::cluster::member::rescue::fetch_base;
 use crate::host::cluster::member::{MemberOutput, MemberThread, Order, Settings};
 use crate::host::cluster::outside::{self, GIVES_WAY, LEFT_BEHIND};
 use crate::host::cluster::replace;
@@ -52,7 +53,7 @@ use crate::host::storage::base::{LmdbBase, LmdbReader};
 use crate::host::storage::files::FileDisk;
 use crate::module::Application;
 use crate::store::part::cut_contradicted;
-use crate::store::{Recovered, Store};
+use crate::store::{self, Recovered, Store};
 use crate::value::key_group::Placement;
 use crate::worker::Suspect;
 
@@ -73,6 +74,8 @@ pub struct Others {
     pub compare_every: Duration,
     /// Silences and ends the program when this board loses the leadership, unless it is already stopping.
     pub replace: fn(why: &str),
+    /// Whether a data directory that does not open belongs to a member, and has a damaged base.
+    pub needs_copy: fn(data: &Path) -> bool,
 }
 
 /// Runs a node until it is asked to stop.
@@ -81,9 +84,9 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     replace::hold_signals();
     let supervisor = Supervisor::from_environment();
     let _progress = StartProgress::new(&supervisor);
-    let (mut store, recovered, reader) = start::open_shared(&start.board, &start.data)?;
-    copy::end_alarm(&start.data, &mut store).map_err(|error| format!("{}: {error}", start.data.display()))?;
     last_addresses::keep_in(&start.data);
+    let (mut store, recovered, reader) = open(&start, &others, &supervisor)?;
+    copy::end_alarm(&start.data, &mut store).map_err(|error| format!("{}: {error}", start.data.display()))?;
     let (links, left_behind) = meet(&mut store, &recovered, &others, &start.data)?;
     let brings = (!recovered.is_shared).then_some(recovered.identity);
     cut_contradicted(&mut store)?;
@@ -233,6 +236,32 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     path.jobs.push(StoreJob::End);
     let _left_behind = std::fs::remove_file(admin::socket_path(&data));
     served
+}
+
+/// Opens the data directory. If its base is too damaged for that, fetches another board's first.
+fn open(
+    start: &Start,
+    others: &Others,
+    supervisor: &Supervisor,
+) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), String> {
+    let open = || start::open_shared(&start.board, &start.data);
+    open().or_else(|why| {
+        if !(others.needs_copy)(&start.data) {
+            return Err(why);
+        }
+        log::warn!("base-damaged: {why}");
+        let fetch = || {
+            let mut locked = FileDisk::open(&start.data.join("log")).map_err(|error| error.to_string())?;
+            let own = BoardId(store::identity(&mut locked).map_err(|error| error.to_string())?);
+            let links = Links::open(&others.key, entropy()?, entropy()?, others.port, &others.peers)?;
+            fetch_base(links, own, &start.data, start::map_bytes(&start.board), || supervisor.extend())
+        };
+        fetch().map_err(|error: String| {
+            format!("the base is damaged, and this board cannot get a copy yet: {error}")
+        })?;
+        log::warn!("this board has copied another board's state");
+        open()
+    })
 }
 
 /// Opens the links and checks for duplicates of this board's state. Also returns why the board must not
