@@ -342,15 +342,16 @@ fn of_unbound(status: &Status) -> Vec<Need> {
 struct Clock {
     runtime_ms: u64,
     wall_ms: u64,
-    /// Earlier times cannot be converted: an unproven clock did not count while the board was off.
+    /// Earlier times cannot be converted: runtime time does not include the time that the board was off.
     known_from_ms: u64,
 }
 
 impl Clock {
     fn of(node: &HostStatus, wall_ms: u64) -> Self {
         let runtime_ms = node.runtime_ms;
-        let known_from_ms =
-            if node.is_clock_proven() { 0 } else { runtime_ms.saturating_sub(node.uptime_ms) };
+        let is_late = node.control.as_ref().is_some_and(|control| 0 < control.late_downtime_ms);
+        let is_counted = node.is_clock_proven() && !is_late;
+        let known_from_ms = if is_counted { 0 } else { runtime_ms.saturating_sub(node.uptime_ms) };
         Self { runtime_ms, wall_ms, known_from_ms }
     }
 

@@ -221,6 +221,8 @@ pub struct NodeStatus {
     pub log_full: bool,
     /// `proven` once the kernel's clock was synchronised, else `unproven`.
     pub clock: String,
+    /// The downtime that the node has learnt only after its start. Runtime time does not include it.
+    pub late_downtime_ms: u64,
     /// Time from cut to commit, for epochs that were written.
     pub commit_latency: Histogram,
 }

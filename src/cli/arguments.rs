@@ -485,7 +485,7 @@ pub(super) struct Sim {
     /// where functions run: leader, all or auto (default: leader)
     #[argh(option)]
     pub(super) compute: Option<Mode>,
-    /// only this workload: counting, trees or growth
+    /// only this workload: counting, trees, growth or timers
     #[argh(option)]
     pub(super) workload: Option<String>,
     /// records per run (default: set by the workload)

@@ -29,6 +29,7 @@ pub mod raft;
 pub mod reach;
 pub mod repair;
 pub mod replicated;
+pub mod runtime;
 pub mod served;
 
 pub use disk::LogWrite;

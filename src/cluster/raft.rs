@@ -38,6 +38,7 @@ use super::disk::{DiskState, LogWrite};
 use super::log::{Folded, Log, Position};
 use super::members::{BoardId, Members};
 use super::message::{BallotKind, Message, Rpc};
+use super::runtime::RuntimeClock;
 use crate::store::{Ballot, Entry};
 use election::Candidate;
 use follower::Follower;
@@ -82,7 +83,7 @@ pub enum RaftInput {
     Confirm {
         question: u64,
     },
-    /// The node's runtime time, when it starts and whenever it is advanced. See [`Raft::runtime_ms`].
+    /// The node's runtime time when it starts. See [`Raft::runtime_ms`].
     Runtime {
         runtime_ms: u64,
     },
@@ -172,8 +173,7 @@ pub struct Raft {
     elections: u32,
     /// When the last input or timeout was handled.
     awake_at: Instant,
-    /// The most advanced runtime time that any board has reported, and when it was received.
-    runtime: (Instant, u64),
+    runtime: RuntimeClock,
     outputs: VecDeque<RaftOutput>,
 }
 
@@ -212,7 +212,7 @@ impl Raft {
             election_at: now,
             elections: 0,
             awake_at: now,
-            runtime: (now, 0),
+            runtime: RuntimeClock::unknown(now),
             outputs: VecDeque::new(),
         };
         // A single voter starts its election immediately.
@@ -232,7 +232,7 @@ impl Raft {
             RaftInput::Copied(folded) => self.on_copied(folded),
             RaftInput::HandOverTo { board } => self.choose_successor(now, |voter| voter == board),
             RaftInput::Confirm { question } => self.on_confirm(question),
-            RaftInput::Runtime { runtime_ms } => self.note_runtime(now, runtime_ms),
+            RaftInput::Runtime { runtime_ms } => self.runtime.advance(now, runtime_ms),
             RaftInput::HandOver => self.hand_over(now),
             RaftInput::Members { wanted } => self.wanted = Some(wanted),
             RaftInput::RaiseAbove { generation } => self.raises_above = self.raises_above.max(generation),
@@ -362,11 +362,15 @@ impl Raft {
         self.log.position(index)
     }
 
-    /// The clock that functions see ("runtime time"). It jumps forward if a node or peer reports a later
-    /// value. The next leader continues from it, or expired values would reappear.
+    /// The clock that functions see ("runtime time"). The next leader continues from it, or expired values
+    /// would reappear.
+    pub fn runtime(&self) -> RuntimeClock {
+        self.runtime
+    }
+
+    /// The leader's approximate runtime time.
     pub fn runtime_ms(&self, now: Instant) -> u64 {
-        let (at, runtime_ms) = self.runtime;
-        runtime_ms + (now - at).as_millis()
+        self.runtime.approximate_ms(now)
     }
 
     /// Whether it is this board's turn for heavy disk work. Members take turns by the leader's runtime time.
@@ -406,8 +410,11 @@ impl Raft {
         match rpc {
             Rpc::RequestVote { ballot, last } => return self.on_request_vote(now, from, term, ballot, last),
             Rpc::VoteGranted { ballot, last, committed, runtime_ms } => {
-                // A majority has seen the time of the last answer to a client, so at least one voter has.
-                self.note_runtime(now, runtime_ms);
+                // A majority has seen the time of the last answer to a client, so at least one voter has. A
+                // voter that has missed a leader may be ahead of it, if that leader lost time in a reboot.
+                if runtime_ms != 0 && self.log.last().term <= last.term && self.leader().is_none() {
+                    self.runtime.advance(now, runtime_ms);
+                }
                 return self.on_vote_granted(now, from, term, ballot, last, committed);
             }
             _ => {}
@@ -425,7 +432,7 @@ impl Raft {
         match rpc {
             Rpc::AppendEntries { previous, is_oldest, committed, round, runtime_ms, had, entries } => {
                 self.follow(now, from);
-                self.note_runtime(now, runtime_ms);
+                self.runtime.follow(now, runtime_ms);
                 self.lacks.extend(had.map(|(board, index)| (board, committed.saturating_sub(index))));
                 self.note_had(had);
                 self.committed_known = self.committed_known.max(committed);
@@ -456,12 +463,6 @@ impl Raft {
         let others = self.log.members().all().filter(|board| *board != self.id);
         let kept = others.map(lacks).min().unwrap_or(self.folded).min(self.folded);
         self.log.forget(kept.max(self.log.first_within(KEPT_BYTES_MAX, self.folded)));
-    }
-
-    fn note_runtime(&mut self, now: Instant, runtime_ms: u64) {
-        if self.runtime_ms(now) < runtime_ms {
-            self.runtime = (now, runtime_ms);
-        }
     }
 
     fn note_had(&mut self, had: Option<(BoardId, u64)>) {

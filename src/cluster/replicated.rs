@@ -35,6 +35,7 @@ use super::disk::LogWrite;
 use super::log::{Folded, Position};
 use super::members::{BoardId, Members};
 use super::raft::{Raft, RaftEvent, RaftInput, RaftOutput, RaftStart};
+use super::runtime::RuntimeClock;
 use crate::admin::copies::ENTRIES_UNDER_WAY;
 use crate::state::epoch::Epoch;
 use crate::store::{Degraded, Entry, LogEntry, LogFill, Recovered, SharedLog, StoreCommand, StoreEvent};
@@ -122,18 +123,17 @@ impl MemberStart {
 pub struct Handoff {
     pub term: u64,
     pub members: Members,
-    /// A lower bound for the node's runtime time.
-    pub runtime_ms: u64,
+    /// The clock from which the node's runtime time continues.
+    pub runtime: RuntimeClock,
     /// Committed entries may be missing: disks have lost synced data, or this board was recovered alone.
     pub is_degraded: bool,
 }
 
 impl Handoff {
-    /// Applies the cluster's identity, time and health to the state that was read from the local store.
+    /// Applies the cluster's identity and health to the state that was read from the local store.
     pub fn adopt(&self, recovered: &mut Recovered) {
         (recovered.identity, recovered.ids) = (self.members.cluster, self.members.ids(self.term));
         recovered.is_alone = self.members.is_alone();
-        recovered.time.runtime_ms = recovered.time.runtime_ms.max(self.runtime_ms);
         if self.is_degraded {
             let next = recovered.epoch.next();
             let text = "what other boards had confirmed last may be missing";
@@ -310,6 +310,10 @@ impl ReplicatedStore {
         self.advance(now);
     }
 
+    pub fn runtime(&self) -> RuntimeClock {
+        self.raft.runtime()
+    }
+
     /// The leader's approximate runtime time.
     pub fn runtime_ms(&self, now: Instant) -> u64 {
         self.raft.runtime_ms(now)
@@ -353,7 +357,7 @@ impl ReplicatedStore {
             self.raft.pass_on(now, &self.fitter);
             self.drain_raft(now);
         } else {
-            self.announce_lead(now);
+            self.announce_lead();
         }
         self.answer_node(now);
         self.feed_store(now);
@@ -476,15 +480,15 @@ impl ReplicatedStore {
         }
     }
 
-    fn announce_lead(&mut self, now: Instant) {
+    fn announce_lead(&mut self) {
         let Some(lead) = &mut self.lead else { return };
         let is_folding = matches!(self.store, StorePhase::Folding);
         if let LeadPhase::New { is_degraded, .. } = lead.phase
             && !is_folding
         {
             lead.phase = LeadPhase::Building;
-            let (members, runtime_ms) = (self.raft.members().clone(), self.raft.runtime_ms(now));
-            let handoff = Handoff { term: lead.term, members, runtime_ms, is_degraded };
+            let (members, runtime) = (self.raft.members().clone(), self.raft.runtime());
+            let handoff = Handoff { term: lead.term, members, runtime, is_degraded };
             self.outputs.push_back(ReplicatedOutput::Leads { up_to: lead.up_to, handoff });
         }
     }

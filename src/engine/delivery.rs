@@ -1,7 +1,5 @@
 //! Routes each output to its receiver: a state machine of this node, the store, or the shell.
 
-use embassy_time::Instant;
-
 use crate::engine::node::{NodeInput, NodeOutput};
 use crate::store::StoreCommand;
 use crate::value::key_group::WorkerIndex;
@@ -16,8 +14,6 @@ pub enum Delivery {
     Store(StoreCommand),
     /// From a worker to the shell.
     ShellRequest(WorkerIndex, ShellRequest),
-    /// To the clock: runtime time continues from this instant.
-    Clock(Instant),
 }
 
 impl Delivery {
@@ -50,7 +46,6 @@ impl Delivery {
             NodeOutput::Event { kind, text } => {
                 Self::ShellRequest(WorkerIndex(0), ShellRequest::Event { kind, text })
             }
-            NodeOutput::Advance { runtime } => Self::Clock(runtime),
         }
     }
 }

@@ -17,6 +17,7 @@ mod delivery;
 pub mod leadership_check;
 pub mod node;
 pub mod start;
+pub mod time;
 
 use embassy_time::Instant;
 

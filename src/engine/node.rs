@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 
+use super::time::downtime_ms;
 use crate::admin::NodeStatus;
 use crate::state::epoch::{Epoch, TimeStamp};
 use crate::store::{LogEntry, LogFill, StoreCommand, StoreEvent};
@@ -41,6 +42,7 @@ pub struct NodeConfig {
     pub entry: u64,
     pub epoch: Epoch,
     pub view: u64,
+    /// The last frame's stamp. It has a proven pair only while the downtime [is unknown](super::time).
     pub time: TimeStamp,
     pub log: LogFill,
 }
@@ -67,7 +69,10 @@ pub struct Node {
     is_fold_wanted: bool,
     /// After a failed fold: the time of the retry, and the current backoff.
     fold_retry: Option<(Instant, Duration)>,
-    is_clock_proven: bool,
+    /// The latest pair of runtime time and synchronised Unix time since the start.
+    proven: Option<(u64, u64)>,
+    /// Whether the last frame lacks the proven pair, which the start after a power cut needs.
+    is_stamp_wanted: bool,
     /// After [`NodeInput::Stop`]: which workers have finished.
     stopped: Option<Vec<bool>>,
     status: NodeStatus,
@@ -133,7 +138,8 @@ impl Node {
             committed: config.epoch,
             is_fold_wanted: false,
             fold_retry: None,
-            is_clock_proven: false,
+            proven: None,
+            is_stamp_wanted: false,
             stopped: None,
             status: NodeStatus::default(),
             config,
@@ -217,7 +223,7 @@ impl Node {
         NodeStatus {
             epoch_working: self.working.0,
             epoch_committed: self.committed.0,
-            clock: if self.is_clock_proven { "proven".to_owned() } else { "unproven".to_owned() },
+            clock: if self.proven.is_some() { "proven".to_owned() } else { "unproven".to_owned() },
             ..self.status.clone()
         }
     }
@@ -233,6 +239,9 @@ impl Node {
     fn cut_due(&self) -> Option<Instant> {
         let first_effect = self.activities.iter().filter_map(|activity| activity.first_effect).min();
         let Some(first_effect) = first_effect else {
+            if self.is_stamp_wanted {
+                return Some(self.last_stamp);
+            }
             let waits = self.activities.iter().any(|activity| activity.delayed);
             return waits.then_some(self.last_stamp + STAMP_EVERY);
         };
@@ -252,7 +261,7 @@ impl Node {
     }
 
     fn begin_cut(&mut self, now: Instant) {
-        let must_stamp = self.last_stamp + STAMP_EVERY <= now;
+        let must_stamp = std::mem::take(&mut self.is_stamp_wanted) || self.last_stamp + STAMP_EVERY <= now;
         self.phase = Phase::Gathering { must_stamp, sections: vec![None; self.config.workers] };
         self.last_cut = Some(now);
         // The workers have not reported on the new epoch yet.
@@ -286,7 +295,7 @@ impl Node {
         }
         self.status.frames += 1;
         // The clock may have advanced during the cut. The stamp must cover any time that a function has seen.
-        let time = TimeStamp { runtime_ms: now.as_millis(), proven: self.config.time.proven };
+        let time = TimeStamp { runtime_ms: now.as_millis(), proven: self.proven };
         self.phase = Phase::Gathered(LogEntry::Frame { view: self.config.view, epoch, time, sections });
     }
 
@@ -449,19 +458,14 @@ impl Node {
         self.outputs.push_back(NodeOutput::Broadcast(Broadcast::Committed(epoch)));
     }
 
-    /// Adds the downtime that a synchronised wall clock proves to runtime time, once per start.
+    /// Notes the wall time for the frames. The first proof after a reboot also tells the downtime.
     fn prove_clock(&mut self, now: Instant, wall_ms: u64) {
-        if std::mem::replace(&mut self.is_clock_proven, true) {
-            return;
-        }
-        let now_ms = now.as_millis();
-        let passed = self.config.time.proven.and_then(|(runtime_ms, proven_wall_ms)| {
-            Some(runtime_ms.saturating_add(wall_ms.checked_sub(proven_wall_ms)?))
-        });
-        let runtime_ms = passed.map_or(now_ms, |passed| passed.max(now_ms));
-        self.config.time.proven = Some((runtime_ms, wall_ms));
-        if now_ms < runtime_ms {
-            self.outputs.push_back(NodeOutput::Advance { runtime: Instant::from_millis(runtime_ms) });
+        let proven = (now.as_millis(), wall_ms);
+        self.is_stamp_wanted |= self.proven.replace(proven).is_none() && 0 < self.status.frames;
+        if let Some(before_start) = self.config.time.proven.take() {
+            self.status.late_downtime_ms = downtime_ms(before_start, proven);
+            let downtime = Duration::from_millis(self.status.late_downtime_ms);
+            self.outputs.push_back(NodeOutput::Broadcast(Broadcast::Downtime(downtime)));
         }
     }
 }

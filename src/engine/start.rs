@@ -87,6 +87,7 @@ impl Blueprint {
             sessions: self.is_served.then_some(sessions),
             is_log_full: self.is_served && recovered.log == LogFill::Full,
         };
+        let awaits_downtime = self.is_served && recovered.time.proven.is_some();
         replay.records.into_iter().enumerate().map(move |(index, records)| {
             let config = WorkerConfig {
                 index: WorkerIndex(index),
@@ -97,13 +98,14 @@ impl Blueprint {
                 suspects: self.suspects.clone(),
                 compute: self.compute,
             };
-            WorkerSeed { config, start, records }
+            WorkerSeed { awaits_downtime, config, start, records }
         })
     }
 }
 
 /// Everything but the base that is needed to build a worker. It can be sent to another thread.
 pub struct WorkerSeed {
+    awaits_downtime: bool,
     config: WorkerConfig,
     start: WorkerStart,
     records: Vec<u8>,
@@ -131,6 +133,9 @@ impl WorkerSeed {
         assert!(read.is_ok(), "what was encoded a moment ago can be decoded");
         replayed?;
         worker.start(now, self.start)?;
+        if self.awaits_downtime {
+            worker.await_downtime();
+        }
         Ok(worker)
     }
 }

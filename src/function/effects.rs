@@ -34,6 +34,15 @@ pub struct Effects {
 }
 
 impl Effects {
+    /// Adds to each delay what an SDK may have cut off, because the protocol has only whole milliseconds.
+    pub(crate) fn round_delays_up(&mut self) {
+        for effect in &mut self.delayed {
+            if let DelayedEffect::Send { delay, .. } = effect {
+                *delay += Duration::from_micros(999);
+            }
+        }
+    }
+
     /// Whether there are no effects.
     #[must_use]
     pub fn is_empty(&self) -> bool {

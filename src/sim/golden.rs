@@ -12,12 +12,12 @@ use super::workload::{Case, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0x7a69_3819_fa59_5056),
-    (Workload::Counting, 2, 0x4c9d_548e_aa3e_485d),
-    (Workload::Counting, 3, 0xf982_a05f_5915_f82d),
-    (Workload::Trees, 1, 0x354d_3679_2760_8aff),
-    (Workload::Trees, 2, 0x6d7e_b68b_4589_fa5d),
-    (Workload::Trees, 3, 0x606f_99e4_af18_7d22),
+    (Workload::Counting, 1, 0x9bbc_3933_a0a3_9fdc),
+    (Workload::Counting, 2, 0x9548_163c_e7fc_2f0b),
+    (Workload::Counting, 3, 0xdba8_9072_68a6_c4dc),
+    (Workload::Trees, 1, 0x3ea4_a063_c367_7ad5),
+    (Workload::Trees, 2, 0xc934_b6f0_76b7_f938),
+    (Workload::Trees, 3, 0x70fe_2429_afd4_23aa),
 ];
 
 /// Repeats the runs. The error describes the run that failed, or contains the new table.

@@ -16,6 +16,7 @@
 
 mod boards;
 mod cables;
+mod clocks;
 mod copies;
 mod copying;
 mod event;

@@ -39,7 +39,7 @@ pub enum Trouble {
     RottenBit,
     /// The base is full for a while.
     FullBase,
-    /// The wall clock jumps between starts.
+    /// The wall clock jumps between starts, and is synchronised late or never.
     ClockJump,
     /// The broker resends PUBLISH although only PUBCOMP is missing, as Mosquitto does.
     BrokerRepeat,
@@ -262,7 +262,7 @@ impl Plan {
 }
 
 fn faults(random: &mut fastrand::Rng) -> Faults {
-    Faults {
+    let faults = Faults {
         broker: BrokerSettings { publishes_after_pubrel: random.bool(), ..BrokerSettings::default() },
         loses_tails: random.bool(),
         broker_restart_one_in: [0, 0, 200][below(random, 3)],
@@ -276,7 +276,8 @@ fn faults(random: &mut fastrand::Rng) -> Faults {
         base_full_one_in: [0, 0, 50][below(random, 3)],
         stops_one_in: [0, 0, 2_000][below(random, 3)],
         ..Faults::default()
-    }
+    };
+    Faults { syncs_late: faults.clock_jumps, ..faults }
 }
 
 fn leave_out(plan: &mut Plan, trouble: Trouble) {
@@ -292,7 +293,7 @@ fn leave_out(plan: &mut Plan, trouble: Trouble) {
         Trouble::DiskRefusal => faults.disk_refuses_one_in = 0,
         Trouble::RottenBit => faults.rots_one_in = 0,
         Trouble::FullBase => faults.base_full_one_in = 0,
-        Trouble::ClockJump => faults.clock_jumps = false,
+        Trouble::ClockJump => (faults.clock_jumps, faults.syncs_late) = (false, false),
         Trouble::BrokerRepeat => faults.broker.publishes_after_pubrel = false,
         Trouble::TrustedDup => faults.broker.trusts_dup = false,
         Trouble::SlowFunction => faults.slow_one_in = 0,

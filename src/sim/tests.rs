@@ -276,6 +276,17 @@ fn a_leader_whose_clock_is_behind_is_found() {
 }
 
 #[test]
+fn no_duration_ends_early_whenever_the_clock_is_synchronised() {
+    holds(1, Workload::Timers, seeds(20));
+    holds(3, Workload::Timers, seeds(6));
+}
+
+#[test]
+fn a_late_synchronisation_that_ages_fresh_data_is_found() {
+    found(Sabotage::AgesFreshData);
+}
+
+#[test]
 fn a_mark_without_its_term_is_found() {
     found(Sabotage::MarkWithoutTerm);
 }

@@ -12,6 +12,7 @@
 //! | nothing is lost silently | published = applied + dead letters + drops counted by the broker |
 //! | admin changes are durable | every acknowledged value is there at the end |
 //! | nothing leaves before its sync | [`watch`](super::watch) compares the wire with the durable log |
+//! | no duration ends early | a timer's result, or the loss of a state, comes after its time |
 //! | memory is bounded | every worker's account is checked after every event |
 //! | liveness | all checks pass within virtual minutes after the last fault |
 
@@ -26,6 +27,7 @@ use crate::compute::Mode;
 
 mod books;
 mod growth;
+mod timers;
 mod trees;
 
 pub(super) use books::state_of;
@@ -38,16 +40,19 @@ pub enum Workload {
     Trees,
     /// Timers, expiring state and records for an absent broker, beyond the memory account.
     Growth,
+    /// Long timers and expiring state, over power cuts and clocks that are synchronised late.
+    Timers,
 }
 
 impl Workload {
-    pub const ALL: [Self; 3] = [Self::Counting, Self::Trees, Self::Growth];
+    pub const ALL: [Self; 4] = [Self::Counting, Self::Trees, Self::Growth, Self::Timers];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Counting => "counting",
             Self::Trees => "trees",
             Self::Growth => "growth",
+            Self::Timers => "timers",
         }
     }
 
@@ -59,7 +64,7 @@ impl Workload {
     pub fn records(self) -> u64 {
         match self {
             Self::Counting => 150,
-            Self::Trees => 40,
+            Self::Trees | Self::Timers => 40,
             Self::Growth => 100,
         }
     }
@@ -121,6 +126,7 @@ impl Case {
         let boards = if sabotage.is_of_boards() { 3 } else { 1 };
         let workload = match sabotage {
             Sabotage::OperatesAfterUnknown => Workload::Trees,
+            Sabotage::AgesFreshData => Workload::Timers,
             _ => Workload::Counting,
         };
         let compute = if sabotage.is_of_helpers() { Mode::All } else { Mode::Leader };
@@ -138,6 +144,7 @@ impl Case {
             Workload::Counting => books::run(self, recorder),
             Workload::Trees => trees::run(self, recorder),
             Workload::Growth => growth::run(self, recorder),
+            Workload::Timers => timers::run(self, recorder),
         }?;
         Ok(Passed {
             counts: simulation.counts,

@@ -24,6 +24,6 @@ pub struct TimeStamp {
     /// Runtime time in milliseconds. It never goes back, even across restarts.
     pub runtime_ms: u64,
     /// The last pair of runtime time and Unix time, in milliseconds, that was read while the kernel reported
-    /// its clock as synchronised.
+    /// its clock as synchronised. `None` if that has not happened since the node's start.
     pub proven: Option<(u64, u64)>,
 }

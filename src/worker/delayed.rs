@@ -49,7 +49,7 @@ pub(crate) struct DelayedMessages {
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Place(Box<[u8]>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Delayed {
     pub(crate) target: Address,
     pub(crate) envelope: Envelope,
@@ -112,6 +112,16 @@ impl DelayedMessages {
             self.note_cancelled(place.clone(), working);
         }
         Some((place, delayed))
+    }
+
+    /// Removes a message that [`visit`](Self::visit) has shown. The caller must delete it in the epoch
+    /// `working`.
+    pub(crate) fn take_stored(&mut self, place: &Place, shown: &Delayed, working: Epoch) {
+        if !self.waiting.contains_key(place) {
+            self.hold(place.clone(), shown.clone());
+        }
+        self.remove(place);
+        self.note_cancelled(place.clone(), working);
     }
 
     fn find(&self, id: &str, token: &str) -> Option<Place> {
@@ -412,6 +422,11 @@ impl Place {
         })
     }
 
+    /// The arrival number that the message got in its sender's key group.
+    pub(crate) fn number(&self) -> u64 {
+        self.0.last_chunk().map_or(0, |number| u64::from_be_bytes(*number))
+    }
+
     pub(crate) fn sender(&self) -> Option<Address> {
         self.with_key(|key| match *key {
             Key::Delayed { id, function_type, .. } => address_of(function_type, id),
@@ -459,7 +474,7 @@ impl Delayed {
     }
 }
 
-fn entry_bytes(place: &Place, delayed: &Delayed) -> usize {
+pub(super) fn entry_bytes(place: &Place, delayed: &Delayed) -> usize {
     2 * (size_of::<Place>() + size_of::<Delayed>()) + place.0.len() + delayed.envelope.heap_bytes()
 }
 

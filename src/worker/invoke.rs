@@ -312,6 +312,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Instance { address, states, .. } = self.instances.at(at);
         states.delete(address, deletes);
         for mutation in effects.mutations.drain(..) {
+            if let Some(downtime) = &mut self.downtime {
+                downtime.note_written(address, &mutation);
+            }
             states.apply(address, mutation, self.account.limit());
         }
         if states.is_dirty() {
@@ -323,8 +326,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match effect {
             DelayedEffect::Send { delay, message, token } => {
                 let group = sender.key_group();
-                let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-                let due_ms = now.as_millis().saturating_add(delay_ms).min(DUE_MS_MAX);
+                // The function may have computed the delay from a clock that it read after `now`.
+                let from = self.notes.runtime().unwrap_or(now);
+                let due = std::time::Duration::from_micros(from.as_micros()).saturating_add(delay);
+                let due_ms = u64::try_from(due.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+                let due_ms = due_ms.min(DUE_MS_MAX);
                 let place = Place::new(due_ms, sender, self.next_arrival(group));
                 let (target, envelope) = split(message);
                 self.delayed.insert(place, Delayed { target, envelope, token, persisted: Epoch(0) });
@@ -338,7 +344,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    fn forget_delayed(&mut self, place: &Place, delayed: &Delayed) {
+    pub(super) fn forget_delayed(&mut self, place: &Place, delayed: &Delayed) {
         if delayed.persisted != Epoch(0) {
             place.with_key(|key| self.frame.delete(key));
         }

@@ -1,6 +1,6 @@
 //! A worker's inputs and outputs. These two enums are its whole interface.
 
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
 use smol_str::SmolStr;
 
 use super::Leaving;
@@ -59,6 +59,8 @@ pub enum Broadcast {
     /// Another client keeps taking over this session's connection. All equally new sessions
     /// [at its broker](crate::module::Application::sessions_beside) stay disconnected until this time.
     GiveWay(SessionIndex, Instant),
+    /// The board was off for this long before the start, and runtime time does not include that.
+    Downtime(Duration),
     /// The metrics broker refuses topics that begin with `$`, so the node's status moves from `$fogfun/…` to
     /// `fogfun/…`.
     PlainMetrics,

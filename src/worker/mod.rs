@@ -30,6 +30,7 @@ mod calls;
 mod channel;
 mod dead_letters;
 mod delayed;
+mod downtime;
 mod epochs;
 mod expiry;
 mod flows;
@@ -217,6 +218,10 @@ pub trait Notes {
     fn clock_us(&self) -> Option<u64> {
         None
     }
+    /// Reads the runtime time, which invocations have moved beyond the turn's `now`.
+    fn runtime(&self) -> Option<Instant> {
+        None
+    }
 }
 
 /// One worker: a state machine without a clock, thread or socket.
@@ -262,6 +267,7 @@ pub struct Worker<B, N> {
     /// States that were replayed from the log and are not in the base yet.
     logged: Logged,
     expiry: Expiry,
+    downtime: Option<Box<downtime::Downtime>>,
     sessions: Vec<OwnedSession>,
     /// Sessions that have received input since their outputs were last drained.
     stirred: Vec<usize>,
@@ -340,6 +346,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             dead_letters: DeadLetters::new(&config.limits),
             logged: Logged::default(),
             expiry: Expiry::default(),
+            downtime: None,
             sessions: Vec::new(),
             stirred: Vec::new(),
             session_addresses,
@@ -382,6 +389,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
             }
             WorkerInput::Broadcast(Broadcast::GiveWay(session, until)) => self.give_way(now, session, until),
+            WorkerInput::Broadcast(Broadcast::Downtime(time)) => self.handle_downtime(now, time),
             WorkerInput::Broadcast(Broadcast::PlainMetrics) => self.move_availability(),
             WorkerInput::Broadcast(Broadcast::Serving(endpoint)) => self.ask_again(now, endpoint),
             WorkerInput::Broadcast(Broadcast::Stop(deadline)) => self.handle_stop(now, deadline),
@@ -427,7 +435,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let sessions = self.sessions.iter().filter_map(|owned| owned.session.poll_timeout()).min();
         let remote = self.remote.poll_timeout();
         let memory = self.poll_memory_timeout();
-        let expiry = self.expiry.poll_timeout();
+        let expiry = self.expiry.poll_timeout().into_iter().chain(self.poll_downtime_timeout()).min();
         [delayed, retry, sessions, remote, memory, expiry, self.stop.filter(|_| !self.is_stopped)]
             .into_iter()
             .flatten()
@@ -439,6 +447,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.fire_delayed(now);
         }
         self.retry_failed(now);
+        self.subtract_downtime(now);
         self.release_due(now);
         if self.expiry.poll_timeout().is_some_and(|due| due <= now) {
             self.look_for_expired(now);

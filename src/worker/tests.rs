@@ -6,6 +6,7 @@ mod backlog;
 mod base_letters;
 mod bench;
 mod delayed;
+mod downtime;
 mod epochs;
 mod expiry;
 mod failures;

@@ -1,5 +1,6 @@
 //! Functions in other processes, `fogfun dev`, the examples and the demo.
 
+mod clocks;
 mod demo;
 mod dev;
 mod endpoints;

@@ -146,7 +146,12 @@ impl Raft {
     }
 
     pub(super) fn vote(&self, now: Instant, ballot: BallotKind, last: Position) -> Rpc {
-        Rpc::VoteGranted { ballot, last, committed: self.committed_known, runtime_ms: self.runtime_ms(now) }
+        Rpc::VoteGranted {
+            ballot,
+            last,
+            committed: self.committed_known,
+            runtime_ms: self.runtime.encode(now),
+        }
     }
 
     fn acknowledge(&mut self) {

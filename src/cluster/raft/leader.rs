@@ -154,7 +154,7 @@ impl Raft {
     /// Sends a follower new entries, up to the in-flight bound. With `is_heartbeat`, sends at least a
     /// heartbeat.
     fn replicate(&mut self, now: Instant, board: BoardId, mut is_heartbeat: bool) {
-        let runtime_ms = self.runtime_ms(now);
+        let runtime_ms = self.runtime.encode(now);
         loop {
             let Role::Leader(lead) = &mut self.role else { return };
             let Some(peer) = lead.peers.get_mut(&board) else { return };

@@ -283,8 +283,34 @@ fn a_new_leader_continues_from_the_runtime_time_of_its_voters() {
     cluster.pass(Duration::from_millis(200));
     cluster.cut.extend([(0, 1), (1, 0)]);
     cluster.lead(2);
-    let leads = |output: &ReplicatedOutput| matches!(output, ReplicatedOutput::Leads { handoff, .. } if HOUR_MS <= handoff.runtime_ms);
-    assert!(cluster.boards[2].heard.iter().any(leads), "{:?}", cluster.boards[2].heard);
+    assert!(Some(HOUR_MS) <= handed_ms(&cluster, 2), "{:?}", cluster.boards[2].heard);
+}
+
+#[test]
+fn a_new_leader_is_not_ahead_of_the_last_one_though_its_clock_was() {
+    let mut cluster = Cluster::led();
+    cluster.input(0, RaftInput::Runtime { runtime_ms: HOUR_MS });
+    cluster.input(2, RaftInput::Runtime { runtime_ms: 2 * HOUR_MS });
+    let told_at = cluster.now;
+    cluster.pass(Duration::from_millis(200));
+    cluster.cut = vec![(0, 2), (2, 0), (0, 1), (1, 0)];
+    cluster.lead(2);
+    let of_last_leader = HOUR_MS + (cluster.now - told_at).as_millis();
+    assert!((HOUR_MS..=of_last_leader).contains(&handed_ms(&cluster, 2).unwrap()));
+}
+
+#[test]
+fn the_first_leader_after_a_start_of_all_boards_knows_no_runtime_time() {
+    assert_eq!(handed_ms(&Cluster::led(), 0), None);
+}
+
+/// The runtime time now, by the clock that this board has handed to its node.
+fn handed_ms(cluster: &Cluster, board: usize) -> Option<u64> {
+    let clock = cluster.boards[board].heard.iter().find_map(|output| match output {
+        ReplicatedOutput::Leads { handoff, .. } => Some(handoff.runtime),
+        _ => None,
+    });
+    clock.unwrap().read(cluster.now).map(|runtime| runtime.as_millis())
 }
 
 const HOUR_MS: u64 = 3_600_000;

@@ -46,6 +46,4 @@ pub enum NodeOutput {
     Store(StoreCommand),
     /// An event to count under `kind` and to log.
     Event { kind: &'static str, text: String },
-    /// Advances runtime time by the proven downtime. `runtime` is never in the past.
-    Advance { runtime: Instant },
 }

@@ -124,7 +124,7 @@ fn name(output: &NodeOutput) -> String {
         }
         NodeOutput::Synced { record, .. } => format!("synced {record}"),
         NodeOutput::Broadcast(Broadcast::Folded(epoch)) => format!("folded {epoch}"),
-        NodeOutput::Advance { runtime } => format!("advance {}", runtime.as_millis()),
+        NodeOutput::Broadcast(Broadcast::Downtime(time)) => format!("downtime {}", time.as_millis()),
         NodeOutput::Broadcast(Broadcast::LogFull(is_full)) => format!("log full: {is_full}"),
         NodeOutput::Event { kind, .. } => (*kind).to_owned(),
         NodeOutput::Store(StoreCommand::Rewrite) => "rewrite".to_owned(),
@@ -439,51 +439,39 @@ fn while_a_delayed_message_waits_the_time_is_stamped_every_ten_minutes() {
 const WALL: u64 = 1_700_000_000_000;
 const TWO_WEEKS: u64 = 14 * 24 * 3_600_000;
 
-#[test]
-fn proven_downtime_advances_runtime_once() {
-    let time = TimeStamp { runtime_ms: 900, proven: Some((400, WALL)) };
-    let mut bench = Bench::continuing(1, time);
-    let proven = |wall_ms| NodeInput::ClockProven { wall_ms };
-    assert_eq!(names(&bench.tell(proven(WALL + 60_000))), ["advance 60400"]);
-    bench.now = Instant::from_millis(60_400);
-    // From then on a wall clock that jumps changes nothing.
-    assert!(bench.tell(proven(WALL + TWO_WEEKS)).is_empty());
-    assert!(bench.tell(proven(WALL - TWO_WEEKS)).is_empty());
+/// Commits an epoch with an effect, and returns its stamp.
+fn stamp_of(bench: &mut Bench, epoch: u64) -> TimeStamp {
+    bench.now += PAUSE;
     bench.effect(0);
-    let outputs = bench.section(0, 8, b"x");
+    let outputs = bench.section(0, epoch, b"x");
     let [NodeOutput::Store(StoreCommand::Append(entries))] = &outputs[..] else { panic!("{outputs:?}") };
     let [LogEntry::Frame { time, .. }] = &entries[..] else { panic!("{entries:?}") };
-    assert_eq!(*time, TimeStamp { runtime_ms: 60_400, proven: Some((60_400, WALL + 60_000)) });
+    bench.appended();
+    *time
 }
 
 #[test]
-fn a_clock_that_is_advanced_while_an_epoch_ends_is_in_its_frame() {
+fn a_late_proof_tells_the_downtime_once_and_frames_carry_the_newest_proof() {
     let mut bench = Bench::continuing(1, TimeStamp { runtime_ms: 900, proven: Some((400, WALL)) });
-    assert_eq!(names(&bench.effect(0)), ["cut 8"]);
-    assert_eq!(names(&bench.tell(NodeInput::ClockProven { wall_ms: WALL + 60_000 })), ["advance 60400"]);
-    bench.now = Instant::from_millis(60_400);
-    let outputs = bench.section(0, 8, b"a function that has seen 60400");
-    let [NodeOutput::Store(StoreCommand::Append(entries))] = &outputs[..] else { panic!("{outputs:?}") };
-    let [LogEntry::Frame { time, .. }] = &entries[..] else { panic!("{entries:?}") };
-    assert_eq!(time.runtime_ms, 60_400);
+    let proven = |wall_ms| NodeInput::ClockProven { wall_ms };
+    assert_eq!(names(&bench.tell(proven(WALL + 60_602))), ["downtime 60000"]);
+    assert!(bench.tell(proven(WALL - TWO_WEEKS)).is_empty());
+    assert!(bench.tell(proven(WALL + TWO_WEEKS)).is_empty());
+    let proven = Some((1_000, WALL + TWO_WEEKS));
+    assert_eq!(stamp_of(&mut bench, 8), TimeStamp { runtime_ms: 1_100, proven });
+    assert_eq!(bench.node.status().late_downtime_ms, 60_000);
 }
 
 #[test]
-fn unproven_downtime_does_not_count() {
-    let time = TimeStamp { runtime_ms: 900, proven: Some((400, WALL)) };
-    let mut bench = Bench::continuing(1, time);
+fn frames_before_the_proof_have_no_pair_and_one_with_a_pair_follows() {
+    let mut bench = Bench::continuing(1, TimeStamp { runtime_ms: 900, proven: Some((400, WALL)) });
+    assert_eq!(stamp_of(&mut bench, 8).proven, None, "a restart would age what this frame has begun");
     assert_eq!(bench.node.status().clock, "unproven");
-    bench.effect(0);
-    let outputs = bench.section(0, 8, b"x");
+    assert_eq!(names(&bench.tell(NodeInput::ClockProven { wall_ms: WALL })), ["downtime 0", "cut 9"]);
+    let outputs = bench.section(0, 9, b"");
     let [NodeOutput::Store(StoreCommand::Append(entries))] = &outputs[..] else { panic!("{outputs:?}") };
     let [LogEntry::Frame { time, .. }] = &entries[..] else { panic!("{entries:?}") };
-    assert_eq!(time.proven, Some((400, WALL)), "what was proven last stays known");
-}
-
-#[test]
-fn a_wall_clock_before_what_was_proven_turns_nothing_back() {
-    let time = TimeStamp { runtime_ms: 900, proven: Some((400, WALL)) };
-    let mut bench = Bench::continuing(1, time);
-    assert!(bench.tell(NodeInput::ClockProven { wall_ms: WALL - TWO_WEEKS }).is_empty());
-    assert_eq!(bench.node.status().clock, "proven");
+    assert_eq!(time.proven, Some((1_100, WALL)));
+    bench.appended();
+    assert_eq!((bench.node.status().clock.as_str(), bench.node.poll_timeout()), ("proven", None));
 }

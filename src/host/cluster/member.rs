@@ -116,6 +116,8 @@ pub enum MemberOutput {
     SuspectsCleared,
     /// The copy that repairs this board's base is complete. Record it for the next process.
     Repaired(Repairs),
+    /// The leader's runtime time, as this follower knows it. Sent at each round of gossip.
+    Runtime { cluster: u64, runtime: Instant },
     /// A newer branch has superseded this board's. Keep its data, but never serve it again.
     LeftBehind { text: String },
     /// The next start must set this board's data aside, and join the others as a new board.

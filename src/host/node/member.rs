@@ -44,12 +44,13 @@ use crate::host::event::{Event, Paths};
 use crate::host::operator::alarms::Alarms;
 use crate::host::operator::{admin, metrics};
 use crate::host::process::AbortOnPanic;
-use crate::host::process::clock::wall_ms;
+use crate::host::process::clock::{Clock, monotonic_micros, wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::last_addresses;
 use crate::host::process::notify::{StartProgress, Supervisor};
 use crate::host::process::sensors;
 use crate::host::storage::base::{LmdbBase, LmdbReader};
+use crate::host::storage::clock_file;
 use crate::host::storage::files::FileDisk;
 use crate::module::Application;
 use crate::store::part::cut_contradicted;
@@ -165,7 +166,9 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     };
     let cleared = Arc::clone(&ground.notes);
     let (own, probed, module) = (recovered.identity, Arc::clone(&orders), Arc::clone(&application));
+    let followed = clock_file::Follower::new(&data);
     let emit = move |output| match output {
+        MemberOutput::Runtime { cluster, runtime } => followed.follow(cluster, runtime),
         MemberOutput::Replicated(ReplicatedOutput::Store(command)) => jobs.push(StoreJob::Command(command)),
         // The copier lives as long as this sender.
         MemberOutput::Copy(job) => drop(copies.send(job)),
@@ -223,7 +226,9 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         Ok(Some(lead)) => {
             let (suspects, is_takeover) = (lead.suspects.clone(), lead.is_takeover);
             let (executor, programs) = (Rc::clone(&executor), programs.clone());
-            let joined = Joined { executor, programs, orders: Arc::clone(&orders), suspects, is_takeover };
+            let clock = lead.handoff.runtime.read(Instant::from_micros(monotonic_micros())).map(Clock::start);
+            let joined =
+                Joined { executor, programs, orders: Arc::clone(&orders), clock, suspects, is_takeover };
             lead.serve(ground, &path, placement, &reader, joined)
         }
         Ok(None) => Ok(()),
@@ -235,6 +240,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     programs.end(&executor);
     path.jobs.push(StoreJob::End);
     let _left_behind = std::fs::remove_file(admin::socket_path(&data));
+    clock_file::note_stop(&data);
     served
 }
 
@@ -476,9 +482,9 @@ impl Lead {
             log::error!("degraded: the last records that other boards confirmed may be missing");
         }
         let orders = Arc::clone(&joined.orders);
-        let shell = ground.build(&recovered, replayed, reader, store.clone(), Some(joined))?;
+        let shell = ground.build(&mut recovered, replayed, reader, store.clone(), Some(joined))?;
         orders.push(Order::Replicated(ReplicatedInput::Built));
-        orders.push(Order::Replicated(RaftInput::Runtime { runtime_ms: recovered.time.runtime_ms }.into()));
+        orders.push(Order::Replicated(RaftInput::Runtime { runtime_ms: Instant::now().as_millis() }.into()));
         log::info!("this board takes over after log entry {}", self.up_to);
         shell.run()
     }

@@ -43,6 +43,7 @@ use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::Supervisor;
 use crate::host::process::signals::{self, Reload};
 use crate::host::storage::base::LmdbReader;
+use crate::host::storage::clock_file;
 use crate::host::storage::notes::WorkerNotes;
 use crate::module::Application;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
@@ -63,6 +64,8 @@ pub struct ShellConfig {
     pub application: Arc<Application>,
     /// A random number that identifies this start.
     pub boot: u64,
+    /// Whether the kernel has reported its clock as synchronised.
+    pub is_clock_synchronised: bool,
     /// The directory of the admin socket. `None` in an offline command, which uses no sockets or signals.
     pub data: Option<PathBuf>,
     /// The constant fields of `status`: version, identity, and the result of recovery.
@@ -93,6 +96,8 @@ pub struct Joined {
     pub suspects: Vec<Suspect>,
     /// Whether another board was active a moment ago.
     pub is_takeover: bool,
+    /// The cluster's runtime time; `None` after a start of all boards.
+    pub clock: Option<Clock>,
 }
 
 pub struct Shell {
@@ -119,7 +124,8 @@ pub struct Shell {
     /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
     attempts: Option<Vec<Attempt>>,
     started: std::time::Instant,
-    clock_proof_due: Option<Instant>,
+    /// When to read the wall clock again.
+    clock_proof_due: Instant,
     leadership_check: LeadershipCheck<Held>,
     /// Whether the board lost leadership while stopping. Another board has all data, so this one exits at
     /// once.
@@ -180,7 +186,7 @@ impl Shell {
         let server = HttpServer::new(Arc::clone(application), config.boot, &executor, Arc::clone(inbox));
         let attempts = Some(vec![Attempt::UnderWay; application.sessions.len()]);
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
-        let clock_proof_due = Some(clock.now());
+        let clock_proof_due = clock.now() + to_ticks(clock::CLOCK_PROOF_INTERVAL);
         Self {
             config,
             clock,
@@ -229,6 +235,7 @@ impl Shell {
         if let Some(data) = &self.config.data {
             // A leftover socket file is harmless: the next start replaces it.
             let _left_behind = std::fs::remove_file(admin::socket_path(data));
+            clock_file::note_stop(data);
         }
         self.paths.close();
         // In a cluster, the other boards may still need this board's store.
@@ -280,6 +287,9 @@ impl Shell {
     async fn turn_until_stopped(&mut self) {
         let mut events = VecDeque::new();
         let mut timer = KeptTimer::default();
+        if self.config.is_clock_synchronised {
+            self.prove_clock(self.clock.now());
+        }
         self.drain(self.clock.now());
         loop {
             self.paths.main.take(&mut events);
@@ -317,15 +327,19 @@ impl Shell {
         if self.alarms.poll_timeout().is_some_and(|at| at <= now) {
             self.alarms.handle_timeout(now).iter().for_each(|alarm| self.tell(alarm));
         }
-        if self.clock_proof_due.is_some_and(|at| at <= now) {
-            self.clock_proof_due = match clock::proven_wall_ms() {
-                Some(wall_ms) => {
-                    self.deliver(now, Delivery::Node(NodeInput::ClockProven { wall_ms }));
-                    self.drain(now);
-                    None
-                }
-                None => Some(now + to_ticks(clock::CLOCK_PROOF_INTERVAL)),
-            };
+        if self.clock_proof_due <= now {
+            self.prove_clock(now);
+        }
+    }
+
+    fn prove_clock(&mut self, now: Instant) {
+        self.clock_proof_due = now + to_ticks(clock::CLOCK_PROOF_INTERVAL);
+        if let Some(wall_ms) = clock::proven_wall_ms() {
+            self.config.is_clock_synchronised = true;
+            // The node needs the wall time at `now`, which is the start of the turn.
+            let wall_ms = wall_ms.saturating_sub((self.clock.now() - now).as_millis());
+            self.deliver(now, Delivery::Node(NodeInput::ClockProven { wall_ms }));
+            self.drain(now);
         }
     }
 
@@ -475,14 +489,6 @@ impl Shell {
                 None => self.store.jobs.push(StoreJob::Command(command)),
             },
             Delivery::ShellRequest(worker, shell_request) => self.run_request(now, worker, shell_request),
-            Delivery::Clock(runtime) => {
-                self.clock.advance_to(runtime);
-                if let Some(member) = &self.config.member {
-                    member.orders.push(Order::Replicated(
-                        RaftInput::Runtime { runtime_ms: runtime.as_millis() }.into(),
-                    ));
-                }
-            }
         }
     }
 
@@ -555,6 +561,7 @@ impl Shell {
             | MemberOutput::SuspectsCleared
             | MemberOutput::Probe { .. }
             | MemberOutput::Repaired(_)
+            | MemberOutput::Runtime { .. }
             | MemberOutput::LeftBehind { .. }
             | MemberOutput::GivesWay { .. }
             | MemberOutput::LooksAgain => {

@@ -4,6 +4,7 @@
 //! DIR/log/        the epoch log's segments, the manifest and the lock
 //! DIR/base/       the base (LMDB)
 //! DIR/notes       the invocations in progress
+//! DIR/clock       runtime time by the kernel's boot clock
 //! DIR/admin.sock  the admin socket
 //! ```
 
@@ -23,16 +24,18 @@ use crate::cluster::BoardId;
 use crate::compute::io::ComputeInput;
 use crate::engine::Engine;
 use crate::engine::start::{Blueprint, Replay};
+use crate::engine::time::Readings;
 use crate::host::cluster::{copy, outside};
 use crate::host::compute::{self, Compute, Report};
 use crate::host::event::{Event, Paths};
 use crate::host::operator::admin;
 use crate::host::process::allocator;
-use crate::host::process::clock::Clock;
+use crate::host::process::clock::{Clock, proven_wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
 use crate::host::process::signals::Reload;
 use crate::host::storage::base::{LmdbBase, LmdbReader};
+use crate::host::storage::clock_file;
 use crate::host::storage::files::{self, FileDisk, LOCK_WAIT_MAX, create_directory};
 use crate::host::storage::notes::NotesFile;
 use crate::module::{self, Application};
@@ -160,7 +163,7 @@ fn assemble_with(
         progress.step();
         replayed.take(key, value);
     };
-    let (store, recovered, reader) = open_store(&start.board, &start.data, purpose, &mut replay)?;
+    let (store, mut recovered, reader) = open_store(&start.board, &start.data, purpose, &mut replay)?;
     if let Some(lost) = store.status().lost() {
         log::error!("degraded: {lost}; check your data, then run `fogfun doctor --accept`");
     }
@@ -168,7 +171,7 @@ fn assemble_with(
     ground.start_compute(None, drop)?;
     ground.compute.iter().for_each(|compute| compute.push(ComputeInput::Lead { term: 0 }));
     let (main, path) = (Arc::clone(&ground.paths.main), StorePath { pause, ..StorePath::default() });
-    let shell = ground.build(&recovered, replayed, &reader, path.clone(), None)?;
+    let shell = ground.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
     let answer = move |event| answered.push(Event::Store(event));
     Ok((shell, threads::spawn_store(store, path, main, answer).map_err(no_thread)?))
@@ -228,7 +231,7 @@ impl Ground {
     /// Builds the node, its workers and the shell from the recovered state.
     pub(in crate::host) fn build(
         self,
-        recovered: &Recovered,
+        recovered: &mut Recovered,
         replayed: Replay,
         reader: &LmdbReader,
         store: StorePath,
@@ -238,7 +241,13 @@ impl Ground {
         let Start { application, board, data, reload, metrics, page, kept, compute: options, embedded } =
             start;
         let placement = Placement::new(usize::from(board.workers));
-        let clock = Arc::new(Clock::start(recovered.time));
+        let (saved, wall_ms) = (clock_file::read(&data, recovered.identity), proven_wall_ms());
+        let of_cluster = member.as_ref().and_then(|joined| joined.clock).map(|clock| clock.now());
+        let readings = Readings { continued: of_cluster.or(saved.continued), wall_ms, ..saved };
+        let clock = Arc::new(Clock::start(readings.resume(&mut recovered.time)));
+        if is_served {
+            clock_file::save(&data, recovered.identity, *clock);
+        }
         Clock::install(Arc::clone(&clock));
         let session_workers =
             application.sessions.iter().map(|session| placement.owner_of(session.name.as_str())).collect();
@@ -248,6 +257,7 @@ impl Ground {
             session_workers,
             application: Arc::clone(&application),
             boot: entropy()?,
+            is_clock_synchronised: wall_ms.is_some(),
             data: is_served.then_some(data),
             about: about(recovered, &board),
             supervisor,
@@ -278,7 +288,8 @@ impl Ground {
         };
         let node = blueprint.node(recovered, clock.now());
         let mut builds = blueprint.workers(recovered, replayed).map(|seed| {
-            let (index, base, notes) = (seed.index(), reader.clone(), notes.of(seed.index()));
+            let (index, base, notes) =
+                (seed.index(), reader.clone(), notes.of(seed.index()).with_clock(*clock));
             (index, move |now| seed.build(now, base, notes).map_err(|error| cannot_start(&error)))
         });
         let Some((_, first)) = builds.next() else { unreachable!("a board has a worker at least") };

@@ -1,11 +1,9 @@
 //! The node's clock. It counts runtime time: microseconds that never go back, even across a restart.
 //!
-//! Runtime time is a persisted floor plus the CLOCK_BOOTTIME (which includes suspend) elapsed since the
-//! start. The node uses the wall clock once per start, when the kernel reports it as synchronised: a board
-//! without a clock battery starts in 1970. [`embassy_time::Instant::now`] and its timers use the same clock,
+//! Runtime time is [where the start resumes](crate::engine::time), plus the CLOCK_BOOTTIME (which includes
+//! suspend) elapsed since. It never jumps. [`embassy_time::Instant::now`] and its timers use the same clock,
 //! through the driver at the end of this file.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -13,25 +11,24 @@ use std::time::Duration;
 use embassy_time::Instant;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
-use crate::state::epoch::TimeStamp;
-
-/// How often the node checks whether the kernel's clock is synchronised, until it is. A longer interval
-/// delays the use of the wall clock; a shorter one wakes an idle board more often.
+/// How often the node reads the wall clock. A longer interval delays the first use of a synchronised clock; a
+/// shorter one wakes an idle board more often until then.
 pub const CLOCK_PROOF_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Shared by all threads of a node.
-#[derive(Debug)]
+/// One reading of both clocks, from which runtime time follows until the next boot.
+#[derive(Clone, Copy, Debug, minicbor::Encode, minicbor::Decode)]
 pub struct Clock {
-    /// CLOCK_BOOTTIME at the start, in microseconds.
-    boot_at_start: u64,
-    /// Runtime time at the start, in microseconds; only grows.
-    floor: AtomicU64,
+    /// CLOCK_BOOTTIME in microseconds.
+    #[n(0)]
+    boot_us: u64,
+    #[n(1)]
+    runtime_us: u64,
 }
 
 impl Clock {
-    /// A clock that continues from the latest stamp of the store.
-    pub fn start(stamp: TimeStamp) -> Self {
-        Self { boot_at_start: boot_micros(), floor: AtomicU64::new(stamp.runtime_ms.saturating_mul(1000)) }
+    /// A clock that shows `runtime` now.
+    pub fn start(runtime: Instant) -> Self {
+        Self { boot_us: boot_micros(), runtime_us: runtime.as_micros() }
     }
 
     /// Makes [`embassy_time::Instant::now`] use this clock. Only the first call has an effect.
@@ -40,15 +37,18 @@ impl Clock {
     }
 
     pub fn now(&self) -> Instant {
-        let since_start = boot_micros().saturating_sub(self.boot_at_start);
-        Instant::from_micros(self.floor.load(Ordering::Relaxed).saturating_add(since_start))
+        Instant::from_micros(self.runtime_us.saturating_add(boot_micros().saturating_sub(self.boot_us)))
     }
 
-    /// Advances the clock to `runtime`, if that is ahead.
-    pub fn advance_to(&self, runtime: Instant) {
-        let ahead = runtime.as_micros().saturating_sub(self.now().as_micros());
-        self.floor.fetch_add(ahead, Ordering::Relaxed);
+    pub fn started(&self) -> Instant {
+        Instant::from_micros(self.runtime_us)
     }
+}
+
+/// Identifies the kernel's boot clock: the boot, and the offsets of this process's time namespace.
+pub fn boot_name() -> Option<String> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(boot + &std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default())
 }
 
 /// The wall time (Unix, milliseconds), if the kernel says that its clock is synchronised.
@@ -191,22 +191,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_continues_from_the_floor() {
-        let clock = Clock::start(TimeStamp { runtime_ms: 5_000, proven: None });
+    fn time_continues_from_the_start() {
+        let clock = Clock::start(Instant::from_millis(5_000));
         let (first, second) = (clock.now(), clock.now());
         assert!(Instant::from_millis(5_000) <= first && first <= second);
         assert!(second < Instant::from_millis(65_000), "only what went by since the start is added");
-    }
-
-    #[test]
-    fn time_advances_and_never_goes_back() {
-        let clock = Clock::start(TimeStamp { runtime_ms: 10_000, proven: None });
-        clock.advance_to(Instant::from_millis(1_000));
-        assert!(clock.now() < Instant::from_millis(70_000));
-        clock.advance_to(Instant::from_millis(3_610_000));
-        let after = clock.now();
-        assert!(Instant::from_millis(3_610_000) <= after && after < Instant::from_millis(3_670_000));
-        clock.advance_to(Instant::from_millis(10_000));
-        assert!(after <= clock.now());
     }
 }

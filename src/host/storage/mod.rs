@@ -1,6 +1,7 @@
 //! The data directory: log segments, the base in LMDB, and the notes that survive a crash.
 
 pub mod base;
+pub mod clock_file;
 pub mod files;
 pub mod notes;
 pub mod salvage;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::files::{allocate, private};
-use crate::host::process::clock::monotonic_micros;
+use crate::host::process::clock::{Clock, monotonic_micros};
 use crate::limits::WORKERS_MAX;
 use crate::worker::io::WorkerIndex;
 use crate::worker::{Notes, Suspect};
@@ -86,7 +86,13 @@ impl NotesFile {
     }
 
     pub fn of(self: &Arc<Self>, worker: WorkerIndex) -> WorkerNotes {
-        WorkerNotes { file: Arc::clone(self), worker: worker.0, consumed: Vec::new(), cut: Vec::new() }
+        WorkerNotes {
+            clock: None,
+            file: Arc::clone(self),
+            worker: worker.0,
+            consumed: Vec::new(),
+            cut: Vec::new(),
+        }
     }
 
     /// A worker's running invocation: a number that changes with each invocation, and the address's hash.
@@ -142,12 +148,19 @@ impl NotesFile {
 /// One worker's access to the notes. Noting an invocation takes three stores and no system call.
 #[derive(Debug)]
 pub struct WorkerNotes {
+    clock: Option<Clock>,
     file: Arc<NotesFile>,
     worker: usize,
     /// Suspects that the working epoch has consumed; nearly always none.
     consumed: Vec<(u64, u64)>,
     /// Suspects that the epoch in flight has consumed.
     cut: Vec<(u64, u64)>,
+}
+
+impl WorkerNotes {
+    pub fn with_clock(self, clock: Clock) -> Self {
+        Self { clock: Some(clock), ..self }
+    }
 }
 
 impl Notes for WorkerNotes {
@@ -175,6 +188,10 @@ impl Notes for WorkerNotes {
 
     fn clock_us(&self) -> Option<u64> {
         Some(monotonic_micros())
+    }
+
+    fn runtime(&self) -> Option<embassy_time::Instant> {
+        self.clock.as_ref().map(Clock::now)
     }
 
     fn committed(&mut self) {

@@ -58,6 +58,8 @@ pub(super) struct SimBoard {
     clock: (Instant, Instant),
     /// The kernel's wall clock at virtual time 0, in Unix milliseconds.
     pub(super) wall_ms: u64,
+    /// Whether the power has failed since the last node was built.
+    pub(super) has_rebooted: bool,
     pub(super) invocations: Invocations,
     pub(super) watch: Watch,
     /// Sessions that the broker has lost since the last complete fold.
@@ -114,6 +116,7 @@ impl SimBoard {
             frozen: None,
             clock: (Instant::MIN, Instant::MIN),
             wall_ms: WALL_MS,
+            has_rebooted: false,
             invocations: Invocations::default(),
             watch: Watch::default(),
             sessions_lost: 0,
@@ -143,7 +146,7 @@ impl SimBoard {
         Some(values)
     }
 
-    /// The board's runtime time. With a single board it equals virtual time.
+    /// The board's runtime time. With a single board and sound clocks it equals virtual time.
     pub(super) fn runtime(&self, now: Instant) -> Instant {
         self.clock.1 + (now - self.clock.0)
     }
@@ -281,6 +284,8 @@ impl Simulation {
         let ended = &mut self.boards[board.0];
         ended.is_stopping = false;
         ended.start += 1;
+        let is_power_cut = !matches!(crash, Crash::KillsProcess);
+        ended.has_rebooted |= is_power_cut;
         ended.disk.crash(crash);
         ended.disk.set_space(None);
         ended.disk.set_read_only(false);
@@ -288,7 +293,8 @@ impl Simulation {
         ended.sabotaged.crash();
         self.leave_others(board, crash);
         let pause = Duration::from_millis(self.random.u64(1..500));
-        self.schedule_at(self.now + pause, Event::Start(board));
+        let outage = if is_power_cut { self.draw_outage() } else { Duration::MIN };
+        self.schedule_at(self.now + pause + outage, Event::Start(board));
     }
 
     pub(super) fn start_board(&mut self, index: BoardIndex) {
@@ -300,17 +306,19 @@ impl Simulation {
         board.disk.lie(self.plan.sabotage.lie_at_start());
         let (disk, base, entropy) = (board.disk.clone(), board.base.clone(), self.random.u64(..));
         let mut replay = |key: &[u8], value: Option<&[u8]>| read.take(key, value);
-        let (store, recovered) = match Store::open(disk, base, self.plan.store, entropy, &mut replay) {
+        let (store, mut recovered) = match Store::open(disk, base, self.plan.store, entropy, &mut replay) {
             Ok(opened) => opened,
             Err(error) => {
                 unreachable!("seed {}: a power cut is no reason not to start: {error}", self.plan.seed)
             }
         };
         assert!(recovered.degraded.is_none(), "seed {}: a power cut is no corruption", self.plan.seed);
-        assert!(recovered.time.runtime_ms <= self.now.as_millis(), "a stamp of a time that never was");
+        let runtime = board.runtime(self.now);
+        assert!(recovered.time.runtime_ms <= runtime.as_millis(), "a stamp of a time that never was");
         board.identity = recovered.identity;
         board.store = Some(store);
-        board.set_runtime(self.now, self.now);
+        let has_lost_time = board.has_rebooted && self.are_clocks_faulty();
+        self.start_clock(index, (!has_lost_time).then_some(runtime), &mut recovered.time);
         self.start_helpers(index);
         self.tell_scheduler(index, ComputeInput::Lead { term: 0 });
         self.serve(index, &recovered, read);
@@ -362,7 +370,6 @@ impl Simulation {
         for worker in 0..workers {
             self.schedule_run(index, WorkerIndex(worker));
         }
-        self.prove_clock(index);
     }
 
     pub(super) fn handle_board(&mut self, board: BoardIndex, event: BoardEvent) {
@@ -391,6 +398,7 @@ impl Simulation {
             BoardEvent::Unanswered { asked } => return self.ask_again(board, asked),
             BoardEvent::Confirmed { question } => return self.go_on_confirmed(board, question),
             BoardEvent::Tried { asked_ms } => return self.note_trial(board, asked_ms),
+            BoardEvent::Synchronised => return self.prove_clock(board),
             BoardEvent::Thaw => return self.thaw(board),
             event => event,
         };
@@ -420,6 +428,7 @@ impl Simulation {
             | BoardEvent::Unanswered { .. }
             | BoardEvent::Confirmed { .. }
             | BoardEvent::Tried { .. }
+            | BoardEvent::Synchronised
             | BoardEvent::Thaw => unreachable!("that is for no node"),
             BoardEvent::End { is_undisturbed } => {
                 if is_undisturbed && !self.boards[board.0].has_stopped() {

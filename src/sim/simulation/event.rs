@@ -55,6 +55,8 @@ pub(super) enum BoardEvent {
     Confirmed {
         question: u64,
     },
+    /// The kernel reports its clock as synchronised.
+    Synchronised,
     /// The suspended process resumes.
     Thaw,
     /// The deadline for stopping has passed. `is_undisturbed`: there was no fault since the stop request.

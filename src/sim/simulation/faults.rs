@@ -1,4 +1,4 @@
-//! Faults other than a board's crash: those of disk, clock, network, broker and endpoint.
+//! Faults other than a board's crash: those of disk, network, broker and endpoint.
 
 use std::io;
 
@@ -33,6 +33,10 @@ pub struct Faults {
     pub endpoint_fails_one_in: u32,
     /// Whether the wall clock jumps between starts, and the kernel reports it as synchronised at some.
     pub clock_jumps: bool,
+    /// Whether the wall clock may be synchronised only some seconds after a start.
+    pub syncs_late: bool,
+    /// The longest time by which a power cut outlasts a restart.
+    pub outage_max: Duration,
     /// One in this many runs of a worker is slow; 0 means never.
     pub slow_one_in: u32,
     /// Whether a crash may garble the bytes that were being written.
@@ -89,26 +93,6 @@ impl Simulation {
     pub fn restore_session(&mut self, session: usize) -> usize {
         self.trace.remark(self.now, "the broker restores an older save");
         self.broker.restore_session(self.now, &self.application.sessions[session].client_id)
-    }
-
-    /// Lets the wall clock jump at a start, and reports it as synchronised zero to two times.
-    pub(super) fn prove_clock(&mut self, index: BoardIndex) {
-        if !self.plan.faults.clock_jumps || self.is_healing {
-            return;
-        }
-        let board = &mut self.boards[index.0];
-        match self.random.u8(0..4) {
-            0 => board.wall_ms += self.random.u64(0..JUMP_MS_MAX),
-            1 => board.wall_ms -= self.random.u64(0..JUMP_MS_MAX),
-            _ => {}
-        }
-        let wall_now_ms = board.wall_ms + self.now.as_millis();
-        for _ in 0..self.random.u8(0..3) {
-            let after = Duration::from_millis(self.random.u64(0..100));
-            // A second report must change nothing, even if the clock has jumped again.
-            let wall_ms = wall_now_ms + self.random.u64(0..JUMP_MS_MAX);
-            self.schedule_for(index, self.now + after, BoardEvent::Node(NodeInput::ClockProven { wall_ms }));
-        }
     }
 
     pub(super) fn handle_store(&mut self, index: BoardIndex, command: StoreCommand) {
@@ -364,5 +348,3 @@ const BROKEN_MS_MAX: u64 = 2_000;
 const CALL_TIME_MS: u64 = 2_000;
 /// MQTT 5: the server shuts down.
 const SERVER_SHUTTING_DOWN: u8 = 0x8B;
-/// The largest jump of the wall clock, in milliseconds: shorter than the session expiry.
-const JUMP_MS_MAX: u64 = 120_000;

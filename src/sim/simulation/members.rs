@@ -342,7 +342,7 @@ impl Simulation {
     }
 
     /// Builds node and workers from base and log, as a start does.
-    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, mut handoff: Handoff) {
+    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, handoff: Handoff) {
         let term = handoff.term;
         self.trace.remark(self.now, &format!("board {} leads in term {term}, from entry {up_to}", index.0));
         self.counts.leads += 1;
@@ -352,32 +352,19 @@ impl Simulation {
         let (Some(store), Some(member)) = (&board.store, &mut board.member) else { return };
         member.lead = Some((term, up_to));
         let mut recovered = store.read(up_to, &mut |key, value| read.take(key, value));
-        if self.plan.sabotage == Sabotage::ForgetsTime {
-            handoff.runtime_ms = 0;
-        }
         handoff.adopt(&mut recovered);
         if self.plan.sabotage == Sabotage::IdsAgain {
             recovered.ids = 0;
         }
+        let continued =
+            handoff.runtime.read(self.now).filter(|_| self.plan.sabotage != Sabotage::ForgetsTime);
+        self.start_clock(index, continued, &mut recovered.time);
         let runtime_ms = recovered.time.runtime_ms;
-        board.set_runtime(self.now, Instant::from_millis(runtime_ms));
         self.note_kept(index, handoff.members.branch(), &read);
         self.tell_scheduler(index, ComputeInput::Lead { term });
         self.serve(index, &recovered, read);
         self.tell_member(index, ReplicatedInput::Built);
         self.tell_member(index, RaftInput::Runtime { runtime_ms }.into());
-    }
-
-    /// Advances the board's runtime time. With a single board this advances virtual time.
-    pub(super) fn advance(&mut self, index: BoardIndex, runtime: Instant) {
-        let board = &mut self.boards[index.0];
-        assert!(board.runtime(self.now) <= runtime, "runtime goes back");
-        if board.member.is_none() {
-            self.now = runtime;
-            return;
-        }
-        board.set_runtime(self.now, runtime);
-        self.tell_member(index, RaftInput::Runtime { runtime_ms: runtime.as_millis() }.into());
     }
 
     /// Whether the event needs a leadership check: it connects to a broker, or is a read-only request.

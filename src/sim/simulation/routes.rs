@@ -45,7 +45,6 @@ impl Simulation {
                 self.schedule_for(board, at, BoardEvent::Store(command));
             }
             Delivery::ShellRequest(worker, shell_request) => self.run_request(board, worker, shell_request),
-            Delivery::Clock(runtime) => self.advance(board, runtime),
         }
     }
 

@@ -83,6 +83,8 @@ pub enum Sabotage {
     ConnectsLate,
     /// A new leader does not continue from the previous leader's runtime time.
     ForgetsTime,
+    /// A late synchronisation adds the downtime to runtime time, also for what began after the start.
+    AgesFreshData,
     /// A fold loses the term of the last folded entry.
     MarkWithoutTerm,
     /// A fold loses the board's vote, so the board can vote twice in a term.
@@ -125,7 +127,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 58] = [
+    pub const NAMED: [(&'static str, Self); 59] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -151,6 +153,7 @@ impl Sabotage {
         ("folds-below-start", Self::FoldsBelowStart),
         ("connects-late", Self::ConnectsLate),
         ("forgets-time", Self::ForgetsTime),
+        ("ages-fresh-data", Self::AgesFreshData),
         ("mark-without-term", Self::MarkWithoutTerm),
         ("vote-freed", Self::VoteFreed),
         ("late-yes", Self::LateYes),
@@ -260,6 +263,8 @@ impl Sabotage {
 /// The state of a planted mistake on one board. A crash resets what the process would lose.
 #[derive(Default)]
 pub(super) struct Sabotaged {
+    /// The last frame's proven pair, while the downtime is unknown.
+    pub(super) awaited_proof: Option<(u64, u64)>,
     deferred: BTreeMap<WorkerIndex, BTreeMap<Vec<u8>, Option<Vec<u8>>>>,
     pub(super) channels: ChannelMistakes,
     pub(super) wire: WireMistakes,

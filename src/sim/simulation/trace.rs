@@ -149,6 +149,7 @@ impl Scratch {
                 self.node(input);
             }
             BoardEvent::Store(command) => self.numbers([4, start, kind_of(command)]),
+            BoardEvent::Synchronised => self.numbers([40, start]),
             BoardEvent::End { .. } => self.numbers([11, start]),
             BoardEvent::Member(ReplicatedInput::Raft(RaftInput::Message { from, message })) => {
                 self.numbers([14, start, from.0]);
@@ -168,9 +169,7 @@ impl Scratch {
                 self.numbers([15, start]);
                 self.text(input);
             }
-            BoardEvent::Lead { up_to, handoff } => {
-                self.numbers([16, start, handoff.term, *up_to, handoff.runtime_ms])
-            }
+            BoardEvent::Lead { up_to, handoff } => self.numbers([16, start, handoff.term, *up_to]),
             BoardEvent::Said { from, said } => {
                 self.numbers([19, start, from.0]);
                 self.text(said);

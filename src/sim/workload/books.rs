@@ -210,6 +210,7 @@ impl Scenario {
         if sabotage == Sabotage::ForgetsTime {
             // No crashes: a crash may hit the only board that knew the latest runtime time.
             (self.plan.crash_one_in, self.plan.store_crash_one_in) = (0, 0);
+            self.plan.faults.freezes_one_in = 200;
         }
         if sabotage == Sabotage::ConnectsLate {
             // Connections break with records in flight, and another board quickly takes them over.
@@ -264,6 +265,11 @@ impl Scenario {
         let mut random = fastrand::Rng::with_seed(seed ^ 0x5eed);
         if !simulation.run_until_subscribed() {
             return Err("the ingress never subscribes".to_owned());
+        }
+        // Boards take over from a leader that answers, and writes no frames.
+        for _ in (0..30).filter(|_| self.plan.sabotage == Sabotage::ForgetsTime) {
+            simulation.run_until(simulation.now() + Duration::from_secs(1));
+            status(&mut simulation);
         }
         // These records require that neither the broker nor the bound on dead letters drops any.
         let misnames = self.fails && !self.drops && !self.restores && !self.garbage;

@@ -70,6 +70,8 @@ impl Site {
     fn new(mut plan: Plan, life: StdDuration, recorder: Option<Recorder>) -> Result<Self, String> {
         (plan.limits.memory_bytes, plan.limits.attempts_max) = (MEMORY_BYTES, 1);
         plan.fit_memory();
+        // A device measures ages by `now_ms`, which excludes a downtime that is learnt late.
+        plan.faults.syncs_late = false;
         let device = move |context: &mut Context<'_>, message: &TypedValue| device(context, message, life);
         let guest = move |context: &mut Context<'_>, _: &TypedValue| {
             PersistedValue::with_expiration("present", Expiration::AfterWrite(life)).set(context, true)

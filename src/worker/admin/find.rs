@@ -221,6 +221,22 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::Ids { ids, next: until.map(|place| HEXLOWER.encode(&place)) })
     }
 
+    /// Visits the unexpired states after `after` until `visit` breaks or the budget runs out. Returns the
+    /// cursor to continue from; `None` after the last state.
+    pub(in crate::worker) fn visit_some_states(
+        &self,
+        now: Instant,
+        after: &[u8],
+        visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
+    ) -> Result<Option<Vec<u8>>, String> {
+        let mut last = None;
+        let mut go = |key: &[u8], value| {
+            last = visit(key, value).is_break().then(|| key.to_vec());
+            if last.is_some() { Go::Home } else { Go::On }
+        };
+        Ok(self.visit_states(now, &Wanted::default(), after, EndsBehind::Entry, &mut go)?.or(last))
+    }
+
     /// Visits this worker's unexpired states after `after`, in key order. Returns a cursor if the budget ran
     /// out.
     fn visit_states(

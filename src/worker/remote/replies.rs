@@ -87,6 +87,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let reply = apply_reply(body, specs, &mut context);
         match reply.map_err(|error| FunctionError::new(error.to_string()))? {
             Reply::Done => {
+                effects.round_delays_up();
                 check_tokens(effects, |token| delayed.recall(base.base, address.id(), token))?;
                 Ok(Read::Effects)
             }

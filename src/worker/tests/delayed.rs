@@ -64,6 +64,20 @@ fn delayed_messages_fire_by_time_and_then_in_the_order_of_asking() {
 }
 
 #[test]
+fn a_message_that_is_sent_between_two_milliseconds_does_not_fire_early() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear, 1);
+    bench.pass_time(Duration::from_micros(900));
+    bench.send(&address("test/a", "x"), "after 10 - due");
+    bench.settle();
+    for (micros, fired) in [(9_999, 0), (101, 1)] {
+        bench.pass_time(Duration::from_micros(micros));
+        bench.settle();
+        assert_eq!(ear.take().len(), fired);
+    }
+}
+
+#[test]
 fn delayed_messages_survive_a_restart_and_are_deleted_when_they_fire() {
     let ear = Ear::default();
     for (folds, workers) in [(false, 1), (true, 1), (false, 3), (true, 3)] {

@@ -44,7 +44,7 @@ pub const CALLS: &str = "open,openat,openat2,creat,mkdir,mkdirat,lseek,write,wri
                          fallocate,rename,renameat,renameat2,link,linkat,symlink,symlinkat,unlink,unlinkat,rmdir";
 
 /// Files in the data directory whose content a start does not rely on.
-pub const UNTRUSTED: [&str; 4] = ["lock", "lock.mdb", "notes", "admin.sock"];
+pub const UNTRUSTED: [&str; 5] = ["lock", "lock.mdb", "notes", "clock", "admin.sock"];
 
 /// Reads a whole trace of `strace -f -y -xx`.
 pub fn read(text: &[u8], root: &Path) -> Result<Vec<Event>, String> {

@@ -36,6 +36,16 @@ impl MemberThread {
         self.note_fitter();
         self.hand_over_to(successor);
         self.repair_if_needed(&members);
+        self.tell_runtime();
+    }
+
+    fn tell_runtime(&self) {
+        if self.membership.leader().is_some_and(|leader| leader != self.own())
+            && let Some(member) = self.membership.member()
+            && let Some(runtime) = member.runtime().read(now())
+        {
+            (self.emit)(MemberOutput::Runtime { cluster: member.members().cluster, runtime });
+        }
     }
 
     fn repair_if_needed(&mut self, members: &Members) {

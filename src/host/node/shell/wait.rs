@@ -56,8 +56,9 @@ impl Shell {
     }
 
     fn next_timeout(&self) -> Option<Instant> {
-        let timeouts =
-            [self.board.poll_timeout(), self.alarms.poll_timeout(), self.clock_proof_due, self.stop_deadline];
+        // Only frames need a newer proof, so an idle node does not wake up for one.
+        let proof = (!self.config.is_clock_synchronised).then_some(self.clock_proof_due);
+        let timeouts = [self.board.poll_timeout(), self.alarms.poll_timeout(), proof, self.stop_deadline];
         timeouts.into_iter().flatten().min()
     }
 }

@@ -1,0 +1,54 @@
+//! A member's copy of the leader's runtime time, from which the next leader continues.
+//!
+//! A follower takes the time of each heartbeat, even an earlier one. So it is never ahead of the leader,
+//! whatever the speed of its own clock, and no timer fires early after a failover.
+
+use embassy_time::{Duration, Instant};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RuntimeClock {
+    /// The board's own time at which runtime time was `runtime_ms`.
+    at: Instant,
+    /// `None` if no node has told its time since this board, or its leader, started.
+    runtime_ms: Option<u64>,
+}
+
+impl RuntimeClock {
+    pub(super) fn unknown(now: Instant) -> Self {
+        Self { at: now, runtime_ms: None }
+    }
+
+    /// Takes the [encoded](Self::encode) time of a leader's heartbeat.
+    pub(super) fn follow(&mut self, now: Instant, runtime_ms: u64) {
+        self.runtime_ms = None;
+        if runtime_ms != 0 {
+            self.advance(now, runtime_ms);
+        }
+    }
+
+    /// Takes a time, unless the clock knows a later one.
+    pub(super) fn advance(&mut self, now: Instant, runtime_ms: u64) {
+        if self.read(now).is_none_or(|own| own.as_millis() < runtime_ms) {
+            *self = Self { at: now, runtime_ms: Some(runtime_ms) };
+        }
+    }
+
+    /// The runtime time at the board's own time `now`, if it is known.
+    pub fn read(&self, now: Instant) -> Option<Instant> {
+        self.runtime_ms.map(|runtime_ms| Instant::from_millis(runtime_ms) + self.age(now))
+    }
+
+    /// The time for a message, in milliseconds; 0 if it is unknown.
+    pub(super) fn encode(&self, now: Instant) -> u64 {
+        self.read(now).map_or(0, |runtime| runtime.as_millis())
+    }
+
+    /// The time in milliseconds. While it is unknown, it counts from zero.
+    pub(super) fn approximate_ms(&self, now: Instant) -> u64 {
+        self.runtime_ms.unwrap_or(0) + self.age(now).as_millis()
+    }
+
+    fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.at)
+    }
+}

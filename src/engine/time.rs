@@ -1,0 +1,104 @@
+//! Where runtime time continues at a start.
+//!
+//! Runtime time is set once, before the node runs, and then follows the kernel's boot clock. So a duration
+//! that begins while the node runs is independent of the wall clock. The best source that a start has
+//! decides how much of the time since the last frame counts:
+//!
+//! | the start knows | runtime time continues |
+//! |---|---|
+//! | a clock that ran on: the kernel's within one boot, or another board's | by that clock |
+//! | a synchronised wall clock, and the last frame has a proven pair | by the wall clock |
+//! | neither | where it stopped |
+//!
+//! In the last case the wall clock may be synchronised later. The node then tells the workers the
+//! [downtime](downtime_ms), and they subtract it from the durations that began before the start.
+//!
+//! **Invariant.** A frame has a proven pair only if its own start has read it. An older pair would let a
+//! later start count a downtime against durations that began after that downtime.
+
+use embassy_time::Instant;
+
+use crate::state::epoch::TimeStamp;
+
+/// What a start knows about the time, apart from the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Readings {
+    /// The runtime time now, by a clock that has run since the node last did.
+    pub continued: Option<Instant>,
+    /// A runtime time that the node had reached before a reboot, in milliseconds; 0 if none is known.
+    pub reached_ms: u64,
+    /// The Unix time in milliseconds, if the kernel reports its clock as synchronised.
+    pub wall_ms: Option<u64>,
+}
+
+impl Readings {
+    /// Returns the runtime time of the start, and moves the last frame's `stamp` there. The stamp keeps its
+    /// proven pair only if the downtime is still unknown.
+    pub fn resume(self, stamp: &mut TimeStamp) -> Instant {
+        let stopped_ms = stamp.runtime_ms.max(self.reached_ms);
+        let now = match (self.continued, self.wall_ms.zip(stamp.proven)) {
+            (Some(continued), _) => continued.max(Instant::from_millis(stamp.runtime_ms)),
+            (None, Some((wall_ms, proven))) => {
+                Instant::from_millis(stopped_ms + downtime_ms(proven, (stopped_ms, wall_ms)))
+            }
+            (None, None) => Instant::from_millis(stopped_ms),
+        };
+        stamp.runtime_ms = now.as_millis();
+        stamp.proven.take_if(|_| self.continued.is_some() || self.wall_ms.is_some());
+        now
+    }
+}
+
+/// The milliseconds that the wall clock has counted between two pairs of runtime time and Unix time, and
+/// runtime time has not.
+pub fn downtime_ms(earlier: (u64, u64), later: (u64, u64)) -> u64 {
+    let (counted_ms, passed_ms) = (later.0.saturating_sub(earlier.0), later.1.saturating_sub(earlier.1));
+    passed_ms.saturating_sub(counted_ms + ROUNDING_MS)
+}
+
+/// Rounding the four readings to milliseconds may add this much, by which a timer would fire early.
+const ROUNDING_MS: u64 = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WALL_MS: u64 = 1_700_000_000_000;
+    const PROVEN: Option<(u64, u64)> = Some((400, WALL_MS));
+
+    fn resumed(readings: Readings, proven: Option<(u64, u64)>) -> (u64, Option<(u64, u64)>) {
+        let mut stamp = TimeStamp { runtime_ms: 900, proven };
+        assert_eq!(readings.resume(&mut stamp).as_millis(), stamp.runtime_ms);
+        (stamp.runtime_ms, stamp.proven)
+    }
+
+    fn synchronised(wall_ms: u64) -> Readings {
+        Readings { wall_ms: Some(wall_ms), ..Readings::default() }
+    }
+
+    #[test]
+    fn a_synchronised_start_counts_the_downtime() {
+        assert_eq!(resumed(synchronised(WALL_MS + 60_000), PROVEN), (60_400 - ROUNDING_MS, None));
+        assert_eq!(resumed(synchronised(WALL_MS + 60_000), None), (900, None));
+    }
+
+    #[test]
+    fn a_wall_clock_that_is_behind_turns_nothing_back() {
+        assert_eq!(resumed(synchronised(WALL_MS - 60_000), PROVEN), (900, None));
+    }
+
+    #[test]
+    fn a_clock_that_ran_on_overrules_the_wall_clock() {
+        for (continued_ms, expected_ms) in [(5_000, 5_000), (100, 900)] {
+            let continued = Some(Instant::from_millis(continued_ms));
+            let readings = Readings { continued, ..synchronised(WALL_MS + 60_000) };
+            assert_eq!(resumed(readings, PROVEN), (expected_ms, None));
+        }
+    }
+
+    #[test]
+    fn an_unsynchronised_start_continues_where_the_node_stopped_and_awaits_the_downtime() {
+        assert_eq!(resumed(Readings::default(), PROVEN), (900, PROVEN));
+        assert_eq!(resumed(Readings { reached_ms: 7_000, ..Readings::default() }, PROVEN), (7_000, PROVEN));
+    }
+}

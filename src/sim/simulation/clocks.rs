@@ -1,0 +1,79 @@
+//! The clocks of a board: what a start knows about the time, and when the wall clock is synchronised.
+
+use embassy_time::{Duration, Instant};
+
+use super::Simulation;
+use super::event::{BoardEvent, BoardIndex};
+use super::sabotage::Sabotage;
+use crate::engine::node::NodeInput;
+use crate::engine::time::{Readings, downtime_ms};
+use crate::state::epoch::TimeStamp;
+
+impl Simulation {
+    /// Whether a power cut makes a board lose its time. Otherwise runtime time simply runs on.
+    pub(super) fn are_clocks_faulty(&self) -> bool {
+        self.plan.faults.clock_jumps || self.plan.faults.syncs_late
+    }
+
+    /// Sets the runtime time of a node that is about to be built. The wall clock may have jumped, and is
+    /// synchronised at once, late or never.
+    pub(super) fn start_clock(
+        &mut self,
+        index: BoardIndex,
+        continued: Option<Instant>,
+        stamp: &mut TimeStamp,
+    ) {
+        let mut synchronised_after = None;
+        if self.plan.faults.clock_jumps && !self.is_healing {
+            let wall_ms = &mut self.boards[index.0].wall_ms;
+            match self.random.u8(0..4) {
+                0 => *wall_ms += self.random.u64(0..JUMP_MS_MAX),
+                1 => *wall_ms -= self.random.u64(0..JUMP_MS_MAX),
+                _ => {}
+            }
+        }
+        if self.are_clocks_faulty() {
+            synchronised_after = match self.random.u8(0..4) {
+                0 => None,
+                1 | 2 if self.plan.faults.syncs_late => Some(self.random.u64(1..SYNC_MS_MAX)),
+                _ => Some(0),
+            };
+        }
+        let wall_ms = (synchronised_after == Some(0)).then(|| self.wall_ms(index));
+        let runtime = Readings { continued, reached_ms: 0, wall_ms }.resume(stamp);
+        let board = &mut self.boards[index.0];
+        board.set_runtime(self.now, runtime);
+        (board.has_rebooted, board.sabotaged.awaited_proof) = (false, stamp.proven);
+        if let Some(after_ms) = synchronised_after {
+            self.schedule_for(index, self.now + Duration::from_millis(after_ms), BoardEvent::Synchronised);
+        }
+    }
+
+    pub(super) fn prove_clock(&mut self, index: BoardIndex) {
+        let (wall_ms, board) = (self.wall_ms(index), &mut self.boards[index.0]);
+        let runtime = board.runtime(self.now);
+        if self.plan.sabotage == Sabotage::AgesFreshData
+            && let Some(before) = board.sabotaged.awaited_proof.take()
+        {
+            let downtime = Duration::from_millis(downtime_ms(before, (runtime.as_millis(), wall_ms)));
+            board.set_runtime(self.now, runtime + downtime);
+        }
+        self.do_at(index, BoardEvent::Node(NodeInput::ClockProven { wall_ms }));
+    }
+
+    /// How much longer than a restart a power cut lasts.
+    pub(super) fn draw_outage(&mut self) -> Duration {
+        let ticks_max = self.plan.faults.outage_max.as_ticks();
+        let is_long = 0 < ticks_max && self.chance(2);
+        Duration::from_ticks(if is_long { self.random.u64(0..ticks_max) } else { 0 })
+    }
+
+    fn wall_ms(&self, board: BoardIndex) -> u64 {
+        self.boards[board.0].wall_ms + self.now.as_millis()
+    }
+}
+
+/// The largest jump of the wall clock, in milliseconds.
+const JUMP_MS_MAX: u64 = 120_000;
+/// The longest time from a start to a late synchronisation, in milliseconds.
+const SYNC_MS_MAX: u64 = 4_000;

@@ -1,0 +1,115 @@
+//! Checks that no timer fires and no state expires early, whenever a board's clock is synchronised.
+//!
+//! Each record starts a timer and writes a state that expires. When the timer fires, the function publishes
+//! whether the state exists. The subscriber measures in virtual time, which runs on during power cuts.
+
+use std::collections::BTreeMap;
+use std::time::Duration as StdDuration;
+
+use embassy_time::{Duration, Instant};
+
+use super::books::{PUBLISHER, SUBSCRIBER};
+use super::{Case, settle};
+use crate::function::{Context, Expiration, FunctionError, PersistedValue};
+use crate::module::Module;
+use crate::mqtt::config::Qos;
+use crate::mqtt::record::MqttRecord;
+use crate::sim::client::Client;
+use crate::sim::counting::linked;
+use crate::sim::simulation::{Recorder, Simulation};
+use crate::sim::swarm::Trouble;
+use crate::value::{TypeName, TypedValue};
+
+pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+    let mut plan = case.plan(case.seed ^ 0xc10c);
+    // A wall clock that is wrong and counts as synchronised does end durations early.
+    (plan.faults.clock_jumps, plan.faults.syncs_late) = (false, !case.leaves_out(Trouble::ClockJump));
+    // A new board would replace one that is only off for long.
+    (plan.faults.outage_max, plan.faults.disks_lost_one_in) = (Duration::from_secs(20), 0);
+    if plan.crash_one_in == 0 && !case.leaves_out(Trouble::Crash) {
+        plan.crash_one_in = CRASH_ONE_IN;
+    }
+    let mut subscriber = Client::connect("subscriber");
+    subscriber.subscribe("out/#");
+    let application = linked(Module::new().function("timers/alarm", || alarm), MODULE);
+    let mut simulation = Simulation::new(plan, application, vec![Client::connect("publisher"), subscriber]);
+    simulation.set_recorder(recorder);
+    if !simulation.run_until_subscribed() {
+        return Err("the ingress never subscribes".to_owned());
+    }
+    let (mut random, mut pending) = (fastrand::Rng::with_seed(case.seed ^ 0xa1a), Pending::default());
+    for number in 0..case.records {
+        let seconds = random.u64(1..LIFE_SECONDS);
+        pending.0.insert(format!("out/{number}"), (simulation.now(), seconds));
+        let (topic, text) = (format!("in/{number}"), seconds.to_string());
+        simulation.client(PUBLISHER).publish(&topic, text.as_bytes(), Qos::ExactlyOnce, vec![]);
+        pending.watch(&mut simulation, random.u64(0..3_000))?;
+    }
+    simulation.heal();
+    pending.watch(&mut simulation, 1_000 * LIFE_SECONDS)?;
+    let mut received = Ok(());
+    settle(&mut simulation, 0, |simulation| {
+        received = received.clone().and_then(|()| pending.receive(simulation));
+        received.clone()?;
+        pending.0.keys().next().map_or(Ok(()), |topic| Err(format!("{topic}: the timer never fires")))
+    })?;
+    Ok(simulation)
+}
+
+/// The timers that have not fired, by topic: when the record was published, and the delay in seconds.
+#[derive(Default)]
+struct Pending(BTreeMap<String, (Instant, u64)>);
+
+impl Pending {
+    fn watch(&mut self, simulation: &mut Simulation, time_ms: u64) -> Result<(), String> {
+        (0..=time_ms / LOOK_EVERY.as_millis()).try_for_each(|_| {
+            simulation.run_until(simulation.now() + LOOK_EVERY);
+            self.receive(simulation)
+        })
+    }
+
+    fn receive(&mut self, simulation: &mut Simulation) -> Result<(), String> {
+        for publish in simulation.client(SUBSCRIBER).take_received() {
+            let topic = String::from_utf8_lossy(&publish.topic).into_owned();
+            let (set_at, seconds) = self.0.remove(&topic).ok_or_else(|| format!("{topic}: fired twice"))?;
+            let age_ms = (simulation.now() - set_at).as_millis();
+            if age_ms < 1_000 * seconds {
+                return Err(format!("{topic}: a timer of {seconds} s has fired after {age_ms} ms"));
+            }
+            if publish.payload[..] == *b"false" && age_ms < 1_000 * LIFE_SECONDS {
+                return Err(format!("{topic}: a state of {LIFE_SECONDS} s is gone after {age_ms} ms"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn alarm(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+    let life = Expiration::AfterWrite(StdDuration::from_secs(LIFE_SECONDS));
+    let (is_set, own) = (PersistedValue::<bool>::with_expiration("set", life), context.self_address());
+    if context.caller().is_some() {
+        let text = is_set.get_or_default(context)?.to_string();
+        let record = MqttRecord::new(format!("out/{}", own.id()), text);
+        return context.egress(&TypeName::from_static("timers/out"), record);
+    }
+    let seconds = message.get::<String>()?.parse().map_err(|_| FunctionError::new("not a number"))?;
+    is_set.set(context, true)?;
+    context.send_after(StdDuration::from_secs(seconds), own.clone(), true)
+}
+
+/// The life of a state, which is longer than every timer.
+const LIFE_SECONDS: u64 = 40;
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The rate of crashes if the seed has drawn none.
+const CRASH_ONE_IN: u32 = 300;
+const MODULE: &str = r"
+kind: fogfun.mqtt.v1/ingress
+spec:
+  id: timers/in
+  address: mqtt://broker
+  topics:
+    - {topic: 'in/{id}', qos: 2, format: text, targets: [timers/alarm]}
+---
+kind: fogfun.mqtt.v1/egress
+spec: {id: timers/out, address: mqtt://broker, qos: 2}
+";
