@@ -11,7 +11,7 @@ mod process;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::support;
 use crate::support::fetched::is_there;
@@ -120,6 +120,11 @@ fn holds(kind: &Kind, version: &str, mut broker: Running, promise: Promise, ends
     publishing.join().unwrap();
 
     let total = usize::try_from(rounds() * RECORDS).unwrap();
+    // Repeats can fill the count while the node still waits to reconnect. The verdict names what never came.
+    let deadline = Instant::now() + PATIENCE;
+    while at_least_once(&subscriber.records(), &expected).is_err() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(200));
+    }
     let records = subscriber.wait_for(total, PATIENCE, Duration::from_secs(5));
     let records: Vec<Record> = records.into_iter().filter(|record| record.topic != PROBED).collect();
     let verdict = match promise {
