@@ -8,6 +8,7 @@
 //! - An outage shorter than `GRACE_MS` is not reported.
 
 mod boards;
+mod damage;
 mod faults;
 mod former;
 mod helpers;
@@ -80,6 +81,7 @@ impl Need {
         const MISSING: [&str; 2] = ["board-away", "boards-missing"];
         [DISK_FULL, READ_ONLY, WRITE_FAILED, BASE_FULL, DISK_HANGS, DEGRADED].contains(&self.kind)
             || MISSING.contains(&self.kind)
+            || self.kind == damage::KEY_GROUPS_STOPPED
     }
 }
 
@@ -95,6 +97,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     needs.extend(
         of_storage(node).into_iter().filter(|need| !is_told || !["latched", DEGRADED].contains(&need.kind)),
     );
+    needs.extend(damage::of_stopped_groups(status));
     needs.extend(of_other_number(cluster).or_else(|| of_boards(cluster)));
     needs.extend(of_snapshots(node.snapshots.as_ref(), wall_ms));
     needs.extend(helpers::of_helpers(node));

@@ -17,6 +17,7 @@ pub use ids::{
 };
 pub use status::Status;
 pub use value::AdminValue;
+pub use workers::Lacks;
 
 pub mod copies;
 mod ids;
@@ -162,6 +163,11 @@ pub enum AdminReply {
     Done {
         count: u64,
     },
+    /// These key groups are damaged. `rest` is the reply without them, unless the request concerns only them.
+    Damaged {
+        groups: Vec<u16>,
+        rest: Option<Box<AdminReply>>,
+    },
     /// The request was invalid, or a read failed.
     Error {
         text: String,
@@ -261,6 +267,9 @@ pub struct WorkerStatus {
     pub saturated: bool,
     /// Set while the worker accepts no input.
     pub intake_closed: Option<IntakeClosed>,
+    /// Set if the worker has damaged key groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<Stopped>,
     pub sessions: Vec<SessionStatus>,
     pub functions: Vec<FunctionStatus>,
     /// Message counts by source and destination.
@@ -273,6 +282,16 @@ pub struct WorkerStatus {
 
 fn is_zero(count: &u64) -> bool {
     *count == 0
+}
+
+/// What waits for the repair of a worker's damaged key groups.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct Stopped {
+    pub groups: Vec<u16>,
+    pub messages: u64,
+    /// The ingresses and egresses that were not opened.
+    pub sessions: Vec<String>,
 }
 
 /// Why a worker's sessions and HTTP ports accept no input.

@@ -76,7 +76,10 @@ impl AdminRequest {
 impl AdminReply {
     /// Decodes the reply to any request except the status.
     pub fn decode(line: &[u8]) -> Result<Self, String> {
-        let mut fields = Fields::decode(line)?;
+        Self::of(Fields::decode(line)?)
+    }
+
+    fn of(mut fields: Fields) -> Result<Self, String> {
         match fields.text("answer")?.as_str() {
             "state" => {
                 Ok(Self::State { entries: fields.list("entries")?, next: fields.text_if_any("next")? })
@@ -93,6 +96,11 @@ impl AdminReply {
             }),
             "dead-letter-groups" => Ok(Self::DeadLetterGroups { groups: fields.list("groups")? }),
             "done" => Ok(Self::Done { count: fields.number("count")? }),
+            "damaged" => {
+                let rest = fields.0.remove("rest").filter(|rest| !rest.is_null());
+                let rest = rest.map(|rest| Self::of(Fields::of(rest)?)).transpose()?.map(Box::new);
+                Ok(Self::Damaged { groups: fields.list("groups")?, rest })
+            }
             "error" => Ok(Self::Error { text: fields.text("text")? }),
             other => Err(format!("unexpected answer `{other}`")),
         }
@@ -379,6 +387,8 @@ mod tests {
             AdminReply::Timers { now_ms: 7, timers: vec![timer()], next: Some(text("k")) },
             AdminReply::DeadLetterGroups { groups: vec![group()] },
             AdminReply::Done { count: 2 },
+            AdminReply::Damaged { groups: vec![3], rest: Some(Box::new(AdminReply::Done { count: 1 })) },
+            AdminReply::Damaged { groups: vec![3], rest: None },
             AdminReply::Error { text: text("no") },
         ];
         for answer in all {

@@ -1,26 +1,36 @@
 //! Routes a request to workers and merges their replies. The host and the simulator share this.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use super::{AdminReply, AdminRequest, CALLS_LISTED_MAX, DeadLetterGroup, StateFilter, TimerEntry};
-use crate::value::key_group::{Placement, WorkerIndex};
+use crate::value::key_group::{KeyGroup, Placement, WorkerIndex, named};
 
 impl AdminRequest {
     /// Returns the owner of the id if the request names one, or else all workers.
     pub fn workers(&self, placement: Placement) -> Vec<WorkerIndex> {
+        self.id().map_or_else(|| placement.workers().collect(), |id| vec![placement.owner_of(id)])
+    }
+
+    /// The key group that holds the whole answer, if the request names one id.
+    pub fn key_group(&self) -> Option<KeyGroup> {
+        self.id().map(KeyGroup::of)
+    }
+
+    fn id(&self) -> Option<&str> {
         match self {
             Self::StateGet { id, .. }
             | Self::StateSet { id, .. }
             | Self::StateDelete { id, .. }
             | Self::Why { id: Some(id), .. }
             | Self::StateList { states: StateFilter { id: Some(id), .. }, .. }
-            | Self::IdList { ids: StateFilter { id: Some(id), .. }, .. } => vec![placement.owner_of(id)],
-            _ => placement.workers().collect(),
+            | Self::IdList { ids: StateFilter { id: Some(id), .. }, .. } => Some(id),
+            _ => None,
         }
     }
 
-    /// Merges replies, given in the order of workers: lists are joined and counts added. An error is returned
-    /// only if no worker found anything. Statuses are not merged; the first one is returned.
+    /// Merges replies, given in the order of workers: lists are joined and counts added. Any error spoils a
+    /// list, but not a count above zero. Statuses are not merged; the first one is returned.
     pub fn merge(&self, answers: Vec<AdminReply>) -> AdminReply {
         let entries_max = match self {
             Self::StateList { entries_max, .. }
@@ -34,8 +44,8 @@ impl AdminRequest {
 }
 
 fn merge(answers: Vec<AdminReply>, entries_max: usize) -> AdminReply {
-    let (mut merged, mut error) = (None, None);
-    for answer in answers {
+    let (mut merged, mut error, mut lacks) = (None, None, Lacks::default());
+    for answer in answers.into_iter().filter_map(|answer| lacks.take(answer)) {
         merged = match (merged, answer) {
             (merged, AdminReply::Error { text }) => {
                 error.get_or_insert(text);
@@ -45,10 +55,35 @@ fn merge(answers: Vec<AdminReply>, entries_max: usize) -> AdminReply {
             (Some(merged), answer) => Some(joined(merged, answer, entries_max)),
         };
     }
-    match (merged, error) {
-        (Some(merged), error) if error.is_none() || !is_empty(&merged) => merged,
-        (_, Some(text)) => AdminReply::Error { text },
-        (_, None) => AdminReply::Error { text: "no worker answered".into() },
+    let rest = match (merged, error) {
+        (merged @ Some(AdminReply::Done { count: 1.. }), _) | (merged, None) => merged,
+        (_, Some(text)) => Some(AdminReply::Error { text }),
+    };
+    if lacks.0.is_empty() {
+        return rest.unwrap_or_else(|| AdminReply::Error { text: "no worker answered".into() });
+    }
+    AdminReply::Damaged { groups: lacks.0.into_iter().collect(), rest: rest.map(Box::new) }
+}
+
+/// The damaged key groups that one or more replies leave out.
+#[derive(Default, Debug)]
+pub struct Lacks(BTreeSet<u16>);
+
+impl Lacks {
+    /// Notes what a reply leaves out, and returns the rest of it.
+    pub fn take(&mut self, reply: AdminReply) -> Option<AdminReply> {
+        let AdminReply::Damaged { groups, rest } = reply else { return Some(reply) };
+        self.0.extend(groups);
+        rest.map(|rest| *rest)
+    }
+
+    /// The warning for the operator; `None` if nothing is left out.
+    pub fn text(&self) -> Option<String> {
+        let groups = named(&self.0.iter().copied().collect::<Vec<_>>());
+        let text = format!(
+            "storage is damaged: the data in {groups} cannot be read, and is left out; run `fogfun doctor`"
+        );
+        (!self.0.is_empty()).then_some(text)
     }
 }
 
@@ -126,18 +161,6 @@ fn joined_lists<T>(one: Page<T>, other: Page<T>, entries_max: usize, key: fn(&T)
     (entries, other.1)
 }
 
-fn is_empty(reply: &AdminReply) -> bool {
-    match reply {
-        AdminReply::State { entries, .. } => entries.is_empty(),
-        AdminReply::Ids { ids, .. } => ids.is_empty(),
-        AdminReply::Timers { timers, .. } => timers.is_empty(),
-        AdminReply::DeadLetters { letters, .. } => letters.is_empty(),
-        AdminReply::DeadLetterGroups { groups } => groups.is_empty(),
-        AdminReply::Done { count } => *count == 0,
-        AdminReply::Status(_) | AdminReply::Why(_) | AdminReply::Error { .. } => false,
-    }
-}
-
 impl DeadLetterGroup {
     /// Adds dead letters of the same group.
     pub(crate) fn add(&mut self, other: Self) {
@@ -202,6 +225,17 @@ mod tests {
         assert_eq!(join(page(&["a"], None), page(&["x", "y"], None), 2), page(&["a", "x"], Some("x")));
         assert_eq!(join(page(&["a"], None), page(&["x"], Some("z")), 2), page(&["a", "x"], Some("z")));
         assert_eq!(join(page(&["a"], None), page(&["x"], None), 2), page(&["a", "x"], None));
+    }
+
+    #[test]
+    fn a_list_that_lacks_a_part_is_never_merged_into_a_whole_one() {
+        assert_eq!(merge(vec![timers(&[1], false), unknown()], 9), unknown());
+        let damaged = |groups: &[u16], rest| AdminReply::Damaged {
+            groups: groups.to_vec(),
+            rest: Some(Box::new(rest)),
+        };
+        let merged = merge(vec![timers(&[1], false), damaged(&[70], timers(&[2], false))], 9);
+        assert_eq!(merged, damaged(&[70], timers(&[1, 2], false)));
     }
 
     #[test]

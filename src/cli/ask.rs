@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::{Exit, Failure};
-use crate::admin::{AdminReply, AdminRequest};
+use crate::admin::{AdminReply, AdminRequest, Lacks};
 use crate::host::node::start;
 use crate::host::operator::admin;
 use crate::host::process::logger::printable;
@@ -46,14 +46,27 @@ pub(super) fn at_rest(data: &Path, question: &AdminRequest) -> Result<String, Fa
     })?)
 }
 
-/// Returns the decoded reply. An [`AdminReply::Error`] becomes a failure.
+/// Returns the decoded reply. An error, or a reply that leaves out damaged data, becomes a failure.
 pub(super) fn reply(data: &Path, question: &AdminRequest) -> Result<AdminReply, Failure> {
+    let mut lacks = Lacks::default();
+    let reply = part(data, question, &mut lacks)?;
+    whole(&lacks, reply)
+}
+
+/// Like [`reply`], but returns what damage has spared. The caller shows it, and then calls [`whole`].
+pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Failure> {
     let line = line(data, question)?;
-    match AdminReply::decode(line.as_bytes()) {
-        Ok(AdminReply::Error { text }) => Err(Failure(Exit::Failed, text)),
-        Ok(reply) => Ok(reply),
+    match AdminReply::decode(line.as_bytes()).map(|reply| lacks.take(reply)) {
+        Ok(Some(AdminReply::Error { text })) => Err(Failure(Exit::Failed, text)),
+        Ok(Some(reply)) => Ok(reply),
+        Ok(None) => Err(Failure(Exit::Degraded, lacks.text().unwrap_or_default())),
         Err(error) => Err(Failure(Exit::Failed, format!("cannot read the node's reply: {error}"))),
     }
+}
+
+/// Fails if the replies have left out damaged data.
+pub(super) fn whole<T>(lacks: &Lacks, result: T) -> Result<T, Failure> {
+    lacks.text().map_or(Ok(result), |text| Err(Failure(Exit::Degraded, text)))
 }
 
 pub(super) fn unexpected() -> Failure {

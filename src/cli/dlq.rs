@@ -8,7 +8,7 @@ use std::path::Path;
 use super::arguments::DlqCommand;
 use super::{Exit, Failure, ask, decode, say};
 use crate::admin::wording::cause_first;
-use crate::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
+use crate::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, Lacks};
 
 pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
     match command {
@@ -21,23 +21,26 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
                 group: None,
             };
             let question = AdminRequest::DeadLetterList { letters, after: list.after, entries_max: list.max };
-            let (letters, next) = listed(ask::reply(&list.data, &question)?)?;
+            let mut lacks = Lacks::default();
+            let (letters, next) = listed(ask::part(&list.data, &question, &mut lacks)?)?;
             if list.json {
                 say(&ask::list(&AdminReply::DeadLetters { letters, next }));
-                return Ok(Exit::Done);
+                return ask::whole(&lacks, Exit::Done);
             }
             let rows: Vec<Vec<String>> = letters.iter().map(row).collect();
             say(&ask::table(&["KEY", "FUNCTION TYPE", "ID", "TOPIC", "ATTEMPTS", "REASON"], &rows));
             if let Some(next) = next {
                 say(&format!("there are more: --after {next}"));
             }
-            Ok(Exit::Done)
+            ask::whole(&lacks, Exit::Done)
         }
         DlqCommand::Show(show) => {
             let letters = DeadLetterFilter::of_key(show.key);
             let question = AdminRequest::DeadLetterList { letters, after: None, entries_max: 1 };
-            let (letters, next) = listed(ask::reply(&show.data, &question)?)?;
+            let mut lacks = Lacks::default();
+            let (letters, next) = listed(ask::part(&show.data, &question, &mut lacks)?)?;
             let Some(letter) = letters.first() else {
+                ask::whole(&lacks, ())?;
                 return Err(Failure(Exit::NotFound, "not found".to_owned()));
             };
             if show.json {

@@ -2,7 +2,7 @@
 
 use super::arguments::{StateCommand, StateSet};
 use super::{Exit, Failure, ask, decode, say};
-use crate::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter};
+use crate::admin::{AdminReply, AdminRequest, AdminValue, Lacks, StateEntry, StateFilter};
 
 /// The most entries that `get` shows for one address.
 const ENTRIES_OF_ADDRESS_MAX: u32 = 10_000;
@@ -18,16 +18,16 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
                 id_prefix: list.prefix,
                 text: list.find,
             };
-            let mut after = list.after;
+            let (mut after, mut lacks) = (list.after, Lacks::default());
             loop {
                 let question =
                     AdminRequest::StateList { states: states.clone(), after, entries_max: list.max };
-                match ask::reply(&list.data, &question)? {
+                match ask::part(&list.data, &question, &mut lacks)? {
                     // The search used up its budget without a match.
                     AdminReply::State { entries, next: Some(next) } if entries.is_empty() => {
                         after = Some(next)
                     }
-                    found => return show(found, list.json, false),
+                    found => return ask::whole(&lacks, show(found, list.json, false)?),
                 }
             }
         }

@@ -3,18 +3,20 @@
 use super::arguments::Timers;
 use super::words::duration;
 use super::{Exit, Failure, ask, decode, say};
-use crate::admin::{AdminReply, AdminRequest, TimerEntry};
+use crate::admin::{AdminReply, AdminRequest, Lacks, TimerEntry};
 use crate::host::operator::admin::to_line;
 
 pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     let Timers { function_type, id, after, max, data, json } = arguments;
-    let (mut timers, mut next) = (Vec::new(), after);
+    let (mut timers, mut next, mut lacks) = (Vec::new(), after, Lacks::default());
     // The node scans a limited number of timers per request, and may find no match among them.
     let now_ms = loop {
         let entries_max = max.saturating_sub(u32::try_from(timers.len()).unwrap_or(u32::MAX));
         let (function_type, id) = (function_type.clone(), id.clone());
         let question = AdminRequest::Timers { function_type, id, after: next, entries_max };
-        let AdminReply::Timers { now_ms, timers: more, next: then } = ask::reply(&data, &question)? else {
+        let AdminReply::Timers { now_ms, timers: more, next: then } =
+            ask::part(&data, &question, &mut lacks)?
+        else {
             return Err(ask::unexpected());
         };
         timers.extend(more);
@@ -25,10 +27,10 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     };
     if json {
         say(&to_line(&AdminReply::Timers { now_ms, timers, next }));
-        return Ok(Exit::Done);
+        return ask::whole(&lacks, Exit::Done);
     }
     if timers.is_empty() {
-        say("no timers are pending");
+        say(ask::whole(&lacks, "no timers are pending")?);
         return Ok(Exit::Done);
     }
     let rows: Vec<Vec<String>> = timers.iter().map(|timer| row(timer, now_ms)).collect();
@@ -36,7 +38,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     if let Some(next) = next {
         say(&format!("there may be more: --after {next}"));
     }
-    Ok(Exit::Done)
+    ask::whole(&lacks, Exit::Done)
 }
 
 fn row(timer: &TimerEntry, now_ms: u64) -> Vec<String> {

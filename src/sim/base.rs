@@ -2,11 +2,14 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 use std::rc::Rc;
 
-use crate::store::audit::{Audit, seal, show, unseal};
+use crate::store::audit::{
+    Audit, Damage, Tally, Visit, bounds_of, fails_checksum, group_in, seal, seek_checked, unseal,
+};
 use crate::store::{Base, BaseError, BaseRead, Mark};
+use crate::value::key_group::KeyGroup;
 
 use super::disk::{Fault, SimDisk};
 
@@ -19,6 +22,19 @@ use super::disk::{Fault, SimDisk};
 pub struct SimBase {
     disk: SimDisk,
     content: Rc<RefCell<Content>>,
+    checks: Rc<RefCell<Checks>>,
+}
+
+/// What the process knows of the base.
+#[derive(Default, Debug)]
+struct Checks {
+    /// A bit for each key group that a reader has checked.
+    trusted: u128,
+    damage: Damage,
+    /// The number of key groups that the audit has checked.
+    audited: usize,
+    /// A planted mistake: readers trust every group.
+    is_gullible: bool,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -50,12 +66,12 @@ impl Content {
 
 impl SimBase {
     pub fn new(disk: &SimDisk) -> Self {
-        Self { disk: disk.clone(), content: Rc::default() }
+        Self { disk: disk.clone(), content: Rc::default(), checks: Rc::default() }
     }
 
     /// Returns an independent copy of this base on another disk.
     pub fn copied(&self, disk: &SimDisk) -> Self {
-        Self { disk: disk.clone(), content: Rc::new(RefCell::new(self.content.borrow().clone())) }
+        Self { content: Rc::new(RefCell::new(self.content.borrow().clone())), ..Self::new(disk) }
     }
 
     /// Returns all undamaged keys and values.
@@ -81,6 +97,26 @@ impl SimBase {
         Some(key)
     }
 
+    /// Forgets all checks and findings, as a new process has none.
+    #[cfg(test)]
+    pub fn reopen(&self) {
+        self.checks.replace_with(|old| Checks { is_gullible: old.is_gullible, ..Checks::default() });
+    }
+
+    /// Plants a mistake: readers trust every key group without a check.
+    #[cfg(test)]
+    pub fn skip_checks(&self) {
+        self.checks.borrow_mut().is_gullible = true;
+    }
+
+    /// Makes the matching keys read as they do in `other`, as a stale page does. The sums stay.
+    #[cfg(test)]
+    pub fn read_as(&self, other: &Self, is_it: impl Fn(&[u8]) -> bool) {
+        let values = &mut self.content.borrow_mut().values;
+        values.retain(|key, _| !is_it(key));
+        values.extend(other.content.borrow().values.clone().into_iter().filter(|(key, _)| is_it(key)));
+    }
+
     /// Flips a bit in the value of each matching key.
     #[cfg(test)]
     pub fn damage(&self, is_it: impl Fn(&[u8]) -> bool) {
@@ -93,18 +129,29 @@ impl SimBase {
     #[must_use]
     pub fn violation(&self) -> Option<String> {
         let mut copy = self.copied(&SimDisk::default());
-        if let Some(text) = copy.audit_whole().first() {
+        if let Some(text) = copy.audit(usize::MAX).unwrap_or_default().first() {
             return Some(format!("an audit of the base reports damage without a fault: {text}"));
         }
         let number = usize::try_from(self.transactions().0).unwrap_or_default();
         let rotten = copy.rot(number)?;
-        let is_told = !copy.audit_whole().is_empty();
+        let is_told = copy.audit(usize::MAX).is_ok_and(|damage| !damage.is_empty());
         (!is_told).then(|| format!("the audit misses that the key {} changed", rotten.escape_ascii()))
     }
 
-    /// Audits the whole base. This takes two calls, because the first may start in the middle.
-    fn audit_whole(&mut self) -> Vec<String> {
-        (0..2).flat_map(|_| self.audit(usize::MAX).unwrap_or_default()).collect()
+    /// Checks a group, and records any damage. Returns the bytes of its entries.
+    fn check_now(&self, group: KeyGroup) -> usize {
+        let (content, mut tally) = (self.content.borrow(), Tally::default());
+        let entries =
+            content.values.range(bounds_of(group).0..).take_while(|(key, _)| group_in(key) == group);
+        entries.for_each(|(key, sealed)| tally.take(key, sealed));
+        if let Err(why) = tally.compare(Some(content.audit.of(group))) {
+            self.note(group, why);
+        }
+        tally.bytes()
+    }
+
+    fn note(&self, group: KeyGroup, why: String) -> BaseError {
+        self.checks.borrow_mut().damage.note(group, why)
     }
 
     /// Limits keys and values to this many bytes. Existing content stays even if it is larger.
@@ -185,9 +232,16 @@ impl Base for SimBase {
     }
 
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError> {
-        let Content { values, audit, .. } = &mut *self.content.borrow_mut();
-        let entries = values.range(audit.from()..);
-        Ok(audit.read_on(bytes_max, entries.map(|(key, sealed)| Ok((key.as_slice(), sealed.as_slice())))))
+        let (audited, mut bytes) = (self.checks.borrow().audited, 0);
+        let groups: Vec<KeyGroup> = KeyGroup::all().collect();
+        for group in groups.iter().cycle().skip(audited % groups.len()).take(groups.len()) {
+            if bytes_max <= bytes {
+                break;
+            }
+            bytes += self.check_now(*group);
+            self.checks.borrow_mut().audited += 1;
+        }
+        Ok(self.checks.borrow().damage.lines())
     }
 
     fn digest(&self) -> u64 {
@@ -199,6 +253,7 @@ impl Base for SimBase {
         values.retain(|key, sealed| unseal(key, sealed).is_ok());
         *audit = Audit::default();
         values.iter().for_each(|(key, sealed)| audit.change(key, None, Some(sealed)));
+        self.checks.borrow_mut().damage = Damage::default();
         Ok(())
     }
 }
@@ -206,24 +261,49 @@ impl Base for SimBase {
 impl BaseRead for SimBase {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
         value.clear();
+        self.check(group_in(key))?;
         let content = self.content.borrow();
         let found = content.values.get(key);
         if let Some(found) = found {
-            value.extend_from_slice(unseal(key, found)?);
+            value.extend_from_slice(
+                unseal(key, found).map_err(|_| self.note(group_in(key), fails_checksum(key)))?,
+            );
         }
         Ok(found.is_some())
     }
 
-    fn seek(
-        &self,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), BaseError> {
+    fn seek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
         let content = self.content.borrow();
-        let range = (Bound::Included(from), Bound::Unbounded);
-        for (key, value) in content.values.range::<[u8], _>(range) {
-            if let ControlFlow::Break(outcome) = show(key, value, visit) {
-                return outcome;
+        let mut entries = |visit: &mut Visit<'_>| {
+            let mut entries = content.values.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
+            let _ended = entries.try_for_each(|(key, sealed)| visit(key, sealed));
+            Ok(())
+        };
+        seek_checked(self, &|group, why| self.note(group, why), from, &mut entries, visit)
+    }
+
+    fn check(&self, group: KeyGroup) -> Result<(), BaseError> {
+        let Checks { trusted, is_gullible, .. } = *self.checks.borrow();
+        if trusted >> group.number() & 1 == 0 && !is_gullible {
+            self.checks.borrow_mut().trusted |= 1 << group.number();
+            self.check_now(group);
+        }
+        self.checks.borrow().damage.of(group)
+    }
+
+    fn is_damaged(&self, group: KeyGroup) -> bool {
+        self.checks.borrow().damage.of(group).is_err()
+    }
+
+    fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+        let (content, group) = (self.content.borrow(), group_in(from));
+        self.checks.borrow().damage.of(group)?;
+        for (key, sealed) in
+            content.values.range(from.to_vec()..).take_while(|(key, _)| group_in(key) == group)
+        {
+            let value = unseal(key, sealed).map_err(|_| self.note(group, fails_checksum(key)))?;
+            if visit(key, value).is_break() {
+                break;
             }
         }
         Ok(())

@@ -7,14 +7,19 @@
 //! entry and adds the new one. The sums depend neither on the order of writes nor on the page layout, so
 //! boards with equal entries have equal sums. The sums detect accidents, not tampering.
 //!
-//! An [`Audit`] reads the base incrementally, in key order, and wraps around at the end. Transactions may run
-//! between its steps: a change below the audit's position also updates the sum of what the audit has read.
+//! A *check* of a key group reads all of its entries into a [`Tally`] and compares the sum. A wrong sum stays
+//! as it is stored, so every later start finds the damage again until the operator accepts it.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use crate::limits::KEY_GROUPS;
+use crate::value::key_group::{KeyGroup, named};
 
-use super::BaseError;
+use super::{BaseError, BaseRead};
+
+/// Takes a key and its value.
+pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 
 /// Appends the checksum of key and value to the value.
 pub fn seal(key: &[u8], value: &mut Vec<u8>) {
@@ -29,43 +34,60 @@ pub fn unseal<'v>(key: &[u8], sealed: &'v [u8]) -> Result<&'v [u8], BaseError> {
     }
 }
 
-/// Passes a sealed entry to the visitor of [`BaseRead::seek`](super::BaseRead::seek). Breaks with the result
-/// of the seek.
-pub fn show(
-    key: &[u8],
-    sealed: &[u8],
-    visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-) -> ControlFlow<Result<(), BaseError>> {
-    match unseal(key, sealed) {
-        Ok(value) => visit(key, value).map_break(Ok),
-        Err(_) if visit(key, &[]).is_break() => ControlFlow::Break(Ok(())),
-        Err(damaged) => ControlFlow::Break(Err(damaged)),
-    }
+/// Implements [`BaseRead::seek`] over sealed `entries`, which begin at `from`. Checks each key group before
+/// it visits or skips it. `note` records damage, and returns the error for it.
+pub fn seek_checked(
+    reader: &impl BaseRead,
+    note: &dyn Fn(KeyGroup, String) -> BaseError,
+    from: &[u8],
+    entries: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), String>,
+    visit: &mut Visit<'_>,
+) -> Result<(), BaseError> {
+    let first = group_in(from);
+    reader.check(first)?;
+    let (mut group, mut damage, mut is_ended) = (first, None, false);
+    let enter = |group: &mut KeyGroup, last: KeyGroup| {
+        while let Some(next) = KeyGroup::from_number(group.number() + 1).filter(|next| *next <= last) {
+            *group = next;
+            reader.check(next)?;
+        }
+        Ok(())
+    };
+    let read = entries(&mut |key, sealed| {
+        let value = enter(&mut group, group_in(key))
+            .and_then(|()| unseal(key, sealed).map_err(|_| note(group, fails_checksum(key))));
+        match value {
+            Ok(value) => visit(key, value).map_break(|()| is_ended = true),
+            Err(error) => ControlFlow::Break(()).map_break(|()| damage = Some(error)),
+        }
+    });
+    let damage = match (read, damage) {
+        (Err(why), _) => Err(note(group, why)),
+        (Ok(()), Some(error)) => Err(error),
+        (Ok(()), None) if is_ended => Ok(()),
+        (Ok(()), None) => enter(&mut group, group_in(&[u8::MAX])),
+    };
+    let is_wanted = |_: &BaseError| group == first || visit(&group.number().to_be_bytes(), &[]).is_continue();
+    damage.err().filter(is_wanted).map_or(Ok(()), Err)
+}
+
+pub fn fails_checksum(key: &[u8]) -> String {
+    format!("the entry {} fails its checksum", key.escape_ascii())
 }
 
 fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), value)
 }
 
-/// The sums of a base, and the position of the audit.
+/// The sums of a base.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Audit {
     sums: [u64; GROUPS],
-    /// The key group that is being read.
-    group: u16,
-    /// The entries of `group` below this key have been read.
-    from: Vec<u8>,
-    /// The sum of the entries of `group` that have been read.
-    read: u64,
-    /// The number of entries of `group` that failed their checksum.
-    damaged: u64,
-    first_damaged: String,
 }
 
 impl Default for Audit {
     fn default() -> Self {
-        let sums = [0; GROUPS];
-        Self { sums, group: 0, from: vec![0, 0], read: 0, damaged: 0, first_damaged: String::new() }
+        Self { sums: [0; GROUPS] }
     }
 }
 
@@ -97,82 +119,88 @@ impl Audit {
     pub fn change(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         let weight = |sealed: Option<&[u8]>| sealed.map_or(0, |sealed| weight(key, sealed));
         let difference = weight(new).wrapping_sub(weight(old));
-        let group = group_at(key);
-        let sum = &mut self.sums[usize::from(group)];
+        let sum = &mut self.sums[group_in(key).index()];
         *sum = sum.wrapping_add(difference);
-        if group == self.group && key < self.from.as_slice() {
-            self.read = self.read.wrapping_add(difference);
+    }
+
+    pub fn of(&self, group: KeyGroup) -> u64 {
+        self.sums[group.index()]
+    }
+}
+
+/// What a check has read of one key group.
+#[derive(Default, Debug)]
+pub struct Tally {
+    sum: u64,
+    bytes: usize,
+    /// The number of entries that failed their checksum, and the description of the first.
+    failed: Option<(u64, String)>,
+}
+
+impl Tally {
+    pub fn take(&mut self, key: &[u8], sealed: &[u8]) {
+        self.sum = self.sum.wrapping_add(weight(key, sealed));
+        self.bytes += key.len() + sealed.len();
+        if unseal(key, sealed).is_err() {
+            self.failed.get_or_insert_with(|| (0, fails_checksum(key))).0 += 1;
         }
     }
 
-    /// The key at which the entries for the next [`read_on`](Self::read_on) must start.
-    pub fn from(&self) -> Vec<u8> {
-        self.from.clone()
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
-    /// Reads sealed entries until `bytes_max` is reached or the entries end, but at least one. Returns a
-    /// description of each damaged key group. A wrong sum is reported once: the sum that was read replaces
-    /// it.
-    pub fn read_on<'e>(
-        &mut self,
-        bytes_max: usize,
-        entries: impl Iterator<Item = Result<(&'e [u8], &'e [u8]), BaseError>>,
-    ) -> Vec<String> {
-        let mut damage = Vec::new();
-        let mut bytes = 0;
-        for entry in entries {
-            let (key, sealed) = match entry {
-                Ok(entry) => entry,
-                Err(error) => {
-                    damage.push(format!("key group {} cannot be read: {error}", self.group));
-                    self.begin(self.group + 1);
-                    return damage;
-                }
-            };
-            let is_whole = unseal(key, sealed).is_ok();
-            // A damaged key may name any group, so it does not end the current one.
-            while is_whole && self.group < group_at(key) {
-                self.compare(&mut damage);
-            }
-            self.read = self.read.wrapping_add(weight(key, sealed));
-            if !is_whole {
-                if self.damaged == 0 {
-                    self.first_damaged = key.escape_ascii().to_string();
-                }
-                self.damaged += 1;
-            }
-            bytes += key.len() + sealed.len();
-            if is_whole && bytes_max <= bytes {
-                self.from = [key, &[0]].concat();
-                return damage;
+    /// Describes the damage, if any. A base of format 1 has no stored sum.
+    pub fn compare(&self, stored: Option<u64>) -> Result<(), String> {
+        match &self.failed {
+            Some((1, first)) => Err(first.clone()),
+            Some((count, first)) => Err(format!("{first}, and so do {} more", count - 1)),
+            None if stored.is_none_or(|stored| stored == self.sum) => Ok(()),
+            None => Err("entries are missing, or older than what was written".to_owned()),
+        }
+    }
+}
+
+/// What is known to be damaged in a base. The first finding in each place counts.
+#[derive(Clone, Default, Debug)]
+pub struct Damage {
+    groups: BTreeMap<KeyGroup, String>,
+    /// A fault of the base's own bookkeeping, which belongs to no key group.
+    structure: Option<String>,
+}
+
+impl Damage {
+    /// Returns the error of reads from the group.
+    pub fn note(&mut self, group: KeyGroup, why: String) -> BaseError {
+        let why = self.groups.entry(group).or_insert(why).clone();
+        BaseError::GroupDamaged { group: group.number(), why }
+    }
+
+    pub fn note_structure(&mut self, why: String) {
+        self.structure.get_or_insert(why);
+    }
+
+    /// Fails if the group is damaged.
+    pub fn of(&self, group: KeyGroup) -> Result<(), BaseError> {
+        let error = |why: &String| Err(BaseError::GroupDamaged { group: group.number(), why: why.clone() });
+        self.groups.get(&group).map_or(Ok(()), error)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty() && self.structure.is_none()
+    }
+
+    /// One line for each cause, with the key groups that it has hit.
+    pub fn lines(&self) -> Vec<String> {
+        let mut causes: Vec<(&str, Vec<u16>)> = Vec::new();
+        for (group, why) in &self.groups {
+            match causes.iter_mut().find(|(known, _)| known == why) {
+                Some((_, groups)) => groups.push(group.number()),
+                None => causes.push((why, vec![group.number()])),
             }
         }
-        while self.compare(&mut damage) {}
-        damage
-    }
-
-    /// Finishes the current group. Returns whether another group follows.
-    fn compare(&mut self, damage: &mut Vec<String>) -> bool {
-        let group = self.group;
-        let sum = std::mem::replace(&mut self.sums[usize::from(group)], self.read);
-        if 0 < self.damaged {
-            let (count, first) = (self.damaged, &self.first_damaged);
-            damage.push(format!(
-                "key group {group}: {count} entries fail their checksum, the first is {first}"
-            ));
-        } else if sum != self.read {
-            damage.push(format!("key group {group}: entries are missing, or older than what was written"));
-        }
-        self.begin(group + 1);
-        self.group != 0
-    }
-
-    fn begin(&mut self, group: u16) {
-        self.group = group % KEY_GROUPS;
-        self.from = self.group.to_be_bytes().to_vec();
-        self.read = 0;
-        self.damaged = 0;
-        self.first_damaged.clear();
+        let lines = causes.iter().map(|(why, groups)| format!("{}: {why}", named(groups)));
+        lines.chain(self.structure.clone()).collect()
     }
 }
 
@@ -184,24 +212,40 @@ pub fn weight(key: &[u8], sealed: &[u8]) -> u64 {
 }
 
 /// The group in a key's first two bytes, clamped to the last group so that every key belongs to one.
-pub(super) fn group_at(key: &[u8]) -> u16 {
-    key.first_chunk().copied().map_or(0, u16::from_be_bytes).min(KEY_GROUPS - 1)
+pub fn group_in(key: &[u8]) -> KeyGroup {
+    let number = u16::from_be_bytes([0, 1].map(|at| key.get(at).copied().unwrap_or(0)));
+    let Some(group) = KeyGroup::from_number(number.min(KEY_GROUPS - 1)) else {
+        unreachable!("it is clamped")
+    };
+    group
+}
+
+/// The least key that [`group_in`] assigns to a group, and to the next one.
+pub fn bounds_of(group: KeyGroup) -> (Vec<u8>, Option<Vec<u8>>) {
+    let least = |number: u16| if number == 0 { vec![0] } else { number.to_be_bytes().to_vec() };
+    (least(group.number()), KeyGroup::from_number(group.number() + 1).map(|next| least(next.number())))
 }
 
 const GROUPS: usize = KEY_GROUPS as usize;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::state::key::Key;
 
     type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
-    fn read(audit: &mut Audit, entries: &Entries, bytes_max: usize) -> Vec<String> {
-        let from = entries.range(audit.from()..);
-        audit.read_on(bytes_max, from.map(|(key, sealed)| Ok((key.as_slice(), sealed.as_slice()))))
+    fn damage(audit: &Audit, entries: &Entries) -> Damage {
+        let mut damage = Damage::default();
+        for group in KeyGroup::all() {
+            let mut tally = Tally::default();
+            let of_group = entries.iter().filter(|(key, _)| group_in(key) == group);
+            of_group.for_each(|(key, sealed)| tally.take(key, sealed));
+            if let Err(why) = tally.compare(Some(audit.of(group))) {
+                damage.note(group, why);
+            }
+        }
+        damage
     }
 
     fn change(audit: &mut Audit, entries: &mut Entries, random: &mut fastrand::Rng) {
@@ -220,21 +264,22 @@ mod tests {
     }
 
     #[test]
-    fn changes_while_it_reads_are_no_damage_and_damage_is_reported_once() {
+    fn older_entries_are_damage_in_their_groups_alone_whatever_is_written_later() {
         let (mut audit, mut entries) = (Audit::default(), Entries::new());
         let mut random = fastrand::Rng::with_seed(3);
-        for _ in 0..20_000 {
-            change(&mut audit, &mut entries, &mut random);
-            assert_eq!(read(&mut audit, &entries, random.usize(0..400)), Vec::<String>::new());
-        }
+        (0..2_000).for_each(|_| change(&mut audit, &mut entries, &mut random));
+        assert!(damage(&audit, &entries).is_empty());
         // The disk returns a stale page.
-        let old = entries.clone();
-        for _ in 0..20 {
-            change(&mut audit, &mut entries, &mut random);
-        }
-        let damage: Vec<String> = (0..2).flat_map(|_| read(&mut audit, &old, usize::MAX)).collect();
-        assert!((1..=20).contains(&damage.len()) && damage[0].contains("older"), "{damage:?}");
-        assert!(read(&mut audit, &old, usize::MAX).is_empty());
+        let mut old = entries.clone();
+        (0..20).for_each(|_| change(&mut audit, &mut entries, &mut random));
+        let changed = old.keys().chain(entries.keys()).filter(|key| old.get(*key) != entries.get(*key));
+        let mut groups: Vec<u16> = changed.map(|key| group_in(key).number()).collect();
+        groups.sort_unstable();
+        groups.dedup();
+        let told = [format!("{}: entries are missing, or older than what was written", named(&groups))];
+        assert_eq!(damage(&audit, &old).lines(), told);
+        (0..2_000).for_each(|_| change(&mut audit, &mut old, &mut random));
+        assert_eq!(damage(&audit, &old).lines(), told);
     }
 
     #[test]

@@ -20,7 +20,7 @@ use foldhash::fast::FixedState;
 use crate::limits::{FOLD_TRANSACTION_BYTES, KEY_GROUPS, UNFOLDED_BYTES_KEPT};
 use crate::state::frame::{encode_record, take_record, take_section};
 
-use super::audit::group_at;
+use super::audit::group_in;
 use super::entry::Content;
 use super::{Base, BaseError, Entry, Mark};
 
@@ -66,7 +66,7 @@ impl Changes {
 
     /// Adds a put, or a delete if `value` is `None`.
     pub(super) fn note<B: Base>(&mut self, key: &[u8], value: Option<&[u8]>, base: Option<&B>) {
-        let group = usize::from(group_at(key));
+        let group = group_in(key).index();
         encode_record(&mut self.groups[group].records, key, value);
         self.bound(group, base);
     }

@@ -35,6 +35,7 @@ pub use manifest::{Degraded, found, identity, set_aside};
 pub use writer::{Recovered, SharedLog, Store, StoreStatus};
 
 use crate::state::epoch::{Epoch, TimeStamp};
+use crate::value::key_group::KeyGroup;
 
 /// The flat directory that holds the log's segments.
 ///
@@ -64,20 +65,38 @@ pub trait Disk {
 
 /// A worker's read access to the base: committed state, without the changes that are still in the log.
 ///
-/// From the worker's point of view, the results change only when the node notifies it of a fold.
+/// From the worker's point of view, the results change only when the node notifies it of a fold. A read
+/// returns what was committed or fails: it first [checks](Self::check) each key group that it enters, and a
+/// group with any damage fails every read with [`BaseError::GroupDamaged`].
 pub trait BaseRead {
     /// Clears `value`, copies the value of `key` into it, and returns whether the key exists.
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError>;
 
     /// Visits entries in order, from the first key not below `from`, until `visit` breaks or the base ends.
     ///
-    /// `visit` sees a damaged value as empty. The seek fails only if `visit` then continues, so that damage
-    /// just after the wanted range does not keep a node from starting.
+    /// When the seek comes to a later key group that is damaged, `visit` sees the group's number as a key,
+    /// with an empty value. The seek fails only if `visit` then continues.
     fn seek(
         &self,
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<(), BaseError>;
+
+    /// Compares a key group with its sum, unless that was done recently. This reads the whole group.
+    fn check(&self, _group: KeyGroup) -> Result<(), BaseError> {
+        Ok(())
+    }
+
+    /// Whether any check or read has found damage in the group. Reads nothing.
+    fn is_damaged(&self, _group: KeyGroup) -> bool {
+        false
+    }
+
+    /// Like [`seek`](Self::seek), but may omit the check, and may end with the group and kind of `from`. So
+    /// entries may be missing or old: the caller must not act on them before the group has passed its check.
+    fn peek(&self, from: &[u8], visit: &mut audit::Visit<'_>) -> Result<(), BaseError> {
+        self.seek(from, visit)
+    }
 }
 
 /// Write access to the base. Each call is one transaction, which is durable when the call returns.
@@ -92,12 +111,18 @@ pub trait Base {
     /// The mark of the last whole fold; `None` in a base that never had one.
     fn mark(&self) -> Result<Option<Mark>, BaseError>;
 
-    /// The first key that is not below `from`.
+    /// The first key that is not below `from`, or a lower bound of it in a later key group.
     fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError>;
 
-    /// Audits about `bytes_max` further bytes, wrapping around at the end of the base. Returns a description
-    /// of any damage ([`audit`]).
+    /// Checks further key groups, about `bytes_max` of them on average and each at most once. Returns a line
+    /// for each damage that this or any earlier check or read has found ([`audit`]).
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError>;
+
+    /// Does about `bytes_max` of the checks that must precede the first write, and returns whether none
+    /// remain. Otherwise [`apply`](Self::apply) does them all at once.
+    fn prepare(&mut self, _bytes_max: usize) -> bool {
+        true
+    }
 
     /// Bytes written to the disk since the base was opened; 0 for a base in memory.
     fn bytes_written(&self) -> u64 {
@@ -147,6 +172,9 @@ pub enum LogEntry {
 pub enum BaseError {
     #[error("the base is damaged: the value of key {key} fails its checksum")]
     Damaged { key: String },
+    /// Nothing can be read from a key group until the base is repaired.
+    #[error("the base is damaged: key group {group}: {why}")]
+    GroupDamaged { group: u16, why: String },
     /// The map or the disk is full. A transaction that only deletes may still fit.
     #[error("the base is full: {0}")]
     Full(String),

@@ -252,10 +252,11 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.manifest.save(&mut self.log.disk, self.manifest_number)
     }
 
-    /// Audits about `bytes_max` further bytes. Damage stays in the manifest until the operator accepts it.
+    /// Audits about `bytes_max` further bytes, and records the damage that the audit or any reader has found.
+    /// Damage stays in the manifest until the operator accepts it.
     pub fn audit(&mut self, bytes_max: usize) {
         let damage = match self.base.audit(bytes_max) {
-            Ok(damage) => damage.into_iter().next(),
+            Ok(damage) => summary(&damage),
             Err(error) => Some(error.to_string()),
         };
         if damage.is_some() && damage != self.manifest.damaged {
@@ -370,6 +371,9 @@ impl<D: Disk, B: Base> Store<D, B> {
         if self.fold.is_none() && self.mark_at(last).entry == self.mark.entry {
             return self.folded(true, None);
         }
+        if !self.base.prepare(AUDIT_BYTES) {
+            return self.folded(false, None);
+        }
         if !std::mem::replace(&mut self.is_verified, true) {
             let damage = self.find_damage();
             return self.folded(false, damage);
@@ -452,5 +456,14 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 }
 
+/// Joins the first lines of an audit.
+fn summary(damage: &[String]) -> Option<String> {
+    let (first, rest) = damage.split_at(damage.len().min(DAMAGE_LINES_MAX));
+    let more = if rest.is_empty() { String::new() } else { format!("; and {} more", rest.len()) };
+    (!first.is_empty()).then(|| first.join("; ") + &more)
+}
+
+/// Findings that the manifest and `status` name. A line has up to 2 KiB if it quotes a damaged key.
+const DAMAGE_LINES_MAX: usize = 8;
 /// The term of entries that no leader has proposed.
 const TERM_ALONE: u64 = 0;

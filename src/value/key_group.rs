@@ -42,6 +42,17 @@ impl KeyGroup {
     }
 }
 
+/// Names key groups by their ascending numbers: `key groups 3 to 7, 9`.
+pub(crate) fn named(numbers: &[u16]) -> String {
+    let run = |run: &[u16]| match run {
+        [first, .., last] => format!("{first} to {last}"),
+        _ => run.iter().map(u16::to_string).collect(),
+    };
+    let runs: Vec<String> =
+        numbers.chunk_by(|one, next| next.checked_sub(1) == Some(*one)).map(run).collect();
+    format!("key group{} {}", if numbers.len() == 1 { "" } else { "s" }, runs.join(", "))
+}
+
 /// The index of a worker on its board.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct WorkerIndex(pub usize);
@@ -93,6 +104,12 @@ mod tests {
         let groups: Vec<u16> =
             ["", "0", "kitchen", "fridge-17", "größe"].map(|id| KeyGroup::of(id).number()).to_vec();
         assert_eq!(groups, GOLDEN);
+    }
+
+    #[test]
+    fn neighbouring_groups_are_named_as_a_range() {
+        assert_eq!(named(&[5]), "key group 5");
+        assert_eq!(named(&[3, 4, 5, 9, 11, 12]), "key groups 3 to 5, 9, 11 to 12");
     }
 
     #[test]

@@ -4,7 +4,7 @@ import { get } from "./api.js";
 import { h } from "./dom.js";
 import * as one from "./one.js";
 import { pairs } from "./values.js";
-import { ago, many, now, number, quoted, typeName, way } from "./words.js";
+import { ago, many, now, number, quoted, saySentence, sentence, typeName, way } from "./words.js";
 
 const ROWS = 50;
 /** The most ids that the API returns at once. Beyond that, the user must narrow the search. */
@@ -45,6 +45,7 @@ export default {
     },
     show: (page) => h("div" + (page.id == null ? "" : ".chosen"),
         h("h1", headline()),
+        list?.lacks && h("p.need", saySentence(sentence(list.lacks))),
         isEmpty()
             ? h("p.lead", "An id appears with its first message. In most modules the id comes from the topic: ",
                 "a message on home/kitchen/temperature is for the id “kitchen”.")
@@ -55,7 +56,7 @@ export default {
 };
 
 /** Whether the node has no ids at all. */
-const isEmpty = () => list?.asked === question() && !list.ids.length && !query && !kind;
+const isEmpty = () => list?.asked === question() && !list.ids.length && !list.lacks && !query && !kind;
 
 const { compare } = new Intl.Collator("en", { numeric: true });
 /** The node lists ids by their hash. The page sorts them, "2" before "10", with an exact match first. */

@@ -11,6 +11,8 @@ const LETTERS_MAX = 100;
 let groups = null;
 /** How many dead letters the node has dropped to make room. */
 let dropped = 0;
+/** The node's warning if damage keeps it from reading all dead letters. */
+let lacks;
 /** The newest dead letters of each expanded group, by key. They are not refreshed while the user reads. */
 const open = new Map();
 /** The group whose drop awaits confirmation. */
@@ -22,7 +24,7 @@ export default {
     name: "Dead letters",
     command: () => "fogfun dlq list",
     async ask(_page, signal) {
-        ({ groups, dropped } = await get("dead-letters", null, signal));
+        ({ groups, dropped, lacks } = await get("dead-letters", null, signal));
     },
     show(page) {
         if (!groups) return h("h1", "Dead letters");
@@ -34,6 +36,7 @@ export default {
             h("p.lead", count
                 ? "They are kept here and block nothing else. Fix the cause and send them again, or drop them."
                 : "Messages that cannot be handled appear here, with the reason."),
+            lacks && h("p.need", saySentence(sentence(lacks))),
             h("div", { role: "status", key: "said" }, said && h("p.said", { tabindex: -1 }, said())),
             h("section", groups.slice(0, GROUPS_MAX).map((group) => show(group, page))),
             groups.length > GROUPS_MAX && h("p.small.soft", `and ${number(groups.length - GROUPS_MAX)} more reasons with fewer messages`),

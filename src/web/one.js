@@ -37,6 +37,7 @@ export function show(page) {
         h("h3", "State"),
         states.length ? states.map((state) => stateRow(state, page)) : h("p.state", "None"),
         h("h3", "Timers"),
+        known.lacks && h("p.need", saySentence(sentence(known.lacks))),
         timers.length ? timers.map(timerRow) : h("p.state", "None"),
         h("h3", "Waiting messages"),
         waiting.length ? waiting.map(waitingRow) : h("p.state", "None"),

@@ -23,6 +23,7 @@ use crate::value::key_group::KeyGroup;
 use crate::value::{Address, TypeName, UnknownFields};
 
 use super::channel::{credit_of, join};
+use super::damage::unless_damaged;
 use super::dead_letters::topic_of;
 use super::delayed::Place;
 use super::instances::Status;
@@ -37,7 +38,9 @@ mod show;
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn handle_admin(&mut self, now: Instant, request: u64, question: AdminRequest) {
-        let reply = self.answer(now, question).unwrap_or_else(|text| AdminReply::Error { text });
+        let reply = self.answer_despite_damage(question, |worker, question| {
+            worker.answer(now, question).unwrap_or_else(|text| AdminReply::Error { text })
+        });
         let is_of_the_moment = matches!(reply, AdminReply::Status(_));
         let shell_request = ShellRequest::Admin { request, reply };
         if is_of_the_moment { self.shell_request(shell_request) } else { self.promise(shell_request) }
@@ -126,8 +129,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     *unbound.entry(function_type).or_default() += instance.mailbox.count();
                 }
                 Status::Retrying { .. } => retrying += 1,
-                Status::Idle | Status::Queued | Status::Held | Status::Calling | Status::WaitingForMemory => {
-                }
+                Status::Idle | Status::Queued | Status::Held | Status::Calling => {}
+                Status::WaitingForMemory | Status::Damaged => {}
             }
         }
         let mut counters: Vec<(String, u64)> =
@@ -159,6 +162,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             operations_waiting: self.operations.waiting_count() as u64,
             saturated: self.is_saturated(),
             intake_closed: self.intake_status(),
+            stopped: self.stopped_status(),
             functions: functions.into_values().collect(),
             flows: self.flows.status(&sessions, &self.functions.names()),
             next_timers: self.next_timers()?,
@@ -205,6 +209,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.owns(address.key_group()) {
             return Err(format!("{address} lives on another worker"));
         }
+        self.base.check(address.key_group()).map_err(|error| error.to_string())?;
         let at = self.instances.find_or_insert(&address);
         // The result of a call in flight rests on the old state, and would overwrite this change.
         self.offload.discard_response(at);
@@ -330,7 +335,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     None => ControlFlow::Continue(()),
                 }
             });
-            scanned.map_err(|error| error.to_string())?;
+            unless_damaged(scanned).map_err(|error| error.to_string())?;
             if ended {
                 break;
             }

@@ -24,6 +24,7 @@ use crate::state::value::{Envelope, decode_envelope, encode_envelope};
 use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
 
+use super::damage::unless_damaged;
 use super::{Notes, Worker};
 
 /// The extent of one session's backlog.
@@ -63,12 +64,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub(super) fn push_backlog(&mut self, at: usize, arrival: u64, envelope: &Envelope) {
-        let owned = &mut self.sessions[at];
-        let (key, mut value) = (key_of(&owned.address, arrival).to_vec(), Vec::new());
+        let bytes = self.store_for_session(&self.sessions[at].address.clone(), arrival, envelope);
+        self.sessions[at].backlog.add(arrival, bytes);
+    }
+
+    /// Stores a record in a session's mailbox, and returns its size there.
+    pub(super) fn store_for_session(
+        &mut self,
+        session: &Address,
+        arrival: u64,
+        envelope: &Envelope,
+    ) -> usize {
+        let (key, mut value) = (key_of(session, arrival).to_vec(), Vec::new());
         encode_envelope(envelope, &mut value);
         value.shrink_to_fit();
-        owned.backlog.add(arrival, key.len() + value.len());
+        let bytes = key.len() + value.len();
         self.overlay.write(key, Some(value), self.epochs.working);
+        bytes
     }
 
     /// Deletes the stored copy of a late message that has not entered a backlog.
@@ -93,17 +105,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if self.sessions[at].backlog.records == 0 {
                 continue;
             }
+            let is_sound = self.is_sound(self.sessions[at].group);
             if self.stop.is_none()
+                && is_sound
                 && self.has_outbox_room(at)
                 && self.has_room_to_refill(self.sessions[at].bytes.outbox)
-                && let Err(error) = self.refill_outbox(now, at)
+                && let Err(error) = unless_damaged(self.refill_outbox(now, at))
             {
                 self.event("backlog-unread", format!("{}: {error}", self.sessions[at].config.name));
             }
             let bytes_max = self.config.limits.backlog_bytes_max / self.egress_count() as u64;
             let owned = &mut self.sessions[at];
             let Backlog { records, bytes, bytes_min, .. } = &mut owned.backlog;
-            *bytes_min = if owned.is_reached { (*bytes).min(*bytes_min) } else { *bytes };
+            *bytes_min = if owned.is_reached && is_sound { (*bytes).min(*bytes_min) } else { *bytes };
             let has_grown = (self.account.backlog_growth_bytes() as u64) < *bytes - *bytes_min;
             is_any_full |= 0 < *records && (has_grown || bytes_max < *bytes);
         }
@@ -116,8 +130,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.scan_backlog(&address, self.sessions[at].backlog.first, &mut |arrival, bytes, value| {
             page.push((arrival, bytes, decode_envelope(value)));
             room = room.saturating_sub(bytes + MOVED_BYTES);
-            // A seek cannot continue after a damaged value, which it shows as empty.
-            if room == 0 || value.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         if page.is_empty() {
             let lost = std::mem::take(&mut self.sessions[at].backlog).records;
@@ -128,7 +141,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.account.add_dirty(bytes + MOVED_BYTES);
             self.sessions[at].backlog.remove(arrival, bytes);
             self.overlay.write(key_of(&address, arrival).to_vec(), None, self.epochs.working);
-            if let Some(envelope) = envelope {
+            let is_ingress = matches!(self.sessions[at].config.role, Role::Ingress { .. });
+            if let Some(envelope) = envelope.as_ref().filter(|_| is_ingress) {
+                self.resume_record(now, at, envelope);
+            } else if let Some(envelope) = envelope {
                 let record = self.sessions[at].record_of(arrival, &envelope);
                 self.put_into_outbox(now, at, record, envelope);
             } else {

@@ -30,6 +30,7 @@ use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
 use crate::value::{Address, TypeName};
 
+use super::damage::Peek;
 use super::{Notes, SESSION_TYPE, Worker, WorkerLimits};
 
 #[derive(Default, Debug)]
@@ -258,6 +259,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Indexes the dead letters of a key group at startup.
     pub(crate) fn index_dead_letters(&mut self, group: KeyGroup) -> Result<(), BaseError> {
         let Self { overlay, base, dead_letters, .. } = self;
+        let base = &Peek(base);
         overlay.scan(base, &kind_prefix(group, Kind::DeadLetter), &[], &mut |key, value| {
             if let (Some(Key::DeadLetter { id, function_type, .. }), Some(dead)) =
                 (Key::decode(key), decode_dead_letter(value))

@@ -17,6 +17,7 @@ use std::ops::{Bound, ControlFlow};
 use smol_str::SmolStr;
 
 use super::REPLAYED;
+use super::damage::unless_damaged;
 use super::tokens::{self, Tokens};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
@@ -134,8 +135,8 @@ impl DelayedMessages {
         })
     }
 
-    /// Removes the next due message, and reads about `page_bytes` from the base if necessary. Damaged
-    /// messages cause one error and are then skipped.
+    /// Removes the next due message, and reads about `page_bytes` from the base if necessary. Messages
+    /// that cannot be decoded cause one error and are then skipped.
     pub(crate) fn pop_due<B: BaseRead>(
         &mut self,
         base: &B,
@@ -346,7 +347,7 @@ impl DelayedMessages {
 }
 
 /// Visits the base's messages from `heads` on in firing order, and advances the heads. The entry at which
-/// `visit` breaks becomes the head of its group. A damaged entry has an empty value.
+/// `visit` breaks becomes the head of its group. A damaged key group loses its head, so its messages stay.
 fn walk<B: BaseRead>(
     base: &B,
     heads: &mut BTreeSet<Place>,
@@ -363,14 +364,12 @@ fn walk<B: BaseRead>(
             is_ended = !is_others_turn && visit(&place, value).is_break();
             if is_others_turn || is_ended {
                 next = Some(place);
-            } else if value.is_empty() {
-                next = Some(place.behind());
             }
             if next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        if sought.is_err() {
+        if let Err(error) = unless_damaged(sought) {
             heads.insert(head);
-            return sought;
+            return Err(error);
         }
         heads.extend(next);
     }
@@ -458,11 +457,6 @@ impl Place {
         let due_ms = self.0.get(..8).unwrap_or_default();
         let group = if due_ms.is_empty() { &[] } else { &other.0[8..HEAD_BYTES] };
         Self([due_ms, group].concat().into())
-    }
-
-    /// The smallest place that is greater than this one.
-    fn behind(&self) -> Self {
-        Self([&self.0[..], &[0]].concat().into())
     }
 }
 

@@ -18,8 +18,10 @@ use embassy_time::{Duration, Instant};
 use crate::state::frame::FrameBuilder;
 use crate::state::key::{Key, Kind, PREFIX_BYTES, address_of, kind_prefix};
 use crate::state::value::{decode_remembered, expires_at_ms};
+use crate::store::audit::{bounds_of, group_in};
 use crate::store::{BaseError, BaseRead};
 
+use super::damage::unless_damaged;
 use super::{Notes, Worker};
 
 #[derive(Default, Debug)]
@@ -100,7 +102,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 break false;
             }
             let mut next = None;
-            self.base.seek(&start, &mut |key, value| {
+            let sought = self.base.seek(&start, &mut |key, value| {
                 entries -= 1;
                 if key.get(..PREFIX_BYTES) != start.get(..PREFIX_BYTES) {
                     next = Some(key.to_vec());
@@ -111,10 +113,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if due_ms.is_some_and(|at| at <= now.as_millis()) {
                     due.push(key.to_vec());
                 }
-                // A seek cannot continue after a damaged value, which it shows as empty.
-                next = (entries == 0 || value.is_empty()).then(|| [key, &[0]].concat());
+                next = (entries == 0).then(|| [key, &[0]].concat());
                 if next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            })?;
+            });
+            if unless_damaged(sought)?.is_none() {
+                next = bounds_of(group_in(&start)).1;
+            }
             let Some(next) = next else { break true };
             from = next;
         };
@@ -154,7 +158,7 @@ fn due_ms(key: &[u8], value: &[u8]) -> Option<u64> {
     if key.get(PREFIX_BYTES - 1) == Some(&(Kind::State as u8)) {
         return expires_at_ms(value);
     }
-    (!value.is_empty()).then(|| decode_remembered(value).0.unwrap_or(0))
+    Some(decode_remembered(value).0.unwrap_or(0))
 }
 
 /// The kinds whose entries can expire, in key order.

@@ -19,7 +19,9 @@ use crate::mqtt::session::{Abandoned, Place, RecoveredSession, SessionInput};
 use crate::state::key::{Key, Kind, kind_prefix};
 use crate::store::{BaseError, BaseRead};
 use crate::value::credentials::{Secret, TlsFiles};
+use crate::value::key_group::KeyGroup;
 
+use super::damage::unless_damaged;
 use super::io::{SessionIndex, ShellRequest};
 use super::recovery::{scan, session_of};
 use super::{Notes, Worker};
@@ -43,6 +45,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Ends the sessions that the module no longer names. Called after the module's sessions are opened.
     pub(crate) fn leave_sessions(&mut self, now: Instant) -> Result<(), BaseError> {
         for (id, recovered) in self.read_unnamed()? {
+            if !self.is_sound(KeyGroup::of(&id)) {
+                continue;
+            }
             let records = self.records_of(&id, &recovered)?;
             if 0 < records {
                 self.records_without_session.iter_mut().for_each(|sum| *sum += records);
@@ -76,7 +81,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// The number of records in a stored session's outbox and backlog.
     fn records_of(&self, id: &str, recovered: &RecoveredSession) -> Result<u64, BaseError> {
         let session = self.replayed.backlogs.iter().find(|session| session.id() == id);
-        let backlog = session.map(|session| self.recover_backlog(session)).transpose()?;
+        let backlog = session.map_or(Ok(None), |session| unless_damaged(self.recover_backlog(session)))?;
         Ok(recovered.waiting() as u64 + backlog.map_or(0, |backlog| backlog.records))
     }
 
@@ -144,10 +149,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         };
         for group in self.groups_behind(&[]) {
             for kind in [Kind::Session, Kind::Progress, Kind::Outbox] {
-                scan(&self.base, &kind_prefix(group, kind), |key, value| {
+                unless_damaged(scan(&self.base, &kind_prefix(group, kind), |key, value| {
                     take(&key, Some(value));
                     Some(())
-                })?;
+                }))?;
             }
         }
         for (bytes, value) in std::mem::take(&mut self.replayed.sessions) {

@@ -97,6 +97,8 @@ pub(crate) enum Status {
     WaitingForMemory,
     /// The module binds no function of this type.
     Unbound,
+    /// The instance's key group is damaged.
+    Damaged,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

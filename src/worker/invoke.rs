@@ -34,6 +34,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
     pub(crate) fn invoke_first(&mut self, now: Instant, at: InstanceIndex, effects: &mut Effects) {
         debug_assert_eq!(self.instances.at(at).status, Status::Queued);
+        if self.waits_for_repair(now, at) {
+            return;
+        }
         if !self.fits(0) {
             // Even reading the message takes memory.
             self.forgets_reply(at);
@@ -44,6 +47,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let called = self.call(now, at, effects);
         if self.instances.at(at).states.is_dirty() {
             self.touch(at);
+        }
+        // A function may have ignored the error of a read.
+        if self.waits_for_repair(now, at) {
+            return;
         }
         match called {
             Called::Succeeded => match self.apply(now, at, 1, effects) {
@@ -394,6 +401,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub(super) fn fail(&mut self, now: Instant, at: InstanceIndex, error: &FunctionError) {
+        if self.waits_for_repair(now, at) {
+            return;
+        }
         self.look_at_failure(now, at, &error.to_string());
         let instance = self.instances.at(at);
         instance.failures += 1;

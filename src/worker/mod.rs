@@ -28,6 +28,7 @@ mod announced;
 mod backlog;
 mod calls;
 mod channel;
+mod damage;
 mod dead_letters;
 mod delayed;
 mod downtime;
@@ -82,6 +83,7 @@ use crate::value::{Address, TypeName};
 
 use calls::Calls;
 use channel::{Channel, Unsent, split};
+use damage::Trust;
 use dead_letters::DeadLetters;
 use delayed::DelayedMessages;
 use epochs::Epochs;
@@ -251,6 +253,7 @@ pub struct Worker<B, N> {
     arrivals: Vec<u64>,
     /// Groups whose arrival number the working epoch's frame must carry.
     arrivals_used: GroupSet,
+    trust: Trust,
     instances: Instances,
     run_queue: VecDeque<InstanceIndex>,
     retries: BTreeSet<(Instant, InstanceIndex)>,
@@ -315,8 +318,12 @@ impl GroupSet {
         self.0 |= 1 << group.number();
     }
 
+    fn contains(self, group: KeyGroup) -> bool {
+        self.0 >> group.number() & 1 == 1
+    }
+
     fn iter(self) -> impl Iterator<Item = KeyGroup> {
-        KeyGroup::all().filter(move |group| self.0 >> group.number() & 1 == 1)
+        KeyGroup::all().filter(move |group| self.contains(*group))
     }
 }
 
@@ -334,6 +341,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             touched: Vec::new(),
             arrivals: vec![0; usize::from(KEY_GROUPS)],
             arrivals_used: GroupSet::default(),
+            trust: Trust::default(),
             instances: Instances::default(),
             run_queue: VecDeque::new(),
             retries: BTreeSet::new(),
@@ -541,6 +549,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn next_arrival(&mut self, group: KeyGroup) -> u64 {
+        self.prove(group);
         let next = &mut self.arrivals[group.index()];
         *next += 1;
         *next

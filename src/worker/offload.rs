@@ -203,6 +203,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.release_held_addresses(if self.offload.calls.is_empty() { usize::MAX } else { 1 });
     }
 
+    /// Forgets the call that an address prepares or has had answered, and lets another address take its turn.
+    pub(super) fn abandon_offload(&mut self, at: InstanceIndex) {
+        self.offload.hold(at, 0);
+        self.offload.batches.remove(&at);
+        self.release_held_addresses(1);
+    }
+
     /// Brings an address's first message into memory, since it may have been spilled during the call.
     fn load_first(&mut self, at: InstanceIndex) -> Result<(), BaseError> {
         let Instance { address, mailbox, .. } = self.instances.at(at);

@@ -58,11 +58,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Routes a record that was accepted in the working epoch.
     pub(crate) fn take_in(&mut self, now: Instant, at: usize, publish: &ReceivedPublish) {
-        self.mark_dirty(now);
         self.count("records-in");
+        self.route_or_bury(now, at, publish, Via::Broker);
+    }
+
+    /// Routes a record that has waited in its ingress's backlog, because its key group was damaged.
+    pub(super) fn resume_record(&mut self, now: Instant, at: usize, envelope: &Envelope) {
+        self.route_or_bury(now, at, &publish_of(envelope), Via::Backlog);
+    }
+
+    fn route_or_bury(&mut self, now: Instant, at: usize, publish: &ReceivedPublish, via: Via) {
+        self.mark_dirty(now);
         let config = self.sessions[at].config.clone();
         let routed = match subscription_of(&config, &publish.topic) {
-            Some(subscription) => self.decode_and_route(now, at, subscription, publish),
+            Some(subscription) => self.decode_and_route(now, at, subscription, publish, via),
             None => Err(Reason::new("topic", "no topic of the ingress matches")),
         };
         if let Err(reason) = routed {
@@ -77,6 +86,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         at: usize,
         subscription: &Subscription,
         publish: &ReceivedPublish,
+        via: Via,
     ) -> Result<(), Reason> {
         if publish.retain && subscription.retained == Retained::Ignored {
             self.count("records-retained-ignored");
@@ -92,7 +102,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             record_of(subscription, ingress, publish).map_err(|error| Reason::new(error.kind(), error))?;
         if let (Some((scope, id)), Some(source)) = (message_id, &subscription.message_id) {
             let seen = Key::Seen { id: ingress.as_str(), scope: &scope }.to_vec();
+            let group = self.sessions[at].group;
+            let is_behind_others = via == Via::Broker && 0 < self.sessions[at].backlog.records;
+            if is_behind_others || !self.is_sound(group) {
+                self.hold_record(at, publish);
+                return Ok(());
+            }
             let was_seen = self.was_seen(now, &seen, &id, usize::from(source.remembered));
+            if was_seen.is_err() && !self.is_sound(group) {
+                self.hold_record(at, publish);
+                return Ok(());
+            }
             if was_seen.map_err(|error| Reason::new("storage", error))? {
                 self.count("records-repeated");
                 return Ok(());
@@ -108,6 +128,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         Ok(())
+    }
+
+    /// Stores a record until its message id can be looked up.
+    fn hold_record(&mut self, at: usize, publish: &ReceivedPublish) {
+        let group = self.sessions[at].group;
+        let arrival = self.next_arrival(group);
+        self.arrivals_used.insert(group);
+        self.account.add_dirty(ACCEPTED_BYTES + publish.payload.len());
+        self.push_backlog(at, arrival, &envelope_of(publish));
     }
 
     /// Returns all messages that the targets and routers make of a record, or the first error.
@@ -163,7 +192,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// Wraps an undecoded record for storage as a dead letter.
+/// Where a record comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Via {
+    Broker,
+    Backlog,
+}
+
+/// Wraps an undecoded record for storage as a dead letter or in a backlog.
 fn envelope_of(publish: &ReceivedPublish) -> Envelope {
     let mut headers = Headers::new();
     headers.push("topic", publish.topic.as_bytes());

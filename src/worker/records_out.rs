@@ -34,6 +34,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.arrivals_used.insert(group);
         let (target, envelope) = split(message);
         let Some(at) = self.sessions.iter().position(|owned| owned.address == target) else {
+            // A session in a damaged key group is not opened.
+            if !self.is_sound(group) {
+                self.store_for_session(&target, arrival, &envelope);
+                return true;
+            }
             let reason = Reason::new("no-session", "the module has no session of this name");
             self.bury(now, &target, envelope, reason, 1);
             return false;

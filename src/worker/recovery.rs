@@ -2,6 +2,7 @@
 //!
 //! Stored messages come first, by arrival number, then unsent messages by number, then new input. Recovery
 //! never scans state. Messages and timers that only the base holds are counted, and stay there until needed.
+//! It reads without checks, and skips [damaged key groups](super::damage).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -12,7 +13,7 @@ use embassy_time::Instant;
 use crate::function::OperationOutcome;
 use crate::mqtt::config::SessionConfig;
 use crate::mqtt::session::{MessageId, RecoveredSession, Session, SessionStart};
-use crate::state::key::{Key, Kind, address_of, id_prefix, kind_prefix};
+use crate::state::key::{Key, Kind, address_of, group_of, id_prefix, kind_prefix};
 use crate::state::value::{Envelope, decode_counter, decode_envelope, decode_operation, decode_unsent};
 use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
@@ -21,9 +22,10 @@ use crate::value::message::Message;
 
 use super::announced::Announced;
 use super::channel::join;
+use super::damage::{Peek, unless_damaged};
 use super::epochs::Epochs;
 use super::instances::Status;
-use super::io::SessionIndex;
+use super::io::{SessionIndex, ShellRequest};
 use super::mailbox::Waiting;
 use super::operations::{self, Operation};
 use super::sessions::{OwnedSession, SessionBytes};
@@ -69,7 +71,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.owns(key.group()) {
             return Ok(());
         }
-        let hides = value.is_none() && self.is_in_base(&key, bytes)?;
+        let hides = value.is_none() && unless_damaged(self.is_in_base(&key, bytes))?.unwrap_or(true);
         let replayed = &mut self.replayed;
         match key {
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {
@@ -119,19 +121,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let mut in_base = BTreeMap::new();
         for group in self.groups_behind(&[]) {
-            self.read_counter(group)?;
-            self.scan_envelopes(group, &mut in_base)?;
-            self.delayed.adopt(&self.base, group)?;
-            for kind in [Kind::Unsent, Kind::AsyncOperation] {
-                scan(&self.base, &kind_prefix(group, kind), |key, value| {
-                    self.replayed.pending.entry(key.to_vec()).or_insert_with(|| Some(value.to_vec()));
-                    Some(())
-                })?;
+            if unless_damaged(self.read_pending(group, &mut in_base))?.is_none() {
+                self.prove(group);
             }
-            self.index_dead_letters(group)?;
         }
         self.adopt_envelopes(in_base);
         for (key, value) in std::mem::take(&mut self.replayed.pending) {
+            let value = value.filter(|_| group_of(&key).is_none_or(|group| self.is_sound(group)));
             if value.is_some_and(|value| self.adopt_pending(&key, &value).is_none()) {
                 return Err(BaseError::Damaged { key: key.escape_ascii().to_string() });
             }
@@ -150,6 +146,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.replayed = Replayed::default();
         self.settle(now);
         Ok(())
+    }
+
+    fn read_pending(
+        &mut self,
+        group: KeyGroup,
+        in_base: &mut BTreeMap<Address, InBase>,
+    ) -> Result<(), BaseError> {
+        self.read_counter(group)?;
+        self.scan_envelopes(group, in_base)?;
+        self.delayed.adopt(&Peek(&self.base), group)?;
+        for kind in [Kind::Unsent, Kind::AsyncOperation] {
+            scan(&self.base, &kind_prefix(group, kind), |key, value| {
+                self.replayed.pending.entry(key.to_vec()).or_insert_with(|| Some(value.to_vec()));
+                Some(())
+            })?;
+        }
+        self.index_dead_letters(group)
     }
 
     pub(crate) fn owns(&self, group: KeyGroup) -> bool {
@@ -175,10 +188,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let mut keys = BTreeSet::new();
             for group in self.groups_behind(&[]) {
                 for kind in READ_WHOLE {
-                    scan(&self.base, &kind_prefix(group, kind), |key, _| {
+                    unless_damaged(scan(&self.base, &kind_prefix(group, kind), |key, _| {
                         keys.insert(key.to_vec());
                         Some(())
-                    })?;
+                    }))?;
                 }
             }
             self.replayed.in_base = Some(keys);
@@ -192,7 +205,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Ok(false);
         }
         let mut next = kind_prefix(group, Kind::Token).to_vec();
-        self.base.seek(bytes, &mut |key, _| {
+        self.base.peek(bytes, &mut |key, _| {
             if key < next.as_slice() {
                 next = key.to_vec();
             }
@@ -220,7 +233,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Some(&next) => next,
             None => {
                 let key = Key::Counter { group }.to_vec();
-                if !self.base.get(&key, &mut self.scratch)? {
+                if !Peek(&self.base).get(&key, &mut self.scratch)? {
                     return Ok(());
                 }
                 decode_counter(&self.scratch)
@@ -302,6 +315,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let (true, Some(address)) = (owner == self.config.index, session_address(&config.name)) else {
                 continue;
             };
+            if !self.is_sound(address.key_group()) {
+                self.shell_request(ShellRequest::Reached { session: SessionIndex(index), is_reached: false });
+                continue;
+            }
             let mut recovered = RecoveredSession::default();
             for kind in [Kind::Session, Kind::Progress, Kind::Outbox, Kind::Accepted] {
                 scan(&self.base, &id_prefix(kind, address.id(), None), |key, value| {
@@ -374,14 +391,14 @@ fn replace<K: Ord, V>(map: &mut BTreeMap<K, Option<V>>, key: K, value: Option<V>
     }
 }
 
-/// Visits every key with a prefix. `visit` returns `None` for an entry that it cannot decode.
+/// Peeks at every key with a prefix. `visit` returns `None` for an entry that it cannot decode.
 pub(super) fn scan<B: BaseRead>(
     base: &B,
     prefix: &[u8],
     mut visit: impl FnMut(Key<'_>, &[u8]) -> Option<()>,
 ) -> Result<(), BaseError> {
     let mut damage = Ok(());
-    base.seek(prefix, &mut |bytes, value| {
+    base.peek(prefix, &mut |bytes, value| {
         if !bytes.starts_with(prefix) {
             return ControlFlow::Break(());
         }

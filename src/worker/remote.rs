@@ -338,13 +338,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let batch = self.remote.batch(at);
         batch.is_granted = false;
         let (function, began) = (batch.function.0, batch.began);
-        if let Some(pace) = batch.permit.take() {
-            self.remote.types[function].permits.leave(pace);
-        }
-        while let Some((next, pace)) = self.remote.types[function].permits.released() {
-            self.remote.batch(next).permit = Some(pace);
-            self.requeue(next);
-        }
+        self.return_permit(at);
         let breaker = self.remote.types[function].breaker;
         let url = &mut self.remote.breakers[breaker];
         url.breaker.ended(now, ended, began, jitter);
@@ -355,6 +349,30 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.tell_up(&name, breaker, now - since);
         }
         self.release(now, breaker);
+    }
+
+    fn return_permit(&mut self, at: InstanceIndex) {
+        let batch = self.remote.batch(at);
+        let function = batch.function.0;
+        if let Some(pace) = batch.permit.take() {
+            self.remote.types[function].permits.leave(pace);
+        }
+        while let Some((next, pace)) = self.remote.types[function].permits.released() {
+            self.remote.batch(next).permit = Some(pace);
+            self.requeue(next);
+        }
+    }
+
+    /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
+    pub(super) fn abandon_call(&mut self, now: Instant, at: InstanceIndex) {
+        let Some(batch) = self.remote.batches.get(&at) else { return };
+        if batch.is_granted {
+            self.leave(now, at, Ended::Unused);
+        }
+        self.return_permit(at);
+        self.hand_on_learning(at);
+        self.discard_reply(at);
+        self.remote.batches.remove(&at);
     }
 
     fn tell_up(&mut self, name: &str, breaker: usize, time: Duration) {

@@ -154,7 +154,10 @@ fn a_base_that_a_lying_disk_has_torn_is_reported() {
         let what = format!("cut {} behind event {}, {loss:?}", cut.number, cut.event);
         assert!(output.status.code().is_some() || is_assertion, "{what}: {}\n{text}", output.status);
         assert!(!text.contains("Permission denied"), "{what}: {text}");
-        reported += u32::from(output.status.code() == Some(1) && text.contains("restore"));
+        reported += u32::from(match output.status.code() {
+            Some(1) => text.contains("restore"),
+            code => code == Some(4) && text.contains("storage is damaged"),
+        });
     });
     walked.expect("nothing leaves before it is durable");
     assert!(0 < reported, "no command found a torn base");

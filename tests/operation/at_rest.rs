@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::Command;
 use std::time::Duration;
 
 use crate::support;
@@ -194,35 +194,32 @@ fn a_key_that_storage_changed_is_told_until_accepted() {
 /// In a page of LMDB, four `u16` precede each key: the two halves of the value's size, flags, and the key's
 /// size.
 #[test]
-fn a_page_that_makes_lmdb_fault_is_an_error_with_advice() {
+fn a_page_that_would_make_lmdb_fault_is_damage_and_ends_no_process() {
     let mut node = node_with_base();
     let key = Key::State { id: "kitchen", function_type: "a/f", name: "n", subkey: b"" }.to_vec();
     let file = node.data().join("base/data.mdb");
     let whole = std::fs::read(&file).unwrap();
     let places: Vec<usize> = (0..whole.len()).filter(|&at| whole[at..].starts_with(&key)).collect();
     assert!(!places.is_empty());
-    let assert_advice = |status: ExitStatus, text: &str| {
-        assert_eq!(status.code(), Some(1), "{status}: {text}");
-        assert!(text.contains("base/data.mdb") && text.contains("restore a snapshot"), "{text}");
-    };
     // The value ends behind the file (SIGBUS); the key claims to have several values (SIGSEGV).
     for (before_key, bit) in [(6, 0x80), (4, 0x04)] {
         let mut bytes = whole.clone();
         places.iter().for_each(|&place| bytes[place - before_key] ^= bit);
         std::fs::write(&file, bytes).unwrap();
         let get = ["state", "get", "a/f", "kitchen", "n"];
-        for question in [&get[..], &["state", "list", "a/f"]] {
-            let output = node.command(question);
-            assert_advice(output.status, &String::from_utf8_lossy(&output.stderr));
-        }
-        let before = node.log().len();
-        node.start_with(&[]);
-        support::wait_until("the node ends", support::node::PATIENCE, || {
-            node.command(&get);
-            let ended = node.wait_end(Duration::from_millis(100));
-            ended.inspect(|status| assert_advice(*status, &node.log()[before..])).is_some()
-        });
+        let assert_refused = |node: &Node| {
+            for question in [&get[..], &["state", "list", "a/f"]] {
+                let output = node.command(question);
+                let text = String::from_utf8_lossy(&output.stderr);
+                assert!(output.status.code() == Some(4) && text.contains("storage is damaged"), "{text}");
+            }
+        };
+        assert_refused(&node);
         assert!(String::from_utf8_lossy(&node.command(&["doctor"]).stdout).contains("FAIL  base: damaged"));
+        node.start();
+        assert_refused(&node);
+        assert_eq!(node.status().1, Some(4));
+        node.stop();
     }
 }
 

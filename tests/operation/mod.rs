@@ -2,6 +2,7 @@
 
 mod at_rest;
 mod busy_directory;
+mod damaged_groups;
 mod damaged_snapshots;
 mod page;
 mod refusals;

@@ -129,7 +129,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     listen_to_people(&data, &executor, &ground.paths, stop, &supervisor, reload.as_ref())?;
     let (main, answered) = (Arc::clone(&ground.paths.main), Arc::clone(&orders));
     let answer = move |event| answered.push(Order::Replicated(ReplicatedInput::Store(event)));
-    threads::spawn_store(store, path.clone(), Arc::clone(&main), answer).map_err(no_thread)?;
+    threads::spawn_store(store, Some(&reader), path.clone(), Arc::clone(&main), answer).map_err(no_thread)?;
     let (jobs, notes) = (Arc::clone(&path.jobs), Arc::clone(&ground.notes));
     let notified = supervisor.clone();
     let copied = Arc::clone(&orders);

@@ -503,6 +503,12 @@ impl Shell {
             ShellRequest::Read { session, is_wanted } => self.network.read(session, is_wanted),
             ShellRequest::Close { session, connection } => self.network.close(session, connection),
             ShellRequest::Reached { session, is_reached } => {
+                // A session in a damaged key group makes no attempt to connect.
+                if let Some(attempt @ Attempt::UnderWay) =
+                    self.attempts.as_mut().and_then(|all| all.get_mut(session.0))
+                {
+                    *attempt = Attempt::Failed;
+                }
                 if let Some(member) = &self.config.member {
                     member.orders.push(Order::Session { session, is_reached });
                 }

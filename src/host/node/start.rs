@@ -174,7 +174,10 @@ fn assemble_with(
     let shell = ground.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
     let answer = move |event| answered.push(Event::Store(event));
-    Ok((shell, threads::spawn_store(store, path, main, answer).map_err(no_thread)?))
+    Ok((
+        shell,
+        threads::spawn_store(store, is_served.then_some(&reader), path, main, answer).map_err(no_thread)?,
+    ))
 }
 
 /// The parts of a node that exist before its state is read.
@@ -240,6 +243,7 @@ impl Ground {
         let Self { start, is_served, supervisor, notes, paths, watchdog, compute } = self;
         let Start { application, board, data, reload, metrics, page, kept, compute: options, embedded } =
             start;
+        reader.distrust();
         let placement = Placement::new(usize::from(board.workers));
         let (saved, wall_ms) = (clock_file::read(&data, recovered.identity), proven_wall_ms());
         let of_cluster = member.as_ref().and_then(|joined| joined.clock).map(|clock| clock.now());

@@ -190,22 +190,34 @@ pub enum StoreJob {
     AcceptDegraded {
         answer: smol::channel::Sender<AdminAnswer>,
     },
+    /// A reader or the audit's thread has found damage in the base.
+    Damaged,
     End,
 }
 
-/// Spawns the store thread. `answer` receives the result of each [`StoreJob::Command`].
+/// Spawns the store thread. `answer` receives the result of each [`StoreJob::Command`]. With a reader of the
+/// base, the audit's thread runs as long as the store's.
 pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'static>(
     mut store: Store<D, B>,
+    audited: Option<&LmdbReader>,
     path: StorePath,
     main: Arc<Inbox<Event>>,
     answer: impl Fn(StoreEvent) + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
     let summary = Arc::clone(&path.summary);
-    let publish = move |now| *summary.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
-    let mut damaged = store.status().damaged;
+    let (mut damaged, events) = (store.status().damaged, Arc::clone(&main));
+    let mut publish = move |now: StoreStatus| {
+        if let Some(text) = now.damaged.as_ref().filter(|_| now.damaged != damaged) {
+            events.push(Event::Happened { kind: "base-damaged", text: text.clone() });
+        }
+        damaged.clone_from(&now.damaged);
+        *summary.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+    };
     publish(store.status());
+    let told = Arc::clone(&path.jobs);
+    let patrol = audited.map(|reader| reader.patrol(move || told.push(StoreJob::Damaged))).transpose()?;
     let body = move || {
-        let _guard = AbortOnPanic;
+        let (_guard, _patrol) = (AbortOnPanic, patrol);
         let (mut jobs, mut holds) = (VecDeque::new(), VecDeque::new());
         loop {
             path.jobs.take_waiting(&mut jobs, None);
@@ -214,12 +226,7 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
                 match job {
                     StoreJob::Command(command) => {
                         let event = store.handle(command);
-                        let now = store.status();
-                        if let Some(text) = now.damaged.as_ref().filter(|_| now.damaged != damaged) {
-                            main.push(Event::Happened { kind: "base-damaged", text: text.clone() });
-                        }
-                        damaged.clone_from(&now.damaged);
-                        publish(now);
+                        publish(store.status());
                         let is_fold_over = matches!(event, StoreEvent::Folded { complete: true, .. });
                         answer(event);
                         if is_fold_over {
@@ -251,6 +258,10 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
                         publish(store.status());
                         // The client may have disconnected.
                         let _gone = answer.try_send(AdminAnswer::Reply(reply));
+                    }
+                    StoreJob::Damaged => {
+                        store.audit(0);
+                        publish(store.status());
                     }
                     StoreJob::End => return close(&mut store),
                 }

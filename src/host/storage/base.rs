@@ -4,33 +4,48 @@
 //!   flip on the disk would otherwise be returned as state.
 //! - `meta`: `mark` → CBOR map (0 entry, 1 epoch, 2 view, 3 runtime ms, 4 proven pair, 5 term, 6 members, 7
 //!   later), and `sums` → the sum of each key group ([`audit`](crate::store::audit)). Both end with a
-//!   checksum too.
+//!   checksum too. After damage it also takes the [diverted] changes.
+//!
+//! LMDB trusts its pages, so it follows only those that have been [checked](checks).
 //!
 //! A transaction with puts must leave a part of the map free: deletes also need pages, and they are the only
 //! way to make room in a full base.
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use rustix::fs::{StatVfs, statvfs};
 
+use self::checks::Checks;
 use self::guard::Guard;
+use self::mark::MarkOnDisk;
+use self::pages::{Keys, Pages, Source};
+pub use self::patrol::Patrol;
 use self::upgrade::{Progress, remember_first_version};
 pub use self::upgrade::{is_of_first_version, under_way};
 use super::files::{allocate, create_directory, private, sync_directory};
 use crate::host::process::failpoint::{self, Point};
+use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors::thread_bytes_written;
-use crate::state::epoch::{Epoch, TimeStamp};
+use crate::limits::KEY_GROUPS;
 use crate::state::value::encode;
-use crate::store::audit::{Audit, seal, show, unseal};
-use crate::store::{Base, BaseError, BaseRead, Mark};
+use crate::store::audit::{Audit, bounds_of, group_in, seal, unseal};
+use crate::store::{Base, BaseError, Mark};
+use crate::value::key_group::KeyGroup;
 
+mod checks;
+mod diverted;
 mod guard;
+mod mark;
+mod pages;
+mod patrol;
+mod read;
 mod upgrade;
 
 /// Map sizes are multiples of this many bytes: the largest page size of any board.
@@ -43,6 +58,10 @@ pub struct LmdbBase {
     audit: Audit,
     /// Whether `audit` has the sums. A read-only base of format 1 computes them on demand.
     has_sums: bool,
+    /// The number of the key group that the audit checks next.
+    audit_next: u16,
+    /// Bytes that the audit has read beyond what it was asked to, because it checks whole groups.
+    audit_ahead: usize,
     buffer: Vec<u8>,
     bytes_written: u64,
 }
@@ -64,6 +83,12 @@ struct Shared {
     values: Values,
     meta: Values,
     held: Mutex<Weak<Moment>>,
+    pages: Pages,
+    checks: Checks,
+    /// Whether `meta` may have [diverted] changes.
+    is_frozen: AtomicBool,
+    /// Asks the audit's thread for a pass over all key groups.
+    passes: Inbox<()>,
 }
 
 /// A long read transaction. The writer ends it if the base becomes full.
@@ -142,13 +167,30 @@ impl LmdbBase {
     }
 
     fn new(env: Env<WithoutTls>) -> Result<(Self, LmdbReader), BaseError> {
+        let pages = checked_pages(&env)?;
         let (values, meta) = open_databases(&env).map_err(base_error)?;
-        let shared = Arc::new(Shared { env, values, meta, held: Mutex::default() });
+        let (held, is_frozen, passes) = Default::default();
+        let shared =
+            Arc::new(Shared { env, values, meta, held, pages, checks: Checks::new(), is_frozen, passes });
+        if shared.look_for_frozen(&*shared.env.read_txn().map_err(base_error)?).map_err(base_error)? {
+            shared.checks.note_structure("it has not been repaired since damage was found".to_owned());
+        }
         let audit = stored_sums(&shared, &*shared.env.read_txn().map_err(base_error)?)?;
         let reader = LmdbReader { shared: Arc::clone(&shared), moment: None };
         let has_sums = audit.is_some();
         let audit = audit.unwrap_or_default();
-        Ok((Self { shared, audit, has_sums, buffer: Vec::new(), bytes_written: 0 }, reader))
+        Ok((
+            Self {
+                shared,
+                audit,
+                has_sums,
+                audit_next: 0,
+                audit_ahead: 0,
+                buffer: Vec::new(),
+                bytes_written: 0,
+            },
+            reader,
+        ))
     }
 
     /// Upgrades format 1 to format 2 by adding the sums in one transaction. After a crash the base has either
@@ -186,11 +228,19 @@ impl LmdbBase {
         let mut audit = self.audit.clone();
         let mut has_puts = false;
         let mut changes = changes.inspect(|(_, value)| has_puts |= value.is_some());
-        self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(base_error)?;
+        self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(|error| {
+            if is_damage(&error) {
+                // The next fold is diverted, and the audit looks for the key groups.
+                shared.checks.note_structure(format!("a fold has met a damaged page: {error}"));
+                shared.passes.push(());
+            }
+            base_error(error)
+        })?;
         if has_puts {
             let map_bytes = shared.env.info().map_size;
-            let of_values = shared.values.stat(&transaction).map_err(base_error)?;
-            if map_bytes - (map_bytes / 16).min(FREE_FOR_DELETES_BYTES_MAX) < of_values.non_free_page_size() {
+            let used = |of: &Values| of.stat(&transaction).map(|stat| stat.non_free_page_size());
+            let used = used(&shared.values).map_err(base_error)? + used(&shared.meta).map_err(base_error)?;
+            if map_bytes - (map_bytes / 16).min(FREE_FOR_DELETES_BYTES_MAX) < used {
                 return Err(full());
             }
         }
@@ -215,22 +265,35 @@ impl LmdbBase {
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
         mark: Option<&Mark>,
     ) -> heed::Result<()> {
-        let Shared { values, meta, .. } = &*self.shared;
+        let values = self.shared.values;
+        let is_damaged = !self.shared.checks.damage().is_empty();
         for (key, value) in changes {
+            if let Some(value) = value {
+                sealed(&mut self.buffer, key, |buffer| buffer.extend_from_slice(value));
+            }
+            let new = value.map(|_| &self.buffer[..]);
+            if is_damaged {
+                self.shared.divert(transaction, audit, key, new)?;
+                continue;
+            }
             let old = values.get(transaction, key)?;
-            match value {
-                Some(value) => {
-                    sealed(&mut self.buffer, key, |buffer| buffer.extend_from_slice(value));
-                    audit.change(key, old, Some(&self.buffer));
-                    values.put(transaction, key, &self.buffer)?;
-                }
-                None if old.is_some() => {
-                    audit.change(key, old, None);
-                    values.delete(transaction, key)?;
-                }
+            audit.change(key, old, new);
+            match new {
+                Some(new) => values.put(transaction, key, new)?,
+                None if old.is_some() => values.delete(transaction, key).map(drop)?,
                 None => {}
             }
         }
+        self.write_meta(transaction, audit, mark)
+    }
+
+    fn write_meta(
+        &mut self,
+        transaction: &mut RwTxn<'_>,
+        audit: &Audit,
+        mark: Option<&Mark>,
+    ) -> heed::Result<()> {
+        let meta = self.shared.meta;
         if let Some(mark) = mark {
             let mark = MarkOnDisk::from(mark);
             sealed(&mut self.buffer, MARK, |buffer| encode(&mark, buffer));
@@ -245,6 +308,19 @@ fn sealed(buffer: &mut Vec<u8>, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
     buffer.clear();
     value(buffer);
     seal(key, buffer);
+}
+
+/// Opens the file for checks, after it has checked the pages that LMDB reads to open the databases.
+fn checked_pages(env: &Env<WithoutTls>) -> Result<Pages, BaseError> {
+    let page_bytes = usize::try_from(env.unnamed_database_stat().page_size).unwrap_or(MAP_ALIGNMENT);
+    let pages = Pages::open(env.path().join(DATA), page_bytes)
+        .map_err(|error| BaseError::Failed(error.to_string()))?;
+    let checked = pages.roots(env.read_txn().map_err(base_error)?.id()).and_then(|roots| {
+        pages
+            .walk(Source::Cache, &roots)
+            .entries(roots.meta, Keys::default(), &mut |_, _| ControlFlow::Continue(()))
+    });
+    checked.map(|()| pages).map_err(|why| BaseError::Failed(format!("{why}; {}", guard::ADVICE)))
 }
 
 /// Reads the sums; `None` in a base of format 1.
@@ -379,6 +455,8 @@ impl Base for LmdbBase {
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
         mark: Option<&Mark>,
     ) -> Result<(), BaseError> {
+        let refusal = |why| BaseError::Failed(format!("{why}; a write could destroy data"));
+        self.shared.survey(usize::MAX).map_err(refusal)?;
         let applied = self.transact(changes, mark);
         if matches!(applied, Err(BaseError::Full(_)))
             && let Some(moment) = self.shared.held().upgrade()
@@ -390,10 +468,20 @@ impl Base for LmdbBase {
 
     fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
         let _guard = Guard::enter();
-        let transaction = self.shared.env.read_txn().map_err(base_error)?;
-        let found =
-            self.shared.values.get_greater_than_or_equal_to(&transaction, from).map_err(base_error)?;
-        Ok(found.map(|(key, _)| key.to_vec()))
+        let (shared, mut found) = (&self.shared, None);
+        let mut take =
+            |key: &[u8], _: &[u8]| ControlFlow::Break(()).map_break(|()| found = Some(key.to_vec()));
+        let sought = if shared.checks.is_all_sound() {
+            shared.seek_stored(&*shared.env.read_txn().map_err(base_error)?, from, &mut take)
+        } else {
+            // What a damaged group lacks now, a repair may find.
+            shared.checks.refuse_damaged(group_in(from))?;
+            let (_, until) = bounds_of(group_in(from));
+            let walked = shared.walk_entries(Keys { from, until: until.as_deref() }, &mut take);
+            found = found.or(until);
+            walked
+        };
+        sought.map(|()| found).map_err(BaseError::Failed)
     }
 
     fn mark(&self) -> Result<Option<Mark>, BaseError> {
@@ -404,11 +492,21 @@ impl Base for LmdbBase {
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError> {
         let _guard = Guard::enter();
         self.add_up(&mut |_, _| ())?;
-        let transaction = self.shared.env.read_txn().map_err(base_error)?;
-        let from = self.audit.from();
-        let range = (Bound::Included(&from[..]), Bound::Unbounded);
-        let entries = self.shared.values.range(&transaction, &range).map_err(base_error)?;
-        Ok(self.audit.read_on(bytes_max, entries.map(|entry| entry.map_err(base_error))))
+        for _ in KeyGroup::all() {
+            let Some(group) = KeyGroup::from_number(self.audit_next).filter(|_| self.audit_ahead < bytes_max)
+            else {
+                break;
+            };
+            self.audit_ahead = self.audit_ahead.saturating_add(self.shared.check(group, Source::Cache));
+            self.audit_next = (self.audit_next + 1) % KEY_GROUPS;
+        }
+        self.audit_ahead = self.audit_ahead.saturating_sub(bytes_max);
+        let _recorded = self.shared.survey(bytes_max.min(1));
+        Ok(self.shared.checks.damage().lines())
+    }
+
+    fn prepare(&mut self, bytes_max: usize) -> bool {
+        self.shared.survey(bytes_max) != Ok(false)
     }
 
     fn bytes_written(&self) -> u64 {
@@ -424,6 +522,7 @@ impl Base for LmdbBase {
         let shared = Arc::clone(&self.shared);
         let mut transaction = shared.env.write_txn().map_err(base_error)?;
         let mut audit = Audit::default();
+        shared.thaw(&mut transaction).map_err(base_error)?;
         let mut entries = shared.values.iter_mut(&mut transaction).map_err(base_error)?;
         while let Some(entry) = entries.next() {
             let (key, stored) = entry.map_err(base_error)?;
@@ -439,8 +538,8 @@ impl Base for LmdbBase {
             }
         }
         drop(entries);
-        self.write(&mut transaction, &mut audit, &mut std::iter::empty(), None).map_err(base_error)?;
-        self.commit(transaction, audit)
+        self.write_meta(&mut transaction, &audit, None).map_err(base_error)?;
+        self.commit(transaction, audit).inspect(|()| shared.checks.forget())
     }
 }
 
@@ -512,37 +611,6 @@ pub(in crate::host) fn decode_mark(bytes: &[u8]) -> Option<Mark> {
     minicbor::decode::<MarkOnDisk>(bytes).ok().map(Mark::from)
 }
 
-impl BaseRead for LmdbReader {
-    fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
-        let _guard = Guard::enter();
-        value.clear();
-        let transaction = self.shared.env.read_txn().map_err(base_error)?;
-        let stored = self.shared.values.get(&transaction, key).map_err(base_error)?;
-        let Some(stored) = stored else { return Ok(false) };
-        value.extend_from_slice(unseal(key, stored)?);
-        Ok(true)
-    }
-
-    fn seek(
-        &self,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), BaseError> {
-        // LMDB takes no empty key; every key is at least as great as one zero byte.
-        let from = if from.is_empty() { &[0][..] } else { from };
-        let range = (Bound::Included(from), Bound::Unbounded);
-        self.read(|transaction| {
-            for item in self.shared.values.range(transaction, &range).map_err(base_error)? {
-                let (key, stored) = item.map_err(base_error)?;
-                if let ControlFlow::Break(outcome) = show(key, stored, visit) {
-                    return outcome;
-                }
-            }
-            Ok(())
-        })
-    }
-}
-
 fn damaged(key: &[u8]) -> BaseError {
     BaseError::Damaged { key: key.escape_ascii().to_string() }
 }
@@ -564,70 +632,22 @@ fn commit_error(error: heed::Error, directory: &Path) -> BaseError {
     }
 }
 
+fn is_damage(error: &heed::Error) -> bool {
+    use MdbError::{BadTxn, Corrupted, CursorFull, PageNotFound};
+    matches!(error, heed::Error::Mdb(Corrupted | PageNotFound | CursorFull | BadTxn))
+}
+
 fn base_error(error: heed::Error) -> BaseError {
     let text = error.to_string();
     match error {
         heed::Error::Mdb(MdbError::MapFull) => full(),
-        heed::Error::Mdb(
-            MdbError::Corrupted | MdbError::PageNotFound | MdbError::CursorFull | MdbError::BadTxn,
-        ) => BaseError::Failed(format!("{text}; {}", guard::ADVICE)),
+        _ if is_damage(&error) => BaseError::Failed(format!("{text}; {}", guard::ADVICE)),
         heed::Error::Io(error)
             if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
         {
             BaseError::Full(text)
         }
         _ => BaseError::Failed(text),
-    }
-}
-
-#[derive(minicbor::Encode, minicbor::Decode)]
-#[cbor(map)]
-struct MarkOnDisk {
-    #[n(0)]
-    entry: u64,
-    #[n(1)]
-    epoch: u64,
-    #[n(2)]
-    view: u64,
-    #[n(3)]
-    runtime_ms: u64,
-    #[n(4)]
-    proven: Option<(u64, u64)>,
-    /// Present, like `members`, only if the log was shared.
-    #[n(5)]
-    term: Option<u64>,
-    #[cbor(n(6), with = "minicbor::bytes", skip_if = "Vec::is_empty")]
-    members: Vec<u8>,
-    #[n(7)]
-    later: Option<u64>,
-}
-
-impl From<&Mark> for MarkOnDisk {
-    fn from(mark: &Mark) -> Self {
-        Self {
-            entry: mark.entry,
-            epoch: mark.epoch.0,
-            view: mark.view,
-            runtime_ms: mark.time.runtime_ms,
-            proven: mark.time.proven,
-            term: (mark.term != 0).then_some(mark.term),
-            members: mark.members.to_vec(),
-            later: mark.later,
-        }
-    }
-}
-
-impl From<MarkOnDisk> for Mark {
-    fn from(mark: MarkOnDisk) -> Self {
-        Self {
-            entry: mark.entry,
-            epoch: Epoch(mark.epoch),
-            view: mark.view,
-            time: TimeStamp { runtime_ms: mark.runtime_ms, proven: mark.proven },
-            term: mark.term.unwrap_or_default(),
-            members: mark.members.into(),
-            later: mark.later,
-        }
     }
 }
 
@@ -656,5 +676,7 @@ const FULL_DISK_FREE_BYTES: u64 = 1024 * 1024;
 /// Concurrent read transactions at most: one per worker, and a few for the command line.
 const READERS_MAX: u32 = 126;
 
+#[cfg(test)]
+mod damage_tests;
 #[cfg(test)]
 mod tests;

@@ -172,7 +172,7 @@ fn a_flipped_bit_in_a_value_is_an_error() {
     flip(directory.path(), value);
     let (_base, reader) = LmdbBase::open(directory.path(), 256 * 1024).unwrap();
     let result = reader.get(b"k", &mut Vec::new());
-    assert!(matches!(result, Err(BaseError::Damaged { .. })), "{result:?}");
+    assert!(matches!(result, Err(BaseError::GroupDamaged { .. })), "{result:?}");
 }
 
 /// A base with a thousand states.
@@ -190,15 +190,18 @@ fn a_flipped_bit_in_a_key_is_told_and_can_be_taken_out() {
     drop(filled(directory.path()));
     flip(directory.path(), b"id-0500");
     let (mut base, reader) = LmdbBase::open(directory.path(), 16 << 20).unwrap();
-    assert!(!reader.get(&key("id-0500").to_vec(), &mut Vec::new()).unwrap(), "a lookup cannot notice it");
-    let stop = |key: &[u8], _: &[u8]| match key.windows(7).any(|part| part == b"hd-0500") {
+    reader.get(&key("id-0500").to_vec(), &mut Vec::new()).unwrap_err();
+    let stop = |seen: &[u8], _: &[u8]| match seen[..2] == key("id-0500").to_vec()[..2] {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
     };
     reader.seek(&[], &mut { stop }).expect("a seek may stop at the damage");
     reader.seek(&[], &mut |_, _| ControlFlow::Continue(())).unwrap_err();
     let told = base.audit(usize::MAX).unwrap();
-    assert!(told.len() == 1 && told[0].contains("hd-0500"), "{told:?}");
+    assert!(
+        told.len() == 1 && told[0].starts_with(&format!("key group {}:", key("id-0500").group().number())),
+        "{told:?}"
+    );
     base.take_out_damaged().unwrap();
     assert_eq!(base.audit(usize::MAX).unwrap(), Vec::<String>::new());
     let mut keys = 0;

@@ -245,7 +245,8 @@ fn a_key_that_changes_in_the_base_is_told_until_accepted() {
         fold_whole(&mut store);
         assert_eq!(store.status().damaged, None);
         let key = base.rot(number).unwrap();
-        assert!(!base.get(&key, &mut Vec::new()).unwrap(), "a lookup cannot notice it");
+        base.reopen();
+        assert!(base.get(&key, &mut Vec::new()).is_err(), "a lookup is refused");
         assert!(append(&mut store, vec![frame(31)]));
         fold_whole(&mut store);
         fold_whole(&mut store);

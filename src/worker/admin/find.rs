@@ -18,6 +18,7 @@ use crate::state::value::{decode_state, encode_state};
 use crate::store::BaseRead;
 use crate::value::Builtin;
 use crate::value::key_group::KeyGroup;
+use crate::worker::damage::unless_damaged;
 use crate::worker::instances::Instance;
 use crate::worker::overlay::seek_with_newer;
 use crate::worker::{Behind, Notes, Worker};
@@ -307,7 +308,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                         Go::Home => ControlFlow::Break(()),
                     }
                 });
-                sought.map_err(|error| error.to_string())?;
+                if unless_damaged(sought).map_err(|error| error.to_string())?.is_none() {
+                    break;
+                }
                 damage?;
                 if ended.is_some() {
                     return Ok(ended);

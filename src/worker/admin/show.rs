@@ -173,6 +173,7 @@ fn common_reason(reason: &str, id: &str) -> String {
 /// Describes why an id's messages wait or have failed. `letters` is its number of dead letters.
 pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Option<String> {
     let status = instance.and_then(|instance| match instance.status {
+        Status::Damaged => Some("waits for the repair of damaged storage"),
         _ if 0 < instance.failures => Some("fails"),
         Status::Unbound => Some("has no function"),
         Status::WaitingForMemory => Some("waits for memory"),

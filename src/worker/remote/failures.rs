@@ -85,6 +85,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// The messages caused the failure. A batch is split into single messages; a single message is retried,
     /// and finally becomes a dead letter.
     pub(super) fn blame(&mut self, now: Instant, at: InstanceIndex, failure: &Failure) {
+        if self.waits_for_repair(now, at) {
+            return;
+        }
         let (reason, attempts_min) = match failure {
             // The endpoint may have restarted, so the message gets a retry regardless of `attempts`.
             Failure::Broken(reason) => (reason, 2),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::bench::*;
 use crate::mqtt::config::Qos;
 use crate::mqtt::record::MqttRecord;
+use crate::sim::disk::SimDisk;
 use crate::state::key::Key;
 use crate::worker::WorkerLimits;
 
@@ -91,18 +92,21 @@ fn a_removed_egress_keeps_its_backlog() {
 }
 
 #[test]
-fn a_damaged_record_is_reported_and_skipped() {
+fn a_damaged_record_stops_its_backlog_and_none_is_deleted() {
     let mut bench = bench(1, u64::MAX);
     publish(&mut bench, 300, "");
     bench.fold();
     // With more memory, the outbox has room for all of them.
     bench.limits.memory_bytes *= 100;
     bench.restart(1);
+    let whole = bench.base.copied(&SimDisk::default());
     bench.damage(|key| matches!(key, Key::Mailbox { arrival: 250, .. }));
     bench.live();
-    bench.fold();
-    assert_eq!((waiting(&mut bench), bench.told("backlog-damaged").len()), (299, 1));
-    assert_eq!(bench.stored(|key| matches!(key, Key::Mailbox { .. })), 0);
+    assert!(bench.status(0).stopped.is_some_and(|stopped| 50 < stopped.messages));
+    bench.base.read_as(&whole, |_| true);
+    bench.restart(1);
+    bench.live();
+    assert_eq!((waiting(&mut bench), bench.status(0).stopped), (300, None));
 }
 
 #[test]

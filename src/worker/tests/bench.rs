@@ -46,7 +46,7 @@ pub(super) struct Bench {
     pub(super) fold_wanted: bool,
     application: Arc<Application>,
     pub(super) limits: WorkerLimits,
-    base: SimBase,
+    pub(super) base: SimBase,
     log: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     channels: BTreeMap<(usize, usize), VecDeque<ChannelItem>>,
     sections: Vec<Option<Vec<u8>>>,
@@ -119,6 +119,7 @@ impl Bench {
         self.operations.clear();
         self.over_http.clear();
         self.fold_wanted = false;
+        self.base.reopen();
         self.start(workers);
     }
 

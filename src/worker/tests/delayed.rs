@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::bench::*;
 use crate::state::key::Key;
+use crate::value::key_group::KeyGroup;
 use crate::worker::WorkerLimits;
 
 /// `test/*` runs each line of its text: `after <ms> <token or -> <text>`, `cancel <token>` or `fail`. It
@@ -269,10 +270,11 @@ fn a_token_finds_its_message_in_the_base() {
 }
 
 #[test]
-fn a_damaged_timer_is_reported_and_blocks_no_other() {
+fn a_damaged_timer_blocks_none_of_another_key_group() {
     let ear = Ear::default();
     let mut bench = bench(&ear, 1);
     bench.send(&address("test/a", "x"), "after 10 - first\nafter 10 - second\nafter 10 - third");
+    bench.send(&address("test/a", "y"), "after 20 - other");
     bench.settle();
     bench.commit();
     bench.fold();
@@ -281,8 +283,8 @@ fn a_damaged_timer_is_reported_and_blocks_no_other() {
     bench.damage(|key| matches!(key, Key::Delayed { number, .. } if *number == 3));
     bench.pass_time(Duration::from_secs(1));
     bench.settle();
-    assert_eq!(ear.take(), ["x first", "x third"]);
-    assert_eq!((bench.told("timer-damaged").len(), bench.status(0).messages_delayed), (1, 0));
+    assert_eq!(ear.take(), ["y other"]);
+    assert_eq!(bench.status(0).stopped.unwrap().groups, [KeyGroup::of("x").number()]);
 }
 
 /// The expected timers: due time, id, token and text.

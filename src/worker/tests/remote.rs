@@ -465,3 +465,28 @@ fn a_new_version_that_declares_another_state_is_asked_again_and_gets_it() {
     assert_eq!(bench.end_call(|body| new.answer(body)).state.len(), 2, "what one address learnt all know");
     assert_eq!(count(&mut bench, "x"), long(2));
 }
+
+#[test]
+fn an_address_whose_state_is_damaged_makes_no_call_and_holds_up_no_other() {
+    let (mut bench, mut endpoint) = (bench(&Ear::default(), 1), endpoint());
+    let ids = ["a", "b", "c", "d", "e", "f"];
+    let mut send_to_all = |bench: &mut Bench| {
+        ids.iter().for_each(|id| bench.send(&address("remote/a", id), "add"));
+        bench.settle();
+        answer_all(bench, &mut endpoint);
+        bench.live();
+    };
+    send_to_all(&mut bench);
+    bench.fold();
+    bench.restart(1);
+    // The groups pass their checks, so the damage is met while a request is built.
+    ids.iter().for_each(|id| bench.send(&address("test/ear", id), "check"));
+    bench.damage(|key| matches!(key, crate::state::key::Key::State { id: "a" | "b" | "c", .. }));
+    send_to_all(&mut bench);
+    assert_eq!(["d", "e", "f"].map(|id| count(&mut bench, id)), [2, 2, 2].map(long));
+    let status = bench.status(0);
+    assert_eq!(
+        (status.stopped.unwrap().messages, status.dead_letters, status.endpoints[0].in_flight),
+        (3, 0, 0)
+    );
+}

@@ -20,7 +20,7 @@ use smol::Timer;
 
 use super::watch::{Watched, Watcher};
 use super::{CLIENT_TIME_MAX, Shared, unexpected};
-use crate::admin::{AdminReply, AdminRequest, AdminValue, StateFilter};
+use crate::admin::{AdminReply, AdminRequest, AdminValue, Lacks, StateFilter};
 use crate::http::Whole;
 use crate::http::server::request::Refusal;
 use crate::limits::VALUE_BYTES_MAX;
@@ -138,6 +138,7 @@ impl Shared {
     /// Answers one admin request. A search continues until it finds a match or times out. An id that equals
     /// the search text is looked up directly, so it is found however many ids there are.
     async fn answered(&self, mut question: AdminRequest) -> Result<Value, Refusal> {
+        let mut lacks = Lacks::default();
         let exact = match &question {
             AdminRequest::IdList { ids, after: None, entries_max } if ids.text.is_some() => {
                 let ids = StateFilter {
@@ -145,13 +146,15 @@ impl Shared {
                     id: ids.text.clone(),
                     ..StateFilter::default()
                 };
-                self.ask(AdminRequest::IdList { ids, after: None, entries_max: *entries_max }).await?
+                let exact = AdminRequest::IdList { ids, after: None, entries_max: *entries_max };
+                // The search below meets the same error, or says which key groups it leaves out.
+                self.ask(exact).await.unwrap_or(AdminReply::Done { count: 0 })
             }
             _ => AdminReply::Done { count: 0 },
         };
         let until = Instant::now() + SEARCH_TIME_MAX;
         loop {
-            let mut reply = self.ask(question.clone()).await?;
+            let mut reply = self.ask_for_part(question.clone(), &mut lacks).await?;
             match (&mut question, &mut reply) {
                 (AdminRequest::IdList { after, .. }, AdminReply::Ids { ids, next: Some(next) })
                     if ids.is_empty() && Instant::now() < until =>
@@ -165,7 +168,8 @@ impl Shared {
                         ids.retain(|found| exact.iter().all(|exact| exact.key != found.key));
                         ids.splice(0..0, exact);
                     }
-                    return self.told(&question, std::mem::replace(reply, AdminReply::Done { count: 0 }));
+                    let reply = std::mem::replace(reply, AdminReply::Done { count: 0 });
+                    return Ok(with_lacks(self.told(&question, reply)?, &lacks));
                 }
             }
         }
@@ -180,10 +184,10 @@ impl Shared {
     }
 
     /// Returns an id's first timers. The node scans a limited number per request, so this may take several.
-    async fn timers(&self, function_type: &str, id: &str) -> Result<AdminReply, Refusal> {
+    async fn timers(&self, function_type: &str, id: &str, lacks: &mut Lacks) -> Result<AdminReply, Refusal> {
         let mut after = None;
         for _ in 1..TIMER_QUESTIONS_MAX {
-            let reply = self.ask(timers_of(function_type, id, after)).await?;
+            let reply = self.ask_for_part(timers_of(function_type, id, after), lacks).await?;
             match reply {
                 AdminReply::Timers { timers, next: Some(next), .. } if timers.is_empty() => {
                     after = Some(next)
@@ -191,7 +195,7 @@ impl Shared {
                 reply => return Ok(reply),
             }
         }
-        self.ask(timers_of(function_type, id, after)).await
+        self.ask_for_part(timers_of(function_type, id, after), lacks).await
     }
 
     /// Returns the state, timers and waiting messages of one id.
@@ -203,19 +207,31 @@ impl Shared {
         };
         let list = AdminRequest::StateList { states, after: None, entries_max: ENTRIES_MAX };
         let why = AdminRequest::Why { function_type: Some(function_type.clone()), id: Some(id.clone()) };
-        let timers = self.timers(&function_type, &id).await?;
+        // A timer is stored in the key group of its sender.
+        let mut lacks = Lacks::default();
+        let timers = self.timers(&function_type, &id, &mut lacks).await?;
         match (self.ask(list).await?, self.ask(why).await?, timers) {
             (
                 AdminReply::State { entries, next },
                 AdminReply::Why(calls),
                 AdminReply::Timers { timers, .. },
-            ) => Ok(answers::id([&function_type, &id], (&entries, next), &calls, &timers, self.time())),
+            ) => Ok(with_lacks(
+                answers::id([&function_type, &id], (&entries, next), &calls, &timers, self.time()),
+                &lacks,
+            )),
             (AdminReply::Error { text }, ..)
             | (_, AdminReply::Error { text }, _)
             | (.., AdminReply::Error { text }) => Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
             _ => Err(unexpected()),
         }
     }
+}
+
+fn with_lacks(mut answer: Value, lacks: &Lacks) -> Value {
+    if let Some(text) = lacks.text() {
+        answer["lacks"] = text.into();
+    }
+    answer
 }
 
 fn timers_of(function_type: &str, id: &str, after: Option<String>) -> AdminRequest {

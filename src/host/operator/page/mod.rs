@@ -30,7 +30,7 @@ use serde_json::Value;
 use smol::channel::Receiver;
 use smol::{Async, LocalExecutor, Timer};
 
-use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status};
+use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, Status};
 use crate::host::connections::clients::{serve_clients, turn_away};
 use crate::host::connections::http::{Counters, READ_BYTES, Scratch, Socket};
 use crate::host::connections::serve::Timers;
@@ -192,9 +192,17 @@ async fn sample(shared: Rc<Shared>, stirred: Receiver<()>) {
 }
 
 impl Shared {
+    /// Refuses a reply that leaves out damaged data.
     async fn ask(&self, question: AdminRequest) -> Result<AdminReply, Refusal> {
+        let mut lacks = Lacks::default();
+        let reply = self.ask_for_part(question, &mut lacks).await?;
+        if lacks.text().is_some() { Err(damaged(&lacks)) } else { Ok(reply) }
+    }
+
+    /// Returns what damage has spared.
+    async fn ask_for_part(&self, question: AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Refusal> {
         match self.request(question).await? {
-            AdminAnswer::Reply(reply) => Ok(reply),
+            AdminAnswer::Reply(reply) => lacks.take(reply).ok_or_else(|| damaged(lacks)),
             AdminAnswer::Status(_) => Err(unexpected()),
         }
     }
@@ -241,6 +249,10 @@ impl Shared {
     fn time(&self) -> crate::web::Clock {
         crate::web::Clock { runtime_ms: self.clock.now().as_millis(), wall_ms: clock::wall_ms() }
     }
+}
+
+fn damaged(lacks: &Lacks) -> Refusal {
+    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, lacks.text().unwrap_or_default())
 }
 
 fn unexpected() -> Refusal {

@@ -1,8 +1,8 @@
 //! Turns a memory fault inside LMDB into an error message and exit code 1.
 //!
 //! LMDB trusts the offsets, sizes and flags in its pages, and the checksums cover only keys and values. So a
-//! torn page or one flipped bit can raise SIGSEGV. A sector that storage cannot read raises SIGBUS. The
-//! process cannot continue after either, but it can say why it ends.
+//! page that breaks after its [check](super::checks) can raise SIGSEGV, and a sector that becomes unreadable
+//! SIGBUS. The process cannot continue after either, but it can say why it ends. The next start checks again.
 //!
 //! The base is blamed if any thread is using it. Elsewhere, safe code faults only by a stack overflow, and
 //! the handler of std reports that first.

@@ -6,10 +6,10 @@
 //! | while LMDB writes pages that nothing points to yet | format 1, and some of those pages | begins again |
 //! | after the write of the page that points to them | format 2 | has nothing to do |
 
-use std::ops::ControlFlow;
 use std::path::PathBuf;
 
 use super::*;
+use crate::store::BaseRead;
 
 const MAP_BYTES: usize = 1 << 20;
 const PAGE_BYTES: usize = 4096;
@@ -119,7 +119,7 @@ fn a_base_of_format_1_without_room_opens_and_gets_its_sums_later() {
     let (_, meta) = open_databases(&env).unwrap();
     for filler in 0_u32.. {
         let mut transaction = env.write_txn().unwrap();
-        let put = meta.put(&mut transaction, &filler.to_be_bytes(), &[0; 128 * 8 + 4]);
+        let put = meta.put(&mut transaction, &(!filler).to_be_bytes(), &[0; 128 * 8 + 4]);
         if put.and_then(|()| transaction.commit()).is_err() {
             break;
         }

@@ -152,6 +152,46 @@ fn a_zeroed_page_costs_only_its_own_entries() {
 }
 
 #[test]
+fn what_was_folded_after_the_damage_is_kept() {
+    let (mut history, mut random) = (History::of(3, false), fastrand::Rng::with_seed(7));
+    let (path, mut file) = (history.directory.path().join("data.mdb"), history.file());
+    let (victim, _) = history.model.iter().nth(100).unwrap();
+    for page in pages_of(&history.file()) {
+        let field = |at: usize| {
+            usize::from(u16::from_ne_bytes([0, 1].map(|byte| file[page.start + WORD + at + byte])))
+        };
+        // The free space of any page may hold remains of others.
+        let nodes = file.get(page.start + field(6)..page.end).filter(|_| field(2) == 2).unwrap_or_default();
+        if nodes.windows(victim.len()).any(|bytes| bytes == victim) {
+            file[page].fill(0);
+        }
+    }
+    std::fs::write(&path, file).unwrap();
+    let (base, _) = LmdbBase::open(history.directory.path(), 16 << 20).unwrap();
+    let mut store = Store::open(history.disk.clone(), base, LIMITS, 9, &mut |_, _| ()).unwrap().0;
+    for round in 10..14 {
+        let records = (200..500).map(|id| history.change(id, round, &mut random)).collect();
+        store.handle(StoreCommand::Append(vec![LogEntry::SessionEntries { records }]));
+        while !store.is_folded(store.synced()) {
+            assert!(matches!(store.handle(StoreCommand::Fold), StoreEvent::Folded { .. }));
+        }
+    }
+    assert!(store.status().damaged.is_some());
+    drop(store);
+    let file = std::fs::read(&path).unwrap();
+    let repaired = history.repair(&file).unwrap();
+    assert!(repaired.doubtful.len() < 30 && repaired.wrong < 50, "{repaired:?}");
+    // A second fault is listed too, wherever it is.
+    for page in pages_of(&file).step_by(3) {
+        let mut file = file.clone();
+        file[page].fill(0);
+        history.repair(&file).unwrap();
+    }
+}
+
+const WORD: usize = size_of::<usize>();
+
+#[test]
 fn a_zeroed_first_sector_costs_few_entries() {
     let history = History::of(3, true);
     for page in pages_of(&history.file()) {

@@ -1,0 +1,20 @@
+//! Judges what waits because key groups of the base are damaged.
+
+use super::Need;
+use crate::admin::Status;
+use crate::value::key_group::named;
+
+pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
+    let stopped = || status.workers.iter().filter_map(|worker| worker.stopped.as_ref());
+    let groups: Vec<u16> = stopped().flat_map(|stopped| stopped.groups.iter().copied()).collect();
+    let messages: u64 = stopped().map(|stopped| stopped.messages).sum();
+    let mut text =
+        format!("Damage stops the ids in {}; messages that wait for them: {messages}", named(&groups));
+    for session in stopped().flat_map(|stopped| &stopped.sessions) {
+        text += &format!("; {session} does not connect to its broker");
+    }
+    let advice = "All other ids keep running. The messages are delivered after the repair.";
+    (!groups.is_empty()).then(|| Need::new(KEY_GROUPS_STOPPED, text, advice).with_command("fogfun doctor"))
+}
+
+pub(super) const KEY_GROUPS_STOPPED: &str = "key-groups-stopped";

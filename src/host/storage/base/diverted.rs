@@ -1,0 +1,137 @@
+//! Changes that a fold writes beside a damaged `values` tree instead of into it.
+//!
+//! LMDB may end the process or overwrite good pages if it changes a damaged tree, and a delete also changes
+//! neighbouring pages. So once any damage is known, the tree is *frozen* until the base is repaired. Folds
+//! write to the database `meta` instead, under the same keys, and readers look there first. The sums cover
+//! both together.
+//!
+//! A diverted put is stored as in `values`. A diverted delete is the inverted checksum of an empty value.
+
+use std::ops::{Bound, ControlFlow};
+use std::sync::atomic::Ordering;
+
+use heed::{RoTxn, RwTxn};
+
+use super::pages::Keys;
+use super::{MARK, Shared};
+use crate::store::audit::{Audit, Visit, group_in, seal};
+
+impl Shared {
+    /// Notes whether the base has diverted changes, and returns that. Other readers skip the lookup.
+    pub(super) fn look_for_frozen(&self, transaction: &RoTxn<'_>) -> heed::Result<bool> {
+        let is_any = self.meta.first(transaction)?.is_some_and(|(key, _)| key < MARK);
+        self.is_frozen.store(is_any, Ordering::SeqCst);
+        Ok(is_any)
+    }
+
+    /// Stores a sealed value or a delete beside the tree, and accounts for it in the sums.
+    pub(super) fn divert(
+        &self,
+        transaction: &mut RwTxn<'_>,
+        audit: &mut Audit,
+        key: &[u8],
+        new: Option<&[u8]>,
+    ) -> heed::Result<()> {
+        let is_damaged = self.checks.is_damaged(group_in(key));
+        let in_tree = if is_damaged { None } else { self.values.get(transaction, key)? };
+        let may_be_in_tree = is_damaged || in_tree.is_some();
+        match self.diverted(transaction, key)? {
+            Some(old) => audit.change(key, old, new),
+            None if is_damaged => audit.change(key, self.readable(key).as_deref(), new),
+            None => audit.change(key, in_tree, new),
+        }
+        if new.is_none() && !may_be_in_tree {
+            return self.meta.delete(transaction, key).map(drop);
+        }
+        self.is_frozen.store(true, Ordering::SeqCst);
+        self.meta.put(transaction, key, new.unwrap_or(&deleted(key)))
+    }
+
+    /// A sealed value of a damaged group. If it cannot be read, the group's sum stays wrong, as it is now.
+    fn readable(&self, key: &[u8]) -> Option<Vec<u8>> {
+        let (until, mut found) = ([key, &[0]].concat(), None);
+        let _unreadable = self.walk_entries(Keys { from: key, until: Some(&until) }, &mut |_, sealed| {
+            found = Some(sealed.to_vec());
+            ControlFlow::Break(())
+        });
+        found
+    }
+
+    /// Moves the diverted changes into `values`.
+    pub(super) fn thaw(&self, transaction: &mut RwTxn<'_>) -> heed::Result<()> {
+        while let Some((key, stored)) = self.meta.first(transaction)?.filter(|(key, _)| *key < MARK) {
+            let (key, sealed) = (key.to_vec(), change(key, stored).map(<[u8]>::to_vec));
+            match sealed {
+                Some(sealed) => self.values.put(transaction, &key, &sealed)?,
+                None => self.values.delete(transaction, &key).map(drop)?,
+            }
+            self.meta.delete(transaction, &key)?;
+        }
+        Ok(())
+    }
+
+    /// The diverted change of a key: a sealed value, or `None` for a delete.
+    pub(super) fn diverted<'t>(
+        &self,
+        transaction: &'t RoTxn<'_>,
+        key: &[u8],
+    ) -> heed::Result<Option<Option<&'t [u8]>>> {
+        if !self.is_frozen.load(Ordering::SeqCst) {
+            return Ok(None);
+        }
+        Ok(self.meta.get(transaction, key)?.map(|stored| change(key, stored)))
+    }
+
+    /// Visits the sealed entries that `of_tree` visits, with the diverted changes of `keys` applied.
+    pub(super) fn with_diverted(
+        &self,
+        transaction: &RoTxn<'_>,
+        keys: Keys<'_>,
+        of_tree: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), String>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), String> {
+        if !self.is_frozen.load(Ordering::SeqCst) {
+            return of_tree(visit);
+        }
+        let range = (Bound::Included(keys.from), Bound::Excluded(keys.until.unwrap_or(MARK)));
+        let mut diverted =
+            self.meta.range(transaction, &range).map_err(|error| error.to_string())?.peekable();
+        let mut flow = ControlFlow::Continue(());
+        of_tree(&mut |key, sealed| {
+            let mut is_replaced = false;
+            while let Some(Ok((newer, stored))) =
+                diverted.next_if(|next| next.as_ref().is_ok_and(|(newer, _)| *newer <= key))
+            {
+                is_replaced = newer == key;
+                flow = change(newer, stored).map_or(flow, |sealed| visit(newer, sealed));
+                flow?;
+            }
+            // The loop below returns the error.
+            if diverted.peek().is_some_and(Result::is_err) {
+                return ControlFlow::Break(());
+            }
+            if !is_replaced {
+                flow = visit(key, sealed);
+            }
+            flow
+        })?;
+        while flow.is_continue()
+            && let Some(next) = diverted.next()
+        {
+            let (key, stored) = next.map_err(|error| error.to_string())?;
+            flow = change(key, stored).map_or(flow, |sealed| visit(key, sealed));
+        }
+        Ok(())
+    }
+}
+
+/// Decodes a diverted change: a sealed value, or `None` for a delete.
+fn change<'s>(key: &[u8], stored: &'s [u8]) -> Option<&'s [u8]> {
+    (stored.len() != size_of::<u32>() || stored != deleted(key)).then_some(stored)
+}
+
+fn deleted(key: &[u8]) -> Vec<u8> {
+    let mut sealed = Vec::new();
+    seal(key, &mut sealed);
+    sealed.iter().map(|byte| !byte).collect()
+}

@@ -1,0 +1,55 @@
+//! The mark as the base stores it.
+
+use crate::state::epoch::{Epoch, TimeStamp};
+use crate::store::Mark;
+
+#[derive(minicbor::Encode, minicbor::Decode)]
+#[cbor(map)]
+pub(super) struct MarkOnDisk {
+    #[n(0)]
+    entry: u64,
+    #[n(1)]
+    epoch: u64,
+    #[n(2)]
+    view: u64,
+    #[n(3)]
+    runtime_ms: u64,
+    #[n(4)]
+    proven: Option<(u64, u64)>,
+    /// Present, like `members`, only if the log was shared.
+    #[n(5)]
+    term: Option<u64>,
+    #[cbor(n(6), with = "minicbor::bytes", skip_if = "Vec::is_empty")]
+    members: Vec<u8>,
+    #[n(7)]
+    later: Option<u64>,
+}
+
+impl From<&Mark> for MarkOnDisk {
+    fn from(mark: &Mark) -> Self {
+        Self {
+            entry: mark.entry,
+            epoch: mark.epoch.0,
+            view: mark.view,
+            runtime_ms: mark.time.runtime_ms,
+            proven: mark.time.proven,
+            term: (mark.term != 0).then_some(mark.term),
+            members: mark.members.to_vec(),
+            later: mark.later,
+        }
+    }
+}
+
+impl From<MarkOnDisk> for Mark {
+    fn from(mark: MarkOnDisk) -> Self {
+        Self {
+            entry: mark.entry,
+            epoch: Epoch(mark.epoch),
+            view: mark.view,
+            time: TimeStamp { runtime_ms: mark.runtime_ms, proven: mark.proven },
+            term: mark.term.unwrap_or_default(),
+            members: mark.members.into(),
+            later: mark.later,
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The reads of the base. Each stays in key groups that have been [checked](super::checks).
+
+use std::ops::{Bound, ControlFlow};
+use std::sync::atomic::Ordering;
+
+use super::guard::Guard;
+use super::pages::Keys;
+use super::{LmdbReader, Shared, base_error};
+use crate::state::key::PREFIX_BYTES;
+use crate::store::audit::{Visit, fails_checksum, group_in, seek_checked, unseal};
+use crate::store::{BaseError, BaseRead};
+use crate::value::key_group::KeyGroup;
+
+impl BaseRead for LmdbReader {
+    fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
+        let _guard = Guard::enter();
+        let (shared, group) = (&self.shared, group_in(key));
+        value.clear();
+        shared.trust(group)?;
+        let transaction = shared.env.read_txn().map_err(base_error)?;
+        let stored = shared.stored(&transaction, key);
+        let stored = stored.map_err(|error| shared.checks.note(group, error.to_string()))?;
+        let Some(stored) = stored else { return Ok(false) };
+        let found = unseal(key, stored).map_err(|_| shared.checks.note(group, fails_checksum(key)))?;
+        value.extend_from_slice(found);
+        Ok(true)
+    }
+
+    fn seek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+        // LMDB takes no empty key; every key is at least as great as one zero byte.
+        let from = if from.is_empty() { &[0][..] } else { from };
+        let note = |group, why| self.shared.checks.note(group, why);
+        self.read(|transaction| {
+            let mut entries = |visit: &mut Visit<'_>| self.shared.seek_stored(transaction, from, visit);
+            seek_checked(self, &note, from, &mut entries, visit)
+        })
+    }
+
+    fn check(&self, group: KeyGroup) -> Result<(), BaseError> {
+        self.shared.trust(group)
+    }
+
+    fn is_damaged(&self, group: KeyGroup) -> bool {
+        self.shared.checks.is_damaged(group)
+    }
+
+    fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+        let (checks, group) = (&self.shared.checks, group_in(from));
+        checks.refuse_damaged(group)?;
+        let Some(&[high, low, kind]) = from.first_chunk::<PREFIX_BYTES>().filter(|_| checks.may_peek(group))
+        else {
+            return self.seek(from, visit);
+        };
+        let mut whole = Ok(());
+        let keys = Keys { from, until: Some(&[high, low, kind.saturating_add(1)]) };
+        let walked = self.shared.walk_entries(keys, &mut |key, sealed| match unseal(key, sealed) {
+            Ok(value) => visit(key, value),
+            Err(_) => {
+                whole = Err(fails_checksum(key));
+                ControlFlow::Break(())
+            }
+        });
+        walked.and(whole).map_err(|why| checks.note(group, why))
+    }
+}
+
+impl Shared {
+    /// Looks up a key's sealed value with LMDB.
+    pub(super) fn stored<'t>(
+        &self,
+        transaction: &'t heed::RoTxn<'_>,
+        key: &[u8],
+    ) -> heed::Result<Option<&'t [u8]>> {
+        self.diverted(transaction, key)?.map_or_else(|| self.values.get(transaction, key), Ok)
+    }
+
+    /// Visits sealed entries with LMDB. `visit` must break before a group that is not trusted.
+    pub(super) fn seek_stored(
+        &self,
+        transaction: &heed::RoTxn<'_>,
+        from: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), String> {
+        let mut of_tree = |visit: &mut Visit<'_>| {
+            let range = (Bound::Included(from), Bound::Unbounded);
+            for entry in self.values.range(transaction, &range).map_err(|error| error.to_string())? {
+                let (key, sealed) = entry.map_err(|error| error.to_string())?;
+                // A diverted delete hides the key from `visit`, which then cannot see that a group has begun.
+                let is_hidden_damage =
+                    || self.is_frozen.load(Ordering::SeqCst) && self.trust(group_in(key)).is_err();
+                if visit(key, sealed).is_break() || is_hidden_damage() {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        self.with_diverted(transaction, Keys { from, until: None }, &mut of_tree, visit)
+    }
+}

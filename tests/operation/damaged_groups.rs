@@ -1,0 +1,91 @@
+//! Promise: a function gets the state that was committed, or it is not invoked. Damage stops only the key
+//! groups that it has hit.
+
+use std::os::unix::fs::FileExt as _;
+
+use crate::support::node::PATIENCE;
+use crate::support::trouble::Rig;
+use crate::support::wait_until;
+use fogfun::state::key::Key;
+use fogfun::value::key_group::KeyGroup;
+
+const BOARD: &str = "segment_bytes = 1_048_576\nlog_bytes_max = 4_194_304\nbase_bytes = 33_554_432\n";
+
+#[test]
+fn a_blank_page_stops_its_ids_alone_through_folds_and_restarts() {
+    let Some(mut rig) = Rig::start(BOARD) else { return };
+    let ids: Vec<String> = (0..200).map(|id| format!("id-{id:03}")).collect();
+    let send_to_all =
+        |rig: &Rig, text: &str| rig.send(&ids.iter().map(|id| (&id[..], text)).collect::<Vec<_>>());
+    let results = |rig: &Rig, count| {
+        wait_until(&format!("{count} results"), PATIENCE, || count <= rig.subscriber.count())
+    };
+    // Long states spread the key groups over many pages.
+    send_to_all(&rig, &format!("keep{}", "x".repeat(600)));
+    results(&rig, ids.len());
+    fold(&rig);
+    rig.node.stop();
+
+    let path = rig.node.data().join("base/data.mdb");
+    let whole = std::fs::read(&path).unwrap();
+    let (victim, at) = ids.iter().find_map(|id| Some((id, page_of(&whole, id)?))).unwrap();
+    let file = std::fs::File::options().write(true).open(&path).unwrap();
+    file.write_all_at(&vec![0; PAGE_BYTES], at as u64).unwrap();
+
+    rig.node.start();
+    rig.wait_status("degraded", |status| status["node"]["degraded"].is_string());
+    let (code, list) = rig.command(&["state", "list", "--max", "1000"]);
+    assert!(code == Some(4) && list.contains("is left out") && !list.contains(victim), "{list}");
+    let spared = ids.iter().filter(|id| list.contains(*id)).count();
+    assert!(ids.len() - 20 < spared, "{spared}");
+    assert_eq!(rig.command(&["state", "get", "trouble/count", victim, "count"]).0, Some(4));
+    for round in 1..=2 {
+        send_to_all(&rig, "1");
+        results(&rig, ids.len() + round * spared);
+        fold(&rig);
+        rig.node.kill();
+        rig.node.start();
+    }
+    let (code, text) = rig.command(&["status"]);
+    assert!(code == Some(4) && text.contains("Damage stops the ids in key group"), "{text}");
+    assert_eq!(rig.subscriber.count(), ids.len() + 2 * spared);
+
+    // The storage returns the page again, so the repair loses nothing.
+    rig.node.stop();
+    file.write_all_at(&whole[at..at + PAGE_BYTES], at as u64).unwrap();
+    let (code, text) = rig.command(&["doctor", "--accept"]);
+    assert_eq!(code, Some(0), "{text}");
+    rig.node.start();
+    results(&rig, 3 * ids.len());
+    ids.iter().for_each(|id| rig.wait_records(id, &["1 1", "2 1", "3 1"]));
+    assert!(rig.node.dead_letters().is_empty());
+}
+
+/// The offset of the only page with an id's count, if it is far from the key groups that the test needs.
+fn page_of(file: &[u8], id: &str) -> Option<usize> {
+    let group = |id: &str| KeyGroup::of(id).number();
+    if ["counting/in", "counting/out", FILLER].iter().any(|other| group(other).abs_diff(group(id)) < 12) {
+        return None;
+    }
+    let key = Key::State { id, function_type: "trouble/count", name: "count", subkey: b"" }.to_vec();
+    let places: Vec<usize> = (0..file.len()).filter(|&at| file[at..].starts_with(&key)).collect();
+    let [at] = places[..] else { return None };
+    Some(at - at % PAGE_BYTES)
+}
+
+/// Writes until the log has been folded.
+fn fold(rig: &Rig) {
+    let large = "x".repeat(120_000);
+    let folds = || rig.node.status().0["node"]["control"]["folds"].as_u64().unwrap();
+    let before = folds();
+    wait_until("a fold", PATIENCE, || {
+        let set =
+            ["state", "set", "trouble/count", FILLER, "text", &large, "--type", "io.statefun.types/string"];
+        assert_eq!(rig.command(&set).0, Some(0));
+        before < folds()
+    });
+}
+
+const FILLER: &str = "filler";
+/// LMDB's page on most machines; where pages are larger, the test blanks a part of one.
+const PAGE_BYTES: usize = 4096;
