@@ -10,6 +10,7 @@
 //! Invariants:
 //! - While a backlog has records, new ones queue behind them. QoS 0 records never enter it.
 //! - One epoch deletes a record from the backlog and puts it into the outbox.
+//! - A backlog drains while the log is full. The log then exceeds its bound by at most the backlog's size.
 //! - A full backlog pauses the worker. While the broker is connected, a backlog counts as full as soon as it
 //!   grows, so functions cannot outrun a slow broker.
 
@@ -140,7 +141,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.mark_dirty(now);
             self.account.add_dirty(bytes + MOVED_BYTES);
             self.sessions[at].backlog.remove(arrival, bytes);
-            self.overlay.write(key_of(&address, arrival).to_vec(), None, self.epochs.working);
+            self.delete_from_backlog(&key_of(&address, arrival));
             let is_ingress = matches!(self.sessions[at].config.role, Role::Ingress { .. });
             if let Some(envelope) = envelope.as_ref().filter(|_| is_ingress) {
                 self.resume_record(now, at, envelope);
@@ -156,6 +157,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.drain_sessions(now);
         Ok(())
+    }
+
+    /// Reads begin at [`Backlog::first`], so a delete needs no memory until the next fold, which may be far.
+    fn delete_from_backlog(&mut self, key: &Key<'_>) {
+        let bytes = key.to_vec();
+        if self.overlay.shadows(&bytes) {
+            self.overlay.write(bytes, None, self.epochs.working);
+        } else {
+            self.frame.delete(key);
+        }
     }
 
     /// Measures a session's backlog at startup, without loading it.

@@ -184,14 +184,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.account.is_intake_open() && !self.is_above(FOLD_WANTED_PERCENT) && !self.is_epoch_full()
     }
 
-    /// Whether a page of a backlog may move to an outbox of this size.
+    /// Whether a page of a backlog may move to an outbox of this size. A full log does not prevent it: if the
+    /// base is full, the deletes of the records that leave are what makes room.
     pub(super) fn has_room_to_refill(&self, outbox_bytes: usize) -> bool {
-        // A worker that a full backlog has paused frees no memory, so it uses the reserve for pages.
-        let is_reserved = self.account.is_backlog_full
-            && outbox_bytes == 0
-            && self.overlay.memory_bytes() < self.account.page_bytes();
+        // A worker that full storage has paused frees no memory, so it uses the reserve for pages.
+        let is_folded =
+            self.account.is_backlog_full && self.overlay.memory_bytes() < self.account.page_bytes();
+        let is_reserved = outbox_bytes == 0 && (is_folded || self.account.is_log_full);
         let fits = self.memory_bytes() <= self.account.share(EFFECTS_FIT_PERCENT);
-        (fits || is_reserved) && !self.account.is_log_full && !self.is_epoch_full()
+        (fits || is_reserved) && !self.is_epoch_full()
     }
 
     /// Whether messages take too much memory to grant credit to other workers.

@@ -72,6 +72,21 @@ fn functions_cannot_outrun_a_connected_broker() {
 }
 
 #[test]
+fn a_backlog_drains_while_the_log_is_full() {
+    let mut bench = bench(1, u64::MAX);
+    publish(&mut bench, 300, "");
+    bench.fold();
+    // With more memory, the outbox has room for all of them.
+    bench.limits.memory_bytes *= 100;
+    bench.is_log_full = true;
+    bench.restart(1);
+    bench.live();
+    assert_eq!(bench.workers[0].overlay.memory_bytes(), 0, "no fold is needed to free memory");
+    bench.fold();
+    assert_eq!((waiting(&mut bench), bench.stored(|key| matches!(key, Key::Mailbox { .. }))), (300, 0));
+}
+
+#[test]
 fn qos_0_records_do_not_enter_a_backlog() {
     let mut bench = bench(1, u64::MAX);
     publish(&mut bench, 50, "");
