@@ -16,6 +16,10 @@ use crate::host::storage::files::FileDisk;
 pub const PAUSES: &str =
     "the base is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
 
+/// The answer of a node that runs inside another program.
+pub const CANNOT_PAUSE: &str =
+    "the base is damaged and must be rebuilt: stop the program that runs the node, and repeat this command";
+
 /// Whether a node that owns its process is to start again after its stop.
 #[derive(Clone, Default, Debug)]
 pub struct Pause(Arc<AtomicBool>);

@@ -167,10 +167,12 @@ fn assemble_with(
     if let Some(lost) = store.status().lost() {
         log::error!("degraded: {lost}; check your data, then run `fogfun doctor --accept`");
     }
+    let is_embedded = start.embedded.is_some();
     let mut ground = Ground::new(start, is_served, supervisor)?;
     ground.start_compute(None, drop)?;
     ground.compute.iter().for_each(|compute| compute.push(ComputeInput::Lead { term: 0 }));
-    let (main, path) = (Arc::clone(&ground.paths.main), StorePath { pause, ..StorePath::default() });
+    let (main, path) =
+        (Arc::clone(&ground.paths.main), StorePath { pause, is_embedded, ..StorePath::default() });
     let shell = ground.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
     let answer = move |event| answered.push(Event::Store(event));

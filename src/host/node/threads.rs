@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use embassy_time::{Duration as Ticks, Instant};
 
-use super::pause::{PAUSES, Pause};
+use super::pause::{CANNOT_PAUSE, PAUSES, Pause};
 use super::watchdog::Watchdog;
 use crate::admin::{AdminAnswer, AdminReply};
 use crate::engine::Delivery;
@@ -169,6 +169,8 @@ pub struct StorePath {
     pub summary: Arc<Mutex<Option<StoreStatus>>>,
     /// Set on a single board whose node owns the process.
     pub pause: Option<Pause>,
+    /// The node runs inside another program, so it cannot pause.
+    pub is_embedded: bool,
 }
 
 #[derive(Debug)]
@@ -252,6 +254,13 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
                         let reply = AdminReply::Error { text: PAUSES.to_owned() };
                         let _gone = answer.try_send(AdminAnswer::Reply(reply));
                         main.push(Event::Stop);
+                    }
+                    StoreJob::AcceptDegraded { answer }
+                        if path.is_embedded && store.status().damaged.is_some() =>
+                    {
+                        let _gone = answer.try_send(AdminAnswer::Reply(AdminReply::Error {
+                            text: CANNOT_PAUSE.to_owned(),
+                        }));
                     }
                     StoreJob::AcceptDegraded { answer } => {
                         let reply = accept_degraded(&mut store);
