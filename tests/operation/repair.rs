@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use crate::support::segments;
-use crate::support::worn::{BLOCK_BYTES, IDS, Worn, is_listed, places};
+use crate::support::node::PATIENCE;
+use crate::support::worn::{BLOCK_BYTES, IDS, Worn, is_listed, key, places};
+use crate::support::{segments, wait_until};
 
 fn zero_the_blocks_of(file: &mut [u8], number: usize) {
     places(file, number).into_iter().for_each(|at| file[at - at % BLOCK_BYTES..][..BLOCK_BYTES].fill(0));
@@ -57,6 +58,25 @@ fn a_base_without_headers_or_without_any_byte_is_rebuilt() {
         assert!(worn.visit([7], 10)[0].is_some());
         worn.node.stop();
     }
+}
+
+#[test]
+fn a_running_node_pauses_for_the_repair_and_keeps_its_process() {
+    let (mut worn, _) = Worn::after(1);
+    worn.change_base(|file| places(file, 7).into_iter().for_each(|at| file[at + 5] ^= 0x11));
+    worn.node.start();
+    let snapshots = crate::support::scratch("snapshots");
+    wait_until("the node finds the damage", PATIENCE, || {
+        worn.command(&["state", "set", "visitors/greeter", "id-008", "visits", "1"]);
+        worn.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
+        worn.node.status().1 == Some(4)
+    });
+    let (said, wrong) = accept(&worn, 1);
+    assert_eq!(wrong, 1, "{said}");
+    assert!(said.contains(&format!("(key group {})", key(7)[1])), "{said}");
+    assert_eq!(worn.node.status().0["node"]["pid"], worn.node.pid().unwrap());
+    assert_eq!(worn.visit([7, 8], 10), [Some(1), Some(2)]);
+    worn.node.stop();
 }
 
 #[test]
