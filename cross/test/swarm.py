@@ -119,7 +119,10 @@ class Stack:
         """The status of the node on that engine; `None` if it does not run."""
         try:
             return json.loads(engine.docker("exec", self.container(engine), "/fogfun", "status", "--json", "--data", "/var/lib/fogfun"))["node"]
-        except (subprocess.CalledProcessError, IndexError):
+        except subprocess.CalledProcessError as error:
+            # With exit code 4 the node runs, and says that it needs an operator.
+            return json.loads(error.stdout)["node"] if error.returncode == 4 else None
+        except IndexError:
             return None
 
     def serving(self):
