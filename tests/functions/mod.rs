@@ -5,5 +5,7 @@ mod demo;
 mod dev;
 mod endpoints;
 mod examples;
+mod processes;
 mod programs;
 mod sdks;
+mod stage;

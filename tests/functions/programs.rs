@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use crate::support::fetched::{is_there, python_sdk};
+use super::stage::python;
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{self, Node};
 use crate::support::publisher::{Pace, ToPublish, publish};
@@ -141,10 +141,6 @@ fn the_python_module_passes_its_own_tests() {
         Command::new(python).args(["-m", "unittest"]).current_dir(sources().join("cross/python")).output();
     let output = tests.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-fn python() -> Option<PathBuf> {
-    is_there("the python SDK", python_sdk())
 }
 
 /// A broker, and a node whose module names a program.

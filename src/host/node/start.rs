@@ -33,6 +33,7 @@ use crate::host::process::allocator;
 use crate::host::process::clock::{Clock, proven_wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
+use crate::host::process::runtime;
 use crate::host::process::signals::Reload;
 use crate::host::storage::base::{LmdbBase, LmdbReader};
 use crate::host::storage::clock_file;
@@ -200,9 +201,8 @@ impl Ground {
         supervisor: Supervisor,
     ) -> Result<Self, String> {
         let notes = if is_served {
-            let runtime = std::env::var_os("RUNTIME_DIRECTORY")
-                .filter(|_| start.embedded.is_none())
-                .map_or_else(|| start.data.clone(), PathBuf::from);
+            let runtime =
+                if start.embedded.is_none() { runtime::directory(&start.data) } else { start.data.clone() };
             NotesFile::open(&runtime).map_err(|error| format!("{}/notes: {error}", runtime.display()))?
         } else {
             NotesFile::at_rest()

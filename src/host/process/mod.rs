@@ -2,6 +2,7 @@
 
 pub mod allocator;
 pub(super) mod bell;
+pub(super) mod children;
 pub mod clock;
 pub mod failpoint;
 pub mod inbox;
@@ -9,6 +10,7 @@ pub(super) mod last_addresses;
 pub mod logger;
 pub(super) mod names;
 pub mod notify;
+pub(super) mod runtime;
 pub mod sensors;
 pub mod signals;
 

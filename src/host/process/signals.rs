@@ -11,12 +11,14 @@ use async_signal::{Signal, Signals};
 use smol::LocalExecutor;
 use smol::stream::StreamExt;
 
+use super::children::reap_orphans;
 use super::notify::Supervisor;
 
 /// Checks the files that a node was started from. Returns warnings for the operator; none if nothing changed.
 pub type Reload = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
 
 /// Handles signals. The first SIGTERM or SIGINT stops the node gracefully; the second exits at once.
+/// Process 1 also reaps orphans.
 pub(in crate::host) fn watch(
     executor: &Rc<LocalExecutor<'static>>,
     stop: impl Fn() + 'static,
@@ -43,6 +45,7 @@ pub(in crate::host) fn watch(
         }
     };
     executor.spawn(watch).detach();
+    executor.spawn(reap_orphans()).detach();
     Ok(())
 }
 

@@ -385,7 +385,7 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
     )]
     // SAFETY: no other process changes the mapped file, because this process holds the data directory's lock.
     // Read-ahead is off because it would only evict pages that a small board needs.
-    unsafe {
+    let env = unsafe {
         options.flags(flags);
         options.open(path).or_else(|error| match error {
             heed::Error::Mdb(MdbError::Invalid) if is_of_other_word_size(path) => Err(of_other_word_size()),
@@ -402,7 +402,10 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
             }
             error => Err(base_error(error)),
         })
-    }
+    };
+    // LMDB leaves its writable descriptor of the file to child processes.
+    crate::host::process::children::close_on_exec(|file| file.ends_with(DATA));
+    env
 }
 
 /// Whether LMDB wrote the file with another word size. Its magic follows a word-sized page number and 8

@@ -1,7 +1,7 @@
 //! Records the running invocations in a small mapped file that outlives the process. A message is poison once
 //! the process has died three times while handling it.
 //!
-//! The file is never synced: it must survive a crash of the process, but not a power cut. It is in
+//! The file is never synced: it must survive a crash of the process, but not a power cut. It is below
 //! `$RUNTIME_DIRECTORY` if that is set (which needs `RuntimeDirectoryPreserve=yes`), else in the data
 //! directory.
 //!

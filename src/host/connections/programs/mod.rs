@@ -16,6 +16,7 @@
 
 pub mod interpreter;
 mod output;
+mod script;
 pub mod shim;
 
 use std::cell::{Cell, RefCell};
@@ -42,6 +43,7 @@ use super::stream::Stream;
 use crate::admin::status::ProgramStatus;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::runtime;
 use crate::module::Application;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::UrlTemplate;
@@ -58,7 +60,7 @@ const SHORT_PAUSE: Duration = Duration::from_secs(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a call with a broken connection waits for the shim to report that the program exited.
 const EXPLANATION_TIME_MAX: Duration = Duration::from_millis(500);
-/// How long output is read after an exit. A process that left the group may keep the pipe open for ever.
+/// How long output is read after an exit. A process that the shim cannot kill may keep the pipe open.
 const LAST_WORDS_TIME_MAX: Duration = Duration::from_millis(200);
 /// Linux's limit on the path of a UNIX socket.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -119,7 +121,7 @@ impl Programs {
         inbox: &Arc<Inbox<Event>>,
     ) -> Self {
         let mut all: Vec<Running> = Vec::new();
-        let directory = std::env::var_os("RUNTIME_DIRECTORY").map_or_else(|| data.to_owned(), PathBuf::from);
+        let directory = runtime::directory(data);
         let directory = std::path::absolute(&directory).unwrap_or(directory);
         for (index, endpoint) in application.endpoints.iter().enumerate() {
             let UrlTemplate::Program(program) = &endpoint.url else { continue };

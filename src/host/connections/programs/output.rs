@@ -1,8 +1,9 @@
 //! A program's output: lines are logged at a limited rate, and the last ones are kept for `status`.
 
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use smol::Timer;
 use smol::io::AsyncReadExt;
 
 /// Longer lines are truncated.
@@ -12,6 +13,11 @@ const LINES_KEPT: usize = 30;
 /// The burst size of the log's rate limit, which protects SD cards from wear.
 const LOGGED_AT_ONCE: f64 = 200.0;
 const LOGGED_PER_SECOND: f64 = 10.0;
+/// The bytes of one read, which is what a pipe holds.
+const READ_BYTES: usize = 64 * 1024;
+/// The pause after each read, in which the thread handles records. A program that writes more than
+/// [`READ_BYTES`] in this time (6 MB/s) has to wait.
+const READ_PAUSE: Duration = Duration::from_millis(10);
 
 /// The last lines of a program.
 pub(super) struct Output {
@@ -32,15 +38,21 @@ impl Output {
         Self { name, kept, own: 0, begun, room: LOGGED_AT_ONCE, looked: Instant::now(), left_out: 0 }
     }
 
+    /// Lines that would be neither logged nor kept are only counted, so that a flood costs little.
     pub(super) fn take(&mut self, bytes: &[u8]) {
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let room = LINE_BYTES_MAX.saturating_sub(self.begun.len());
-            let text = piece.strip_suffix(b"\n").unwrap_or(piece);
-            self.begun.extend_from_slice(text.get(..room).unwrap_or(text));
-            if text.len() < piece.len() {
-                self.end_line();
-            }
+        self.refill();
+        let mut pieces = bytes.split_inclusive(|byte| *byte == b'\n');
+        let last: Vec<&[u8]> = pieces.by_ref().rev().take(LINES_KEPT + 1).collect();
+        while 1.0 <= self.room
+            && let Some(piece) = pieces.next()
+        {
+            self.take_piece(piece);
         }
+        if let skipped @ 1.. = pieces.count() {
+            self.begun.clear();
+            self.left_out += skipped as u64;
+        }
+        last.into_iter().rev().for_each(|piece| self.take_piece(piece));
     }
 
     /// Marks the start of a new process.
@@ -69,6 +81,16 @@ impl Output {
         self.kept.iter().rev().take(self.own).map(|line| line.trim())
     }
 
+    /// Takes bytes that have at most one newline, at their end.
+    fn take_piece(&mut self, piece: &[u8]) {
+        let room = LINE_BYTES_MAX.saturating_sub(self.begun.len());
+        let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+        self.begun.extend_from_slice(text.get(..room).unwrap_or(text));
+        if text.len() < piece.len() {
+            self.end_line();
+        }
+    }
+
     fn end_line(&mut self) {
         let line = String::from_utf8_lossy(&std::mem::take(&mut self.begun)).trim_end().to_owned();
         if self.has_room() {
@@ -81,10 +103,13 @@ impl Output {
         self.own = (self.own + 1).min(LINES_KEPT);
     }
 
-    fn has_room(&mut self) -> bool {
+    fn refill(&mut self) {
         let now = Instant::now();
         self.room += now.duration_since(self.looked).as_secs_f64() * LOGGED_PER_SECOND;
         (self.room, self.looked) = (self.room.min(LOGGED_AT_ONCE), now);
+    }
+
+    fn has_room(&mut self) -> bool {
         if self.room < 1.0 {
             self.left_out += 1;
             return false;
@@ -100,9 +125,10 @@ impl Output {
 
 /// Passes all bytes to `take` until the end of the stream.
 pub(super) async fn read(mut from: impl smol::io::AsyncRead + Unpin, take: impl Fn(&[u8])) {
-    let mut buffer = vec![0; 4096];
+    let mut buffer = vec![0; READ_BYTES];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
         take(buffer.get(..count).unwrap_or_default());
+        Timer::after(READ_PAUSE).await;
     }
 }
 
@@ -130,5 +156,16 @@ mod tests {
         output.end();
         assert_eq!((output.lines().count(), output.last_words()), (LINES_KEPT, Some("unfinished")));
         assert!(700 < output.left_out);
+    }
+
+    #[test]
+    fn the_last_lines_of_a_flood_are_kept_whole() {
+        let mut output = Output::new("test".to_owned());
+        output.take(b"begun");
+        let flood: String = (0..10_000).map(|line| format!("{line}\n")).collect();
+        output.take(format!("{flood}la").as_bytes());
+        output.take(b"st\n");
+        let expected = (9_971..10_000).map(|line| line.to_string()).chain(["last".to_owned()]);
+        assert_eq!(output.lines().collect::<Vec<_>>(), expected.collect::<Vec<_>>());
     }
 }

@@ -6,20 +6,28 @@
 //! ```
 //! - The socket closes when the node ends for any reason. The shim then sends SIGTERM to the group, and
 //!   SIGKILL after `STOP_PATIENCE`.
-//! - If the program exits, the shim kills the rest of the group and writes the exit status to the socket.
+//! - If the program exits, the shim kills all that it has started and writes the exit status to the socket.
+//!   The shim is a subreaper, so it also finds the processes that have left the group.
+//! - The program inherits no descriptor except its standard streams.
 //! - If the shim itself is killed, the kernel kills the program (parent-death signal).
 
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
+use rustix::io::retry_on_intr;
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper,
+    set_parent_process_death_signal, wait,
+};
 
+use super::script::Script;
 use crate::host::cluster::replace::take_signals;
+use crate::host::process::children::{close_on_exec, kill_descendants};
 
 /// The hidden command that runs this binary as a shim: `program-shim WORD …`, with the node's socket as
 /// standard input.
@@ -37,9 +45,11 @@ pub fn shim(words: &[&str]) -> io::Result<()> {
     };
     // A cluster node blocks signals in all its threads, and child processes inherit that mask.
     take_signals();
-    let mut child = match start(program, arguments) {
+    close_on_exec(|_| true);
+    let _unsupported = set_child_subreaper(Some(getpid()));
+    let child = match start(program, arguments) {
         Ok(child) => child,
-        Err(error) => return node.write_all(cannot_start(program, &error).as_bytes()),
+        Err(text) => return node.write_all(text.as_bytes()),
     };
     let _not_permitted = fs::write(format!("/proc/{}/oom_score_adj", child.id()), OOM_SCORE);
     let group = Pid::from_child(&child);
@@ -49,29 +59,49 @@ pub fn shim(words: &[&str]) -> io::Result<()> {
         let _end = from_node.read(&mut [0]);
         let _ended = kill_process_group(group, Signal::TERM);
         std::thread::sleep(STOP_PATIENCE);
-        let _ended = kill_process_group(group, Signal::KILL);
+        // The program may have left its group. Once it has ended, the main thread kills the rest.
+        let _ended = kill_process(group, Signal::KILL);
     };
     std::thread::Builder::new().spawn(stop)?;
-    let status = child.wait()?;
+    let status = reap_until(group)?;
     let _all_ended = kill_process_group(group, Signal::KILL);
+    kill_descendants(STOP_PATIENCE);
     node.write_all(status.to_string().as_bytes())
 }
 
+/// Reaps the orphans among the program's descendants, until the program itself has ended.
+fn reap_until(program: Pid) -> io::Result<ExitStatus> {
+    loop {
+        if let Some((pid, status)) = retry_on_intr(|| wait(WaitOptions::empty()))?
+            && pid == program
+        {
+            return Ok(ExitStatus::from_raw(status.as_raw()));
+        }
+    }
+}
+
 #[expect(unsafe_code, reason = "std has no parent-death signal")]
-fn start(program: &str, arguments: &[&str]) -> io::Result<std::process::Child> {
-    let mut command = Command::new(program);
+fn start(program: &str, arguments: &[&str]) -> Result<Child, String> {
+    let script = Script::find(program);
+    let mut command = match &script {
+        Some(script) => script.command(program)?,
+        None => Command::new(program),
+    };
     command.args(arguments).stdin(Stdio::null()).process_group(0);
     // SAFETY: the closure makes one system call and does not allocate, so it is safe between fork and exec.
     unsafe {
         command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
     }
-    command.spawn()
+    command.spawn().map_err(|error| cannot_start(program, script.as_ref(), &error))
 }
 
-fn cannot_start(program: &str, error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::NotFound if program.contains('/') => format!("there is no file `{program}`"),
-        io::ErrorKind::NotFound => format!("there is no program `{program}` in PATH"),
+fn cannot_start(program: &str, script: Option<&Script>, error: &io::Error) -> String {
+    match (error.kind(), script) {
+        (io::ErrorKind::NotFound, Some(Script { interpreter, .. })) => {
+            format!("the first line of `{program}` names `{interpreter}`, and there is no such file")
+        }
+        (io::ErrorKind::NotFound, None) if program.contains('/') => format!("there is no file `{program}`"),
+        (io::ErrorKind::NotFound, None) => format!("there is no program `{program}` in PATH"),
         _ => format!("`{program}` cannot be started: {error}"),
     }
 }

@@ -1,0 +1,46 @@
+"""A counter for the tests of programs. Its messages make it slow, hang it, or start other processes."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import fogfun
+from statefun import Context, LongType, Message, StatefulFunctions, ValueSpec
+
+functions = StatefulFunctions()
+COUNT = [ValueSpec("count", LongType)]
+
+
+@functions.bind("home/counter", specs=COUNT)
+def counter(context: Context, message: Message) -> None:
+    word, _, argument = fogfun.value(message).partition(" ")
+    if word == "block":
+        time.sleep(float(argument))
+    elif word == "exit":
+        sys.exit(3)
+    elif word == "stop-once" and not Path("stopped").exists():
+        Path("stopped").touch()
+        signal.raise_signal(signal.SIGSTOP)
+    elif word == "flood":
+        subprocess.Popen(["timeout", "100", "yes"])
+    elif word == "daemon":
+        subprocess.run(["sh", "-c", "sleep 100 & echo $! >daemon"], start_new_session=True, check=True)
+    context.storage.count = (context.storage.count or 0) + int(os.environ.get("STEP", "1"))
+    if context.caller:
+        fogfun.send(context, context.caller.typename, context.caller.id, str(context.storage.count))
+
+
+async def waiter(context: Context, message: Message) -> None:
+    await asyncio.sleep(0.2)
+    counter(context, message)
+
+
+if __name__ == "__main__":
+    # With one `async` function, all functions share an event loop.
+    if os.environ.get("ASYNC"):
+        functions.bind("home/waiter", specs=COUNT)(waiter)
+    fogfun.serve(functions)
