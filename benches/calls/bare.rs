@@ -12,7 +12,7 @@ use fogfun::TypeName;
 use fogfun::host::connections::http::HttpClient;
 use fogfun::host::event::Event;
 use fogfun::host::process::inbox::Inbox;
-use fogfun::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
+use fogfun::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex, Trial};
 use fogfun::worker::io::WorkerIndex;
 
 use super::endpoint::Endpoint;
@@ -42,6 +42,7 @@ pub fn ask(port: u16, bodies: &[Bytes], warm_up: u64, calls: u64, mut told: impl
         endpoint: EndpointIndex(0),
         url: Arc::clone(&url),
         body: bodies.next().unwrap().clone(),
+        trial: Trial::Ordinary,
     };
     let (mut made, mut ended) = (0, 0);
     let drive = async {

@@ -195,11 +195,21 @@ pub struct ProgramStatus {
     /// Time in this state.
     pub for_ms: Option<u64>,
     pub starts: u64,
+    /// How often the node has replaced the program as hung since it last answered a call.
+    pub hangs_in_a_row: u32,
     /// Why the program last ended.
     pub ended: Option<String>,
     /// The delay before the restart that followed.
     pub pause_ms: Option<u64>,
     pub output: Vec<String>,
+}
+
+impl ProgramStatus {
+    /// Whether replacing the program has not helped. Between the hangs that one bad message causes, the
+    /// program answers probes.
+    pub fn keeps_hanging(&self) -> bool {
+        3 <= self.hangs_in_a_row
+    }
 }
 
 /// Counters of the HTTP client that calls remote functions.

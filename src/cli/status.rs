@@ -190,13 +190,18 @@ fn say_all(status: &Value) {
 }
 
 /// A serving node is healthy even if degraded, because a restart would not help. A standby is healthy with or
-/// without an active board. A stopped node is not.
+/// without an active board. A stopped node is not, nor is one whose program keeps hanging.
 fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
     let status = of_running(&arguments.data)?;
     let judgement = judge(&status, wall_ms());
     let has_copy = status.node.cluster.is_some() && !arguments.serves;
     if !status.node.serving && !has_copy {
         return Err(Failure(Exit::Failed, judgement.headline));
+    }
+    if let Some(hung) = status.node.programs.iter().find(|program| program.keeps_hanging())
+        && !arguments.serves
+    {
+        return Err(Failure(Exit::Failed, format!("`{}` hangs after every restart", hung.program)));
     }
     say(&judgement.headline);
     judgement.needs.iter().for_each(|need| say(&need.text));

@@ -14,7 +14,8 @@ pub struct EndpointIndex(pub usize);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CallNumber(pub u64);
 
-/// One attempt at a request. The shell answers it exactly once, within the endpoint's `call` timeout.
+/// One attempt at a request. The shell answers it exactly once, within the endpoint's `call` timeout. For a
+/// program that time starts when the request is sent, and again if the node replaces the program.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub number: CallNumber,
@@ -22,6 +23,19 @@ pub struct Call {
     pub url: Arc<Url>,
     /// A `ToFunction` message.
     pub body: Bytes,
+    pub trial: Trial,
+}
+
+/// What a call can reveal about a program that hangs. Calls to a URL ignore it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Trial {
+    Ordinary,
+    /// The request has no messages, so only a program that hangs leaves it unanswered.
+    Probe,
+    /// The request has several messages, and its address has had a timeout since its last success.
+    Suspects,
+    /// The request has one message, and its address has had a timeout since its last success.
+    Suspect,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -48,6 +62,8 @@ pub enum CallFailure {
     Unreachable,
     /// The response was not complete in time.
     TimedOut,
+    /// A [`Trial::Suspect`] timed out in a program that was sound before, and the node replaces the program.
+    Hung,
     /// The connection broke before the response was complete.
     Broken,
     /// The response exceeds `payload_bytes_max`, before or after decompression.

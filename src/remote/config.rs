@@ -97,6 +97,13 @@ pub struct Transport {
     pub headers: Vec<(String, Secret)>,
 }
 
+impl Transport {
+    /// The longest time that a function may work on one request.
+    pub fn work_time_max(&self) -> Duration {
+        self.read.map_or(self.call, |read| read.min(self.call))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
     /// How often a message that the function fails on is attempted before it becomes a dead letter.

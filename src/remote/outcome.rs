@@ -25,6 +25,8 @@ pub enum Verdict {
     Down(String),
     /// The connection broke. Either the endpoint went down, or the message crashed it.
     Broken(String),
+    /// The program was replaced. Either it hangs on every request, or the message made it hang.
+    Hung(String),
     /// The response exceeds the size limit. A smaller batch may succeed.
     TooLong(String),
     /// The endpoint answered with an error. A retry may fail the same way.
@@ -39,6 +41,7 @@ pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> Verdict {
         CallOutcome::Failed { failure, text } => match failure {
             CallFailure::Unreachable => Verdict::Down(format!("no connection: {text}")),
             CallFailure::TimedOut => Verdict::Down(format!("no answer in time: {text}")),
+            CallFailure::Hung => Verdict::Hung(format!("the program hung, and was replaced: {text}")),
             CallFailure::Broken => Verdict::Broken(format!("the connection broke: {text}")),
             CallFailure::TooLarge => Verdict::TooLong(format!("the answer is too long: {text}")),
             CallFailure::Malformed => Verdict::Failed(format!("the answer is not valid HTTP: {text}")),
@@ -178,7 +181,7 @@ mod tests {
         #[test]
         fn what_is_reported_is_short_and_printable(status in 100_u16..1000, content_type: Option<String>, body: Vec<u8>) {
             match answered(status, content_type.as_deref(), &body) {
-                Verdict::Reply(_) | Verdict::Broken(_) | Verdict::TooLong(_) => {}
+                Verdict::Reply(_) | Verdict::Broken(_) | Verdict::Hung(_) | Verdict::TooLong(_) => {}
                 Verdict::Down(text) | Verdict::Failed(text) => {
                     prop_assert!(text.chars().count() <= 2 * EXCERPT_CHARS + 100);
                     prop_assert!(!text.chars().any(char::is_control));

@@ -1,7 +1,14 @@
-//! Adapts the batch size so that responses stay within the size limit. Their size cannot be predicted.
+//! Adapts the size of batches to the limits on a response's size and on a call's time.
 //!
-//! An oversized response halves the batch size. A run of responses that fit raises it by a sixteenth.
+//! | limit | scope | shrinks | grows |
+//! |---|---|---|---|
+//! | [`BatchSize`] | function | by half at an oversized response | by a sixteenth after a run that fits |
+//! | [`TimedSize`] | address | to what the last call's speed allows | up to eightfold per call |
+//! | [`Split`] | the messages of a failed batch | to what the failure demands | when they are consumed |
 
+use std::time::Duration;
+
+/// How many messages have a response within the size limit, which cannot be predicted.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchSize {
     most: u32,
@@ -40,6 +47,61 @@ impl BatchSize {
     }
 }
 
+/// How many messages of one address a call handles well within its timeout. It is per address, because the
+/// ids of one function may differ in speed.
+#[derive(Clone, Copy, Debug)]
+pub struct TimedSize(u16);
+
+/// An address whose speed is unknown sends one message.
+impl Default for TimedSize {
+    fn default() -> Self {
+        Self(1)
+    }
+}
+
+impl TimedSize {
+    pub fn now(self) -> u32 {
+        self.0.into()
+    }
+
+    /// Records the time that a successful call with this many messages took.
+    pub fn measured(&mut self, messages: u32, took_us: u64, timeout: Duration) {
+        let aim_us = u64::try_from((timeout / 4).min(AIM_MAX).as_micros()).unwrap_or(u64::MAX);
+        let in_time = u64::from(messages) * aim_us / took_us.max(1);
+        let tried = (u64::from(messages) * GROWTH).max(self.0.into());
+        self.0 = u16::try_from(in_time.min(tried).max(1)).unwrap_or(u16::MAX);
+    }
+}
+
+/// Sends the messages of a batch that failed in smaller batches.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Split {
+    /// The messages that are not consumed yet.
+    left: u32,
+    size: u32,
+}
+
+impl Split {
+    /// Returns how many messages the next request may have, or `None` if no split is in force.
+    pub fn now(self) -> Option<u32> {
+        (0 < self.left).then_some(self.size)
+    }
+
+    /// Has the first `messages` go `size` at a time, and with them the rest of an earlier split.
+    pub fn begin(&mut self, messages: u32, size: u32) {
+        *self = Self { left: self.left.max(messages), size };
+    }
+
+    pub fn consumed(&mut self, messages: u32) {
+        self.left = self.left.saturating_sub(messages);
+    }
+}
+
+/// A call should take a quarter of its timeout, and at most this long. Chosen: a batch's results appear only
+/// at its end, and `status` reports a call that takes 10 s.
+const AIM_MAX: Duration = Duration::from_secs(5);
+/// One quick message proves little about the next thousand. Chosen: the fifth call may have 1,000 messages.
+const GROWTH: u64 = 8;
 /// Full batches before the size grows (chosen: wastes one invocation in sixteen if only single messages fit,
 /// and far fewer otherwise).
 const FITTING_TO_GROW: u32 = 32;
@@ -47,6 +109,21 @@ const FITTING_TO_GROW: u32 = 32;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_batch_takes_a_quarter_of_the_timeout_and_at_most_five_seconds() {
+        let sizes = |message_us: u64, timeout_s| {
+            let mut size = TimedSize::default();
+            [(); 5].map(|()| {
+                size.measured(size.now(), u64::from(size.now()) * message_us, Duration::from_secs(timeout_s));
+                size.now()
+            })
+        };
+        assert_eq!(sizes(0, 120), [8, 64, 512, 4_096, 32_768]);
+        assert_eq!(sizes(500_000, 120), [8, 10, 10, 10, 10]);
+        assert_eq!(sizes(100_000, 2), [5; 5]);
+        assert_eq!(sizes(1_900_000, 2), [1; 5]);
+    }
 
     #[test]
     fn few_runs_are_in_vain_and_what_fits_again_is_used_again() {

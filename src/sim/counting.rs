@@ -215,6 +215,7 @@ spec:
   urlPathTemplate: http://endpoint/{function.name}
   transport:
     type: io.statefun.transports.v1/async
+    call: 2s
     pool_size: 3
     payload_max_bytes: 4096
   batch: {invocations: 5}

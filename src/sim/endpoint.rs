@@ -174,6 +174,12 @@ fn sent(message: Message) -> wire::Sent {
     wire::Sent { target: Some((&message.target).into()), argument: Some(message.argument.into()) }
 }
 
+/// Counts the messages of a request.
+pub fn messages_in(body: &[u8]) -> u64 {
+    let batch = wire::ToFunction::decode(body).ok().and_then(|request| request.invocation);
+    batch.map_or(0, |batch| batch.invocations.len() as u64)
+}
+
 pub fn answered(status: u16, content_type: Option<&str>, body: Vec<u8>) -> CallOutcome {
     CallOutcome::Answered { status, content_type: content_type.map(str::to_owned), body: body.into() }
 }

@@ -13,7 +13,7 @@ use super::workload::{Case, Workload};
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
     (Workload::Counting, 1, 0x9bbc_3933_a0a3_9fdc),
-    (Workload::Counting, 2, 0x9548_163c_e7fc_2f0b),
+    (Workload::Counting, 2, 0x9a2e_10f6_b68b_7b6f),
     (Workload::Counting, 3, 0xdba8_9072_68a6_c4dc),
     (Workload::Trees, 1, 0x3ea4_a063_c367_7ad5),
     (Workload::Trees, 2, 0xc934_b6f0_76b7_f938),

@@ -118,6 +118,7 @@ fn without_sabotage_the_same_seeds_pass() {
         Sabotage::HidesLosses,
         Sabotage::IgnoresFullLog,
         Sabotage::AnswersPostsEarly,
+        Sabotage::RepeatsSlowBatch,
         Sabotage::Forgets(Kind::Dropped),
         Sabotage::AnswersAlone,
         Sabotage::ConnectsLate,
@@ -142,6 +143,11 @@ fn an_answer_before_the_sync_is_found() {
 #[test]
 fn an_answer_over_http_before_its_time_is_found() {
     found(Sabotage::AnswersPostsEarly);
+}
+
+#[test]
+fn a_slow_batch_that_is_never_halved_is_found() {
+    found(Sabotage::RepeatsSlowBatch);
 }
 
 #[test]

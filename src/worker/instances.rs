@@ -9,6 +9,7 @@ use embassy_time::Instant;
 use foldhash::fast::FixedState;
 
 use crate::remote::permits::Pace;
+use crate::remote::size::TimedSize;
 use crate::state::epoch::Epoch;
 use crate::value::Address;
 use crate::value::key_group::KeyGroup;
@@ -34,6 +35,7 @@ pub(crate) struct Instance {
     pub(crate) called_envelopes: u32,
     /// How quickly the remote function answered the last call for this address.
     pub(crate) pace: Pace,
+    pub(crate) timed_size: TimedSize,
     /// The last epoch that listed this instance as touched.
     pub(crate) touched: Epoch,
 }
@@ -138,6 +140,7 @@ impl Instances {
             failures: 0,
             called_envelopes: 0,
             pace: Pace::default(),
+            timed_size: TimedSize::default(),
             touched: Epoch(0),
         };
         let at = match self.free.pop() {

@@ -6,7 +6,8 @@
 //!   reply           queued again, then applied; the messages are consumed
 //!   missing states  learned; the call is repeated
 //!   down            backoff, then the identical request if memory allows
-//!   broken          a probe shows whether the endpoint is down or the message is bad
+//!   timed out       as down, with half of the messages
+//!   broken, hung    a probe shows whether the endpoint is down or the message is bad
 //!   too long        smaller batches
 //!   failed          one message at a time, then retries, then a dead letter
 //! ```
@@ -33,13 +34,13 @@ use crate::admin::EndpointStatus;
 use crate::function::effects::StateAccess;
 use crate::module::Application;
 use crate::remote::breaker::{CircuitBreaker, Ended};
-use crate::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex};
+use crate::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
 use crate::remote::config::EndpointConfig;
 use crate::remote::health::Health;
 use crate::remote::outcome::{Verdict, judge};
 use crate::remote::permits::{Pace, Permits};
 use crate::remote::request::{encode_request, invocation_bytes};
-use crate::remote::size::BatchSize;
+use crate::remote::size::{BatchSize, Split};
 use crate::remote::specs::Specs;
 use crate::remote::url::Url;
 use crate::store::{BaseError, BaseRead};
@@ -110,14 +111,17 @@ struct Batch {
     function: RemoteIndex,
     /// How many leading messages the call carries; 0 until the request is built.
     envelopes: u32,
-    /// Messages that remain to be tried one by one, because they failed as a batch.
-    alone: u32,
+    split: Split,
     /// The time at which the states are read, so that a retry sends an identical request.
     asked_at: Instant,
     /// When the circuit breaker last admitted the call.
     began: Instant,
     /// When the first of the latest consecutive attempts that timed out began.
     timed_out_since: Option<Instant>,
+    /// Whether a request with the first message has timed out.
+    is_suspect: bool,
+    /// The duration of the latest call.
+    took: Duration,
     /// How many states were in the request.
     states_sent: usize,
     /// Whether the operator has changed a state since the request was built.
@@ -281,15 +285,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.remote.hold(at, Holds::Nothing);
         let batch = self.remote.batch(at);
         let (began, function, probe) = (batch.began, batch.function, batch.probe.take());
-        let timed_out = matches!(outcome, CallOutcome::Failed { failure: CallFailure::TimedOut, .. });
+        let timed_out =
+            matches!(outcome, CallOutcome::Failed { failure: CallFailure::TimedOut | CallFailure::Hung, .. });
+        batch.took = now - began;
         batch.timed_out_since = timed_out.then(|| batch.timed_out_since.unwrap_or(began));
         let function = &self.remote.types[function.0];
         let verdict = judge(outcome, &function.config.retry);
         let is_down = self.remote.breakers[function.breaker].breaker.is_down().is_some();
         let ended = match &verdict {
             // The messages may have caused it. A probe will show.
-            Verdict::Broken(_) if probe.is_none() && !is_down => Ended::Unused,
-            Verdict::Broken(_) | Verdict::Down(_) => Ended::Down,
+            Verdict::Broken(_) | Verdict::Hung(_) if probe.is_none() && !is_down => Ended::Unused,
+            Verdict::Broken(_) | Verdict::Hung(_) | Verdict::Down(_) => Ended::Down,
             Verdict::Reply(_) | Verdict::TooLong(_) | Verdict::Failed(_) => Ended::Answered,
         };
         let is_reply = matches!(verdict, Verdict::Reply(_));
@@ -313,8 +319,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.remote.hold(at, Holds::Reply(body));
                 self.requeue(at);
             }
+            Verdict::Down(text) if timed_out => self.halve(now, at, &text),
             Verdict::Down(text) => self.stand_by(now, at, &text),
             Verdict::Broken(text) => self.fail_remote(now, at, Failure::Broken(text)),
+            Verdict::Hung(text) => self.fail_remote(now, at, Failure::Hung(text)),
             Verdict::TooLong(text) => self.ask_for_less(now, at, &text),
             Verdict::Failed(text) => self.fail_remote(now, at, Failure::Error(text)),
         }
@@ -462,10 +470,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         instance.status = Status::Calling;
         instance.called_envelopes = batch.envelopes;
         let (endpoint, url) = (function.endpoint, Arc::clone(&breakers[function.breaker].url));
+        let trial = batch.trial();
         // Capped at the share reserved for a call, so that the account stays within its bound.
         let bytes = (body.len() + reply_bytes_max).min(self.account.call_bytes_max());
         self.remote.hold(at, Holds::Request(bytes));
-        self.shell_request(ShellRequest::Call(Call { number, endpoint, url, body }));
+        self.shell_request(ShellRequest::Call(Call { number, endpoint, url, body, trial }));
     }
 
     /// Builds a request from messages and states. The caller has already loaded the first message.
@@ -474,13 +483,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Remote { types, batches, .. } = remote;
         let batch = batch_of(batches, at);
         let RemoteType { config, specs, size, .. } = &types[batch.function.0];
-        let Instance { address, mailbox, states, .. } = instances.at(at);
+        let Instance { address, mailbox, states, timed_size, .. } = instances.at(at);
         if batch.probe.is_some() {
             return Ok(encode_request(address, std::iter::empty(), std::iter::empty()));
         }
         let text = |error: BaseError| error.to_string();
         if batch.envelopes == 0 {
-            let most = if 0 < batch.alone { 1 } else { size.now() };
+            let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
             batch.envelopes = letters_of(mailbox.in_memory(), most, config.batch.bytes_max);
             batch.asked_at = now;
         }
@@ -515,10 +524,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn finish_batch(&mut self, at: InstanceIndex, envelopes: u32) {
         self.instances.at(at).called_envelopes = 0;
         let batch = self.remote.batch(at);
-        batch.alone = batch.alone.saturating_sub(envelopes);
-        batch.envelopes = 0;
+        batch.split.consumed(envelopes);
+        (batch.envelopes, batch.is_suspect) = (0, false);
         (batch.tries, batch.failed_again, batch.failed, batch.error) = (0, None, 0, None);
-        if batch.alone == 0 {
+        if batch.split.now().is_none() {
             self.remote.batches.remove(&at);
         }
     }
@@ -581,10 +590,12 @@ impl Batch {
         Self {
             function,
             envelopes: 0,
-            alone: 0,
+            split: Split::default(),
             asked_at: now,
             began: now,
             timed_out_since: None,
+            is_suspect: false,
+            took: Duration::MIN,
             states_sent: 0,
             is_outdated: false,
             permit: None,
@@ -595,6 +606,15 @@ impl Batch {
             failed: 0,
             error: None,
             holds: Holds::Nothing,
+        }
+    }
+
+    fn trial(&self) -> Trial {
+        match (&self.probe, self.is_suspect, self.envelopes) {
+            (Some(_), ..) => Trial::Probe,
+            (None, false, _) => Trial::Ordinary,
+            (None, true, 1) => Trial::Suspect,
+            (None, true, _) => Trial::Suspects,
         }
     }
 

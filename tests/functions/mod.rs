@@ -5,6 +5,7 @@ mod demo;
 mod dev;
 mod endpoints;
 mod examples;
+mod hangs;
 mod processes;
 mod programs;
 mod sdks;

@@ -5,12 +5,18 @@ import os
 import socket
 import sys
 import threading
+import time
 import traceback
+from types import SimpleNamespace
 from typing import Any, BinaryIO, Callable, Dict, Optional, Tuple
 
 from statefun import RequestReplyHandler, StatefulFunctions
 
 SOCKET_VARIABLE = "FOGFUN_SOCKET"
+# Seconds after which a batch checks that the node still waits for it. Quick batches never pay for the check.
+_CHECK_AFTER = 0.1
+
+_Answer = Callable[[bytes, Callable[[], bool]], bytes]
 
 
 def serve(functions: StatefulFunctions, path: Optional[str] = None) -> None:
@@ -38,11 +44,20 @@ def serve(functions: StatefulFunctions, path: Optional[str] = None) -> None:
         threading.Thread(target=_serve_connection, args=(connection, answer), daemon=True).start()
 
 
-class _Lookup(StatefulFunctions):
-    """Finds functions for the SDK's handler, and explains a wrong name, for which the SDK has only `KeyError`."""
+class _Abandoned(Exception):
+    """The node has given up the call, and will send its messages again."""
 
-    def __init__(self, functions: StatefulFunctions) -> None:
+
+class _Lookup(StatefulFunctions):
+    """Finds the function of one request for the SDK's handler.
+
+    It explains a wrong name, for which the SDK has only `KeyError`, and ends a batch that the node has given up.
+    """
+
+    def __init__(self, functions: StatefulFunctions, is_abandoned: Callable[[], bool]) -> None:
         self.bound: Dict[str, Any] = functions._functions
+        self.is_abandoned = is_abandoned
+        self.check_from = time.monotonic() + _CHECK_AFTER
 
     def for_typename(self, typename: str) -> Any:
         if typename not in self.bound:
@@ -51,20 +66,29 @@ class _Lookup(StatefulFunctions):
                 " in `targets` or in the sender. Messages already sent to it wait until you bind it, or become"
                 " dead letters"
             )
-        return self.bound[typename]
+        function = self.bound[typename]
+
+        def invoke(context: Any, message: Any) -> Any:
+            if self.check_from < time.monotonic() and self.is_abandoned():
+                raise _Abandoned
+            return function.fun(context, message)
+
+        return SimpleNamespace(fun=invoke, storage_spec=function.storage_spec, is_async=function.is_async)
 
 
-def _answering(functions: StatefulFunctions) -> Callable[[bytes], bytes]:
-    handler = RequestReplyHandler(_Lookup(functions))
+def _answering(functions: StatefulFunctions) -> _Answer:
+    def handle(request: bytes, is_abandoned: Callable[[], bool]) -> Any:
+        return RequestReplyHandler(_Lookup(functions, is_abandoned)).handle_async(request)
+
     if any(function.is_async for function in functions._functions.values()):
         loop = asyncio.new_event_loop()
-        threading.Thread(target=loop.run_forever, daemon=True).start()
-        return lambda request: asyncio.run_coroutine_threadsafe(handler.handle_async(request), loop).result()
+        threading.Thread(target=_run_loop, args=(loop,), daemon=True).start()
+        return lambda *call: asyncio.run_coroutine_threadsafe(handle(*call), loop).result()
 
-    def answer(request: bytes) -> bytes:
+    def answer(request: bytes, is_abandoned: Callable[[], bool]) -> bytes:
         # The handler never suspends if no function does, so it needs no event loop.
         try:
-            handler.handle_async(request).send(None)
+            handle(request, is_abandoned).send(None)
         except StopIteration as end:
             reply: bytes = end.value
             return reply
@@ -73,15 +97,31 @@ def _answering(functions: StatefulFunctions) -> Callable[[bytes], bytes]:
     return answer
 
 
-def _serve_connection(connection: socket.socket, answer: Callable[[bytes], bytes]) -> None:
+def _run_loop(loop: asyncio.AbstractEventLoop) -> None:
+    """Keeps the loop running for the other calls after `sys.exit()` or `loop.stop()` in a function."""
+    while True:
+        try:
+            loop.run_forever()
+        except (SystemExit, KeyboardInterrupt):
+            # The task that raised it holds it too, so its call fails with it.
+            continue
+
+
+def _serve_connection(connection: socket.socket, answer: _Answer) -> None:
+    def is_abandoned() -> bool:
+        try:
+            return not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError)
+
     with connection, connection.makefile("rb") as incoming:
         try:
             while True:
                 request = _read_request(incoming)
                 if request is None:
                     return
-                connection.sendall(_respond(request, answer))
-        except OSError:
+                connection.sendall(_respond(request, answer, is_abandoned))
+        except (OSError, _Abandoned):
             # The node closed the connection and will retry the call.
             return
 
@@ -102,10 +142,13 @@ def _read_request(incoming: BinaryIO) -> Optional[bytes]:
     return body if len(body) == length else None
 
 
-def _respond(request: bytes, answer: Callable[[bytes], bytes]) -> bytes:
+def _respond(request: bytes, answer: _Answer, is_abandoned: Callable[[], bool]) -> bytes:
     try:
-        status, kind, body = "200 OK", "application/octet-stream", answer(request)
-    except Exception as error:
+        status, kind, body = "200 OK", "application/octet-stream", answer(request, is_abandoned)
+    except _Abandoned:
+        raise
+    except BaseException as error:
+        # `sys.exit()` in a function fails its message, like any other exception.
         told, whole = explain(error)
         print(whole, file=sys.stderr)
         status, kind, body = "500 Failed", "text/plain; charset=utf-8", f"{told}\n\n{whole}".encode()

@@ -13,20 +13,24 @@ pub(super) fn with_programs(node: &HostStatus, mut endpoints: Vec<Need>) -> Vec<
     endpoints
 }
 
-/// Returns one need per program that keeps exiting, or that runs without serving.
+/// Returns one need per program that keeps exiting or hanging, or that runs without serving.
 fn of_programs(node: &HostStatus) -> Vec<Need> {
     let need = |program: &ProgramStatus| {
         let name = &program.program;
         let is_serving = program.state == "serving";
         let keeps_ending = ENDS_AGAIN_PAUSE_MS <= program.pause_ms.unwrap_or(0);
         let need = match &program.ended {
-            _ if is_serving => return None,
-            Some(why) if keeps_ending => {
+            Some(why) if keeps_ending && !is_serving => {
                 let text = because(format!("The functions in `{name}` do not run"), why);
                 let advice = "Fix the program. The node restarts it, its messages wait, and nothing is lost.";
                 Need::new("program-ended", text, advice)
             }
-            None if GRACE_MS < program.for_ms? => {
+            _ if program.keeps_hanging() => {
+                let text = format!("`{name}` answers no call, although the node has restarted it");
+                let advice = "Fix the program, or raise `call` in module.yaml. Its messages wait, and nothing is lost.";
+                Need::new("program-hung", text, advice)
+            }
+            _ if !is_serving && GRACE_MS < program.for_ms? => {
                 let text = format!("`{name}` runs, but serves no functions");
                 let advice = "It must listen on the socket whose path is in the variable FOGFUN_SOCKET, as `fogfun.serve` does in Python.";
                 Need::new("program-silent", text, advice)
@@ -66,5 +70,8 @@ mod tests {
         assert_eq!(kinds(&node("serving", 1_600)), ["endpoint-down"]);
         let silent = serde_json::json!({ "programs": [{ "state": "starting", "for_ms": 6_000 }] });
         assert_eq!(kinds(&silent), ["program-silent"]);
+        let hung =
+            |count: u32| serde_json::json!({ "programs": [{ "state": "serving", "hangs_in_a_row": count }] });
+        assert_eq!([kinds(&hung(2)), kinds(&hung(3))], [["endpoint-down"], ["program-hung"]]);
     }
 }

@@ -10,7 +10,7 @@ use crate::engine::node::NodeInput;
 use crate::remote::call::{Call, CallFailure, CallOutcome};
 use crate::sim::broker::{BrokerInput, BrokerSettings};
 use crate::sim::disk::Fault;
-use crate::sim::endpoint::answered;
+use crate::sim::endpoint::{answered, messages_in};
 use crate::store::{LogFill, StoreCommand, StoreEvent};
 use crate::worker::io::{ChannelItem, SessionIndex, WorkerIndex, WorkerInput};
 
@@ -31,6 +31,8 @@ pub struct Faults {
     pub disk_refuses_one_in: u32,
     /// One in this many calls of a remote function fails; 0 means never.
     pub endpoint_fails_one_in: u32,
+    /// Whether the remote functions turn slow for good at their first full batch, which then times out.
+    pub endpoint_turns_slow: bool,
     /// Whether the wall clock jumps between starts, and the kernel reports it as synchronised at some.
     pub clock_jumps: bool,
     /// Whether the wall clock may be synchronised only some seconds after a start.
@@ -197,6 +199,8 @@ impl Simulation {
             self.deployment_broken_until = self.now + time;
         }
         let is_broken = self.now < self.deployment_broken_until && !self.is_healing;
+        let work_ms = self.work_ms(call);
+        let is_late = CALL_TIME_MS <= work_ms;
         let Some(endpoint) = &mut self.endpoint else {
             unreachable!("the simulation has no endpoint: see `with_endpoint`")
         };
@@ -221,12 +225,24 @@ impl Simulation {
                 endpoint.restart();
                 failed(CallFailure::Unreachable, "redeployed")
             }
+            _ if is_late && self.plan.sabotage == Sabotage::RepeatsSlowBatch => {
+                failed(CallFailure::Unreachable, "too slow")
+            }
+            _ if is_late => failed(CallFailure::TimedOut, "too slow"),
             _ => endpoint.answer(&call.body),
         };
-        let after_ms = if kind == 1 || kind == 7 { CALL_TIME_MS } else { self.random.u64(0..20) };
+        let times_out = is_late || kind == 1 || kind == 7;
+        let after_ms = if times_out { CALL_TIME_MS } else { work_ms + self.random.u64(0..20) };
         let after = Duration::from_millis(after_ms);
         let input = WorkerInput::Called { call: call.number, outcome };
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
+    }
+
+    /// The time that the remote function needs for the messages of a call.
+    fn work_ms(&mut self, call: &Call) -> u64 {
+        let messages = if self.plan.faults.endpoint_turns_slow { messages_in(&call.body) } else { 0 };
+        self.is_endpoint_slow |= CALL_TIME_MS <= messages * SLOW_MESSAGE_MS;
+        if self.is_endpoint_slow { messages * SLOW_MESSAGE_MS } else { 0 }
     }
 
     /// Drops the bytes in transit to the broker that would arrive after a random moment.
@@ -346,5 +362,7 @@ const BASE_MADE_ROOM_ONE_IN: u32 = 20;
 /// The longest time for which a broken deployment fails every call, in milliseconds.
 const BROKEN_MS_MAX: u64 = 2_000;
 const CALL_TIME_MS: u64 = 2_000;
+/// The time per message of a slow function. A full batch of the counting workload has five.
+const SLOW_MESSAGE_MS: u64 = CALL_TIME_MS / 5;
 /// MQTT 5: the server shuts down.
 const SERVER_SHUTTING_DOWN: u8 = 0x8B;

@@ -69,6 +69,8 @@ pub enum Sabotage {
     IgnoresFullLog,
     /// An HTTP client gets its confirmation as soon as a worker receives the record.
     AnswersPostsEarly,
+    /// A batch that timed out is sent again whole.
+    RepeatsSlowBatch,
     /// The leader treats an entry as committed when its own disk has it.
     PublishesOwnSync,
     /// A board acknowledges entries before it has started to write them.
@@ -127,7 +129,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 59] = [
+    pub const NAMED: [(&'static str, Self); 60] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -146,6 +148,7 @@ impl Sabotage {
         ("shares-no-memory", Self::SharesNoMemory),
         ("ignores-full-log", Self::IgnoresFullLog),
         ("answers-posts-early", Self::AnswersPostsEarly),
+        ("repeats-slow-batch", Self::RepeatsSlowBatch),
         ("publishes-own-sync", Self::PublishesOwnSync),
         ("says-before-sync", Self::SaysBeforeSync),
         ("commits-as-follower", Self::CommitsAsFollower),

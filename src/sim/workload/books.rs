@@ -103,6 +103,9 @@ impl Scenario {
             scenario.flood();
             scenario.bursts |= random.bool();
         }
+        // A slow function would not finish a flood in the time that the checker waits.
+        scenario.plan.faults.endpoint_turns_slow =
+            case.seed.is_multiple_of(2) && !floods && !case.leaves_out(Trouble::SlowFunction);
         let garbage = random.u8(0..6) == 0 && !case.leaves_out(Trouble::Garbage);
         let is_kept = !scenario.drops && !scenario.loses_sessions;
         scenario.restores = random.u8(0..6) == 0 && is_kept && !case.leaves_out(Trouble::RestoredSave);
@@ -175,6 +178,11 @@ impl Scenario {
             self.plan.faults.broker.packet_ids_max = PACKET_IDS_FEW;
             (self.plan.crash_one_in, self.plan.store_crash_one_in) = (0, 0);
             self.plan.disconnect_one_in = 0;
+        }
+        if sabotage == Sabotage::RepeatsSlowBatch {
+            // No crashes: a node that starts measures the function's speed anew.
+            (self.remote, self.bursts, self.plan.faults.endpoint_turns_slow) = (true, true, true);
+            (self.plan.crash_one_in, self.plan.store_crash_one_in) = (0, 0);
         }
         if sabotage == Sabotage::SharesNoMemory {
             self.flood();

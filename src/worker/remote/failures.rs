@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 
-use crate::remote::config::{EndpointConfig, OnFailure};
+use crate::remote::config::{EndpointConfig, OnFailure, UrlTemplate};
 use crate::remote::outcome::Verdict;
 use crate::store::BaseRead;
 
@@ -22,6 +22,8 @@ use super::{Remote, batch_of};
 pub(super) enum Failure {
     /// The connection broke during the request.
     Broken(String),
+    /// The program did not answer a single message, and was replaced.
+    Hung(String),
     Error(String),
     /// The URL is down, and a probe checks whether it still is.
     Silence,
@@ -34,6 +36,22 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let (policy, text) = self.told(now, at, text);
         self.event("endpoint-down", text);
         self.try_again(now, at, &policy);
+    }
+
+    /// The request timed out: schedules a retry with half of its messages. If a part times out too, a program
+    /// gets them one by one, because local calls are cheap and each timeout may stop all its functions.
+    pub(super) fn halve(&mut self, now: Instant, at: InstanceIndex, text: &str) {
+        let Remote { types, batches, .. } = &mut self.remote;
+        let batch = batch_of(batches, at);
+        batch.is_suspect = true;
+        if batch.envelopes == 1 {
+            return self.stand_by(now, at, text);
+        }
+        let is_program = matches!(types[batch.function.0].config.url, UrlTemplate::Program(_));
+        let envelopes = std::mem::take(&mut batch.envelopes);
+        let fewer = if is_program && batch.split.now().is_some() { 1 } else { envelopes / 2 };
+        batch.split.begin(envelopes, fewer);
+        self.stand_by(now, at, &format!("{text}; {envelopes} messages, now {fewer} at a time"));
     }
 
     /// Blames the messages if the function has answered other addresses meanwhile. Otherwise sends a probe.
@@ -54,11 +72,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match (&failure, verdict) {
             (Failure::Silence, Verdict::Broken(text) | Verdict::Down(text)) => self.stand_by(now, at, text),
             (Failure::Silence, _) => self.requeue(at),
-            (Failure::Broken(_), Verdict::Broken(text) | Verdict::Down(text)) => {
+            (Failure::Broken(_) | Failure::Hung(_), Verdict::Broken(text) | Verdict::Down(text)) => {
                 self.remote.batch(at).probe = Some(failure);
                 self.stand_by(now, at, text);
             }
-            (Failure::Broken(_), _) | (Failure::Error(_), Verdict::Reply(_)) => self.blame(now, at, &failure),
+            (Failure::Broken(_) | Failure::Hung(_), _) | (Failure::Error(_), Verdict::Reply(_)) => {
+                self.blame(now, at, &failure)
+            }
             (Failure::Error(reason), _) => self.excuse(now, at, reason),
         }
     }
@@ -88,10 +108,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.waits_for_repair(now, at) {
             return;
         }
-        let (reason, attempts_min) = match failure {
+        let (reason, attempts_min, attempts_max) = match failure {
             // The endpoint may have restarted, so the message gets a retry regardless of `attempts`.
-            Failure::Broken(reason) => (reason, 2),
-            Failure::Error(reason) => (reason, 1),
+            Failure::Broken(reason) => (reason, 2, u32::MAX),
+            Failure::Hung(reason) => (reason, 2, HANGS_MAX),
+            Failure::Error(reason) => (reason, 1, u32::MAX),
             Failure::Silence => unreachable!("silence is not blamed on messages"),
         };
         if let Some(function) = self.instances.at(at).function {
@@ -101,7 +122,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let batch = self.remote.batch(at);
         batch.note_failure(now);
         if 1 < batch.envelopes {
-            batch.alone = batch.envelopes;
+            batch.split.begin(batch.envelopes, 1);
             batch.envelopes = 0;
             self.event("batch-failed", format!("{text}; its messages are tried one by one"));
             self.requeue(at);
@@ -114,7 +135,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             (_, Some(error)) => text = format!("{text}; an earlier attempt: {error}"),
             (_, None) => {}
         }
-        let is_last = policy.retry.attempts_max.max(attempts_min) <= batch.failed;
+        let is_last = policy.retry.attempts_max.clamp(attempts_min, attempts_max) <= batch.failed;
         if !is_last || policy.on_failure == OnFailure::Block {
             self.event("invocation-failed", text);
             self.try_again(now, at, &policy);
@@ -193,5 +214,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// If only one address fails, its messages are blamed after this multiple of `attempts`, because an endpoint
 /// without an SDK may not answer probes.
 const ALONE: u32 = 4;
+/// The most attempts at a message that hangs its program. Chosen: each may stop all its functions for `call`.
+const HANGS_MAX: u32 = 3;
 /// Caps the failure count, because an endpoint may stay down forever.
 const FAILURES_COUNTED_MAX: u32 = 1 << 20;

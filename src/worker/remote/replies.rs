@@ -102,7 +102,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn note_answer(&mut self, now: Instant, at: InstanceIndex, function: RemoteIndex, envelopes: u32) {
+        let took_us = self.remote.batch(at).took.as_micros();
         let function = &mut self.remote.types[function.0];
+        self.instances.at(at).timed_size.measured(
+            envelopes,
+            took_us,
+            function.config.transport.work_time_max(),
+        );
         let breaker = function.breaker;
         function.size.fits(envelopes);
         if let Some(time) = function.health.answered(now) {

@@ -14,6 +14,7 @@ use crate::worker::WorkerLimits;
 use crate::worker::io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
 
 mod endpoints;
+mod slow;
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");
 

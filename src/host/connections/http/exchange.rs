@@ -29,13 +29,14 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> CallOutcome {
     let exchange = Exchange { shared, endpoint, call, is_connected: Cell::new(false) };
     let headers = endpoint.headers().await;
     let answered = match &*headers {
-        Ok(headers) => {
-            let late = async {
-                Timer::after(endpoint.config.transport.call).await;
-                Err(exchange.late())
-            };
-            smol::future::or(exchange.follow_across_reloads(headers), late).await
-        }
+        Ok(headers) => match &call.url.server {
+            Server::Program(program) => {
+                let attempt = async || exchange.attempt(headers).await;
+                // Boxed, so that a call to a URL does not carry this future too.
+                Box::pin(shared.programs.call(program, call.trial, exchange.transport(), attempt)).await
+            }
+            _ => exchange.attempt(headers).await,
+        },
         Err(text) => Err(Failure::new(CallFailure::Unreachable, text.as_str())),
     };
     let Failure { kind, mut text } = match answered {
@@ -79,15 +80,12 @@ impl Exchange<'_> {
         }
     }
 
-    /// Repeats a call that broke because `fogfun dev` reloaded the program, so that no message is blamed.
-    async fn follow_across_reloads(&self, headers: &Headers) -> Result<CallOutcome, Failure> {
-        loop {
-            let reloads = self.shared.programs.reloads();
-            let outcome = self.follow(headers).await;
-            if outcome.is_ok() || reloads == self.shared.programs.reloads() {
-                return outcome;
-            }
-        }
+    async fn attempt(&self, headers: &Headers) -> Result<CallOutcome, Failure> {
+        let late = async {
+            Timer::after(self.transport().call).await;
+            Err(self.late())
+        };
+        smol::future::or(self.follow(headers), late).await
     }
 
     async fn follow(&self, headers: &Headers) -> Result<CallOutcome, Failure> {

@@ -5,7 +5,8 @@
 //!                   └─ none idle: opened      └─ redirected: again    └─ connection back into the pool
 //! ```
 //! Invariants:
-//! - Every call is answered by exactly one [`Event::Called`], within the transport's `call` time.
+//! - Every call is answered by exactly one [`Event::Called`], within the transport's `call` time. A call
+//!   to a program may wait before that time starts: see [`Programs`].
 //! - Whatever a server does, a call holds at most twice `payload_bytes_max`, one read buffer and one response
 //!   head.
 //! - A connection belongs either to one call or to the pool. Dropping it closes its socket at once.

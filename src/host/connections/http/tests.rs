@@ -12,7 +12,7 @@ use bytes::Bytes;
 use self::server::Server;
 use super::*;
 use crate::http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
-use crate::remote::call::{CallFailure, CallNumber, CallOutcome, EndpointIndex};
+use crate::remote::call::{CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
 use crate::remote::config::{BatchLimits, OnFailure, RetryPolicy, Served, Transport, UrlTemplate};
 use crate::remote::url::Url;
 use crate::value::credentials::{Secret, TlsFiles};
@@ -71,7 +71,8 @@ impl Client {
         let url = Arc::new(Url::parse(url).unwrap());
         for body in bodies {
             let (number, endpoint) = (CallNumber(self.calls), EndpointIndex(0));
-            let call = Call { number, endpoint, url: Arc::clone(&url), body: body.clone() };
+            let call =
+                Call { number, endpoint, url: Arc::clone(&url), body: body.clone(), trial: Trial::Ordinary };
             self.http.call(WorkerIndex(3), call);
             self.calls += 1;
         }

@@ -8,12 +8,15 @@
 //! ```
 //! - Each program serves StateFun's protocol on the UNIX socket named by the variable `FOGFUN_SOCKET`.
 //! - Calls wait while a program starts. Once it serves, a broadcast makes all workers retry at once.
+//! - A program that [`hangs`], or does not begin to serve, is replaced without a pause.
 //! - A bounded part of its output goes to the log and to `status`. A call that fails because the program
 //!   exited reports the cause.
 //! - A [`shim`] stops the program and its children when the node ends, even by SIGKILL.
 //! - Under `fogfun dev`, SIGUSR1 reloads all programs. A call that the reload breaks is repeated, and does
 //!   not count as a failed attempt.
 
+mod calls;
+mod hangs;
 pub mod interpreter;
 mod output;
 mod script;
@@ -33,9 +36,11 @@ use std::time::{Duration, Instant};
 use async_signal::{Signal, Signals};
 use smol::channel::{Receiver, Sender};
 use smol::io::AsyncReadExt;
+use smol::lock::Mutex;
 use smol::stream::StreamExt;
 use smol::{Async, LocalExecutor, Task, Timer};
 
+use self::hangs::Hangs;
 use self::output::Output;
 use self::shim::{SHIM_COMMAND, STOP_PATIENCE};
 use super::dial;
@@ -56,6 +61,9 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
+/// The least time that a program gets to begin to serve. It gets its endpoint's `call` if that is longer, and
+/// twice as much after each start that was too slow. Chosen: the default of `connect`.
+const START_PATIENCE_MIN: Duration = Duration::from_secs(20);
 /// The interval at which the socket of a starting program is polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a call with a broken connection waits for the shim to report that the program exited.
@@ -78,7 +86,6 @@ pub fn is_under_dev() -> bool {
 pub struct Programs {
     all: Rc<Vec<Rc<Running>>>,
     tasks: Rc<RefCell<Vec<Task<()>>>>,
-    reloads: Rc<Cell<u64>>,
 }
 
 struct Running {
@@ -95,6 +102,15 @@ struct Running {
     is_stopping: Cell<bool>,
     /// Holds a token if the node wants the current process, or the pause after it, to end.
     interrupt: (Sender<()>, Receiver<()>),
+    /// Closes when the node replaces the process, which interrupts its calls.
+    replaced: RefCell<(Sender<()>, Receiver<()>)>,
+    hangs: RefCell<Hangs>,
+    /// Held by the one suspect that may call.
+    suspects_turn: Mutex<()>,
+    start_patience: Cell<Duration>,
+    /// When the first of the latest starts that were too slow began.
+    silent_since: Cell<Option<Instant>>,
+    inbox: Arc<Inbox<Event>>,
 }
 
 #[derive(Clone, Debug)]
@@ -140,16 +156,21 @@ impl Programs {
                 shim: RefCell::default(),
                 is_stopping: Cell::new(false),
                 interrupt: smol::channel::bounded(1),
+                replaced: RefCell::new(smol::channel::bounded(1)),
+                hangs: RefCell::default(),
+                suspects_turn: Mutex::new(()),
+                start_patience: Cell::new(START_PATIENCE_MIN.max(endpoint.transport.call)),
+                silent_since: Cell::default(),
+                inbox: Arc::clone(inbox),
             });
         }
         let all: Vec<Rc<Running>> = all.into_iter().map(Rc::new).collect();
         let run = |running: &Rc<Running>| {
-            let (running, inbox) = (Rc::clone(running), Arc::clone(inbox));
-            executor.spawn(async move { running.run(&inbox).await })
+            let running = Rc::clone(running);
+            executor.spawn(async move { running.run().await })
         };
         let tasks = all.iter().map(run).collect();
-        let programs =
-            Self { all: Rc::new(all), tasks: Rc::new(RefCell::new(tasks)), reloads: Rc::default() };
+        let programs = Self { all: Rc::new(all), tasks: Rc::new(RefCell::new(tasks)) };
         if is_under_dev()
             && let Ok(signals) = Signals::new([Signal::Usr1])
         {
@@ -160,17 +181,8 @@ impl Programs {
 
     async fn reload_on(self, mut signals: Signals) {
         while signals.next().await.is_some() {
-            self.reloads.set(self.reloads.get() + 1);
-            for running in self.all.iter() {
-                *running.state.borrow_mut() = State::Starting { since: Instant::now() };
-                running.interrupt();
-            }
+            self.all.iter().for_each(|running| running.replace());
         }
-    }
-
-    /// Returns the number of reloads so far.
-    pub(in crate::host) fn reloads(&self) -> u64 {
-        self.reloads.get()
     }
 
     /// Connects to a program. Waits while it starts, but not during a long backoff.
@@ -243,13 +255,14 @@ impl Programs {
 }
 
 impl Running {
-    async fn run(&self, inbox: &Inbox<Event>) {
+    async fn run(&self) {
         let mut pause = PAUSE_FIRST;
         while !self.is_stopping.get() {
             self.starts.set(self.starts.get() + 1);
             *self.state.borrow_mut() = State::Starting { since: Instant::now() };
             self.output.borrow_mut().begin();
-            let (end, served) = self.live(inbox).await;
+            self.hangs.borrow_mut().on_start();
+            let (end, served) = self.live().await;
             if self.interrupt.1.try_recv().is_ok() {
                 pause = PAUSE_FIRST;
                 continue;
@@ -260,7 +273,8 @@ impl Running {
                 pause = PAUSE_MAX;
             }
             let why = self.describe_exit(&end);
-            inbox.push(Event::Happened { kind: "program-ended", text: format!("`{}`: {why}", self.program) });
+            self.report("program-ended", &why);
+            self.silent_since.set(None);
             *self.ended.borrow_mut() = Some((why.clone(), pause));
             *self.state.borrow_mut() = State::Away { why, until: Instant::now() + pause };
             let elapsed = async {
@@ -278,7 +292,7 @@ impl Running {
     }
 
     /// Runs the program once. Returns how it exited and how long it served.
-    async fn live(&self, inbox: &Inbox<Event>) -> (String, Duration) {
+    async fn live(&self) -> (String, Duration) {
         let (program, socket) = (Arc::clone(&self.program), self.socket.clone());
         let Started { mut shim, socket, output } = match smol::unblock(move || spawn(&program, &socket)).await
         {
@@ -300,7 +314,7 @@ impl Running {
             text
         };
         let meanwhile = async {
-            smol::future::zip(output::read(&mut output, take), self.begin_to_serve(inbox)).await;
+            smol::future::zip(output::read(&mut output, take), self.begin_to_serve()).await;
             std::future::pending().await
         };
         let end = smol::future::or(ended, meanwhile).await;
@@ -320,15 +334,22 @@ impl Running {
         (end, served)
     }
 
-    async fn begin_to_serve(&self, inbox: &Inbox<Event>) {
+    async fn begin_to_serve(&self) {
+        let (since, patience) = (Instant::now(), self.start_patience.get());
         while Async::<UnixStream>::connect(&self.socket).await.is_err() || self.interrupt.1.is_full() {
+            if patience < since.elapsed() && self.interrupt.1.is_empty() {
+                self.start_patience.set(patience.saturating_mul(2));
+                self.silent_since.set(self.silent_since.get().or(Some(since)));
+                self.replace_hung(&format!("it does not listen on {SOCKET_VARIABLE} after {patience:?}"));
+            }
             Timer::after(LOOK_INTERVAL).await;
         }
+        self.silent_since.set(None);
         log::info!("`{}` is serving", self.program);
         *self.state.borrow_mut() = State::Serving { since: Instant::now() };
         *self.ended.borrow_mut() = None;
         for endpoint in &self.endpoints {
-            inbox.push(Event::Broadcast(Broadcast::Serving(*endpoint)));
+            self.inbox.push(Event::Broadcast(Broadcast::Serving(*endpoint)));
         }
     }
 
@@ -341,6 +362,22 @@ impl Running {
             Some(words) => format!("{words} ({end}){advice}"),
             None => end.to_owned(),
         }
+    }
+
+    fn report(&self, kind: &'static str, text: &str) {
+        self.inbox.push(Event::Happened { kind, text: format!("`{}`: {text}", self.program) });
+    }
+
+    fn replace_hung(&self, why: &str) {
+        self.report("program-hung", &format!("{why}; starting it again"));
+        self.replace();
+    }
+
+    /// Ends the process and its calls, and starts the next one at once.
+    fn replace(&self) {
+        *self.state.borrow_mut() = State::Starting { since: Instant::now() };
+        self.replaced.replace(smol::channel::bounded(1));
+        self.interrupt();
     }
 
     fn stop(&self) {
@@ -358,7 +395,7 @@ impl Running {
     fn status(&self) -> ProgramStatus {
         let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let (state, since) = match &*self.state.borrow() {
-            State::Starting { since } => ("starting", Some(*since)),
+            State::Starting { since } => ("starting", self.silent_since.get().or(Some(*since))),
             State::Serving { since } => ("serving", Some(*since)),
             State::Away { .. } => ("away", None),
         };
@@ -368,6 +405,7 @@ impl Running {
             state: state.to_owned(),
             for_ms: since.map(|since| milliseconds(since.elapsed())),
             starts: self.starts.get(),
+            hangs_in_a_row: self.hangs.borrow().in_a_row(),
             ended: ended.as_ref().map(|(why, _)| why.clone()),
             pause_ms: ended.as_ref().map(|(_, pause)| milliseconds(*pause)),
             output: self.output.borrow().lines().map(str::to_owned).collect(),

@@ -1,0 +1,59 @@
+//! Carries a call to a program across its starts and replacements, and replaces a program that hangs.
+
+use std::time::Instant;
+
+use super::hangs::Finding;
+use super::{Programs, State};
+use crate::http::client::Failure;
+use crate::remote::call::{CallFailure, CallOutcome, Trial};
+use crate::remote::config::Transport;
+use crate::remote::program::Program;
+
+impl Programs {
+    /// Runs `attempt`, which has the call's timeout, once the program serves: a slow start is not a hang.
+    /// Repeats it if the node replaces or reloads the program meanwhile, so that no message is blamed.
+    pub(in crate::host) async fn call(
+        &self,
+        program: &Program,
+        trial: Trial,
+        transport: &Transport,
+        attempt: impl AsyncFn() -> Result<CallOutcome, Failure>,
+    ) -> Result<CallOutcome, Failure> {
+        let running = self.find(program);
+        let is_serving = || matches!(*running.state.borrow(), State::Serving { .. });
+        let (mut is_suspect, mut turn) = (matches!(trial, Trial::Suspect | Trial::Suspects), None);
+        loop {
+            if is_suspect && turn.is_none() {
+                turn = Some(running.suspects_turn.lock().await);
+            }
+            if !is_serving() {
+                let connected = self.connect(program, transport.connect.min(transport.call)).await;
+                connected.map_err(|error| Failure::new(CallFailure::Unreachable, error.to_string()))?;
+            }
+            let (start, replaced) = (running.starts.get(), running.replaced.borrow().1.clone());
+            let sent = running.hangs.borrow().send(trial, transport.work_time_max());
+            let interrupted = async {
+                let _closed = replaced.recv().await;
+                None
+            };
+            let Some(result) = smol::future::or(interrupted, async { Some(attempt().await) }).await else {
+                is_suspect |= trial != Trial::Probe && running.hangs.borrow().suspects_all();
+                continue;
+            };
+            if start != running.starts.get() || !is_serving() {
+                return result;
+            }
+            let failure = result.as_ref().err().map(|failure| failure.kind);
+            let finding = running.hangs.borrow_mut().judge(Instant::now(), sent, failure);
+            let Err(failure) = result else { return result };
+            if finding != Finding::Nothing {
+                running.replace_hung(&failure.text);
+            }
+            match finding {
+                Finding::Nothing | Finding::ProgramHangs => return Err(failure),
+                Finding::MessageHangs => return Err(Failure { kind: CallFailure::Hung, ..failure }),
+                Finding::ProgramHungBefore => {}
+            }
+        }
+    }
+}

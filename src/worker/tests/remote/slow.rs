@@ -1,0 +1,83 @@
+//! Functions that are slow or hang.
+
+use prost::Message as _;
+
+use super::*;
+use crate::remote::call::Trial;
+use crate::sim::endpoint::wire::ToFunction;
+
+/// The default of `call`.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Serves calls until no message waits. Returns the size of each batch, and whether it was in time.
+fn serve(bench: &mut Bench, endpoint: &mut Endpoint, per_message: Duration) -> Vec<(u32, bool)> {
+    let mut batches = Vec::new();
+    while 0 < bench.status(0).messages_waiting {
+        assert!(batches.len() < 1_000, "the backlog does not end: {:?}", &batches[..20]);
+        bench.settle();
+        let Some((_, call)) = bench.calls.first() else {
+            bench.pass_time(Duration::from_secs(1));
+            continue;
+        };
+        let messages = ToFunction::decode(call.body.clone()).unwrap().invocation.unwrap().invocations.len();
+        let messages = u32::try_from(messages).unwrap();
+        let is_in_time = per_message * messages < TIMEOUT;
+        bench.pass_time(TIMEOUT.min(per_message * messages));
+        bench.end_call(|body| if is_in_time { endpoint.answer(body) } else { failed(CallFailure::TimedOut) });
+        bench.settle();
+        batches.extend((0 < messages).then_some((messages, is_in_time)));
+    }
+    batches
+}
+
+fn send_many(bench: &mut Bench, count: usize) {
+    (0..count).for_each(|_| bench.send(&address("shared/a", "x"), "count"));
+}
+
+#[test]
+fn the_backlog_of_a_slow_function_ends_without_a_timeout() {
+    let (mut bench, mut endpoint) = (bench(&Ear::default(), 1), endpoint());
+    send_many(&mut bench, 400);
+    let batches = serve(&mut bench, &mut endpoint, Duration::from_millis(500));
+    // The first call only learns the states.
+    assert_eq!(batches[..5], [(1, true), (1, true), (8, true), (10, true), (10, true)]);
+    assert_eq!(batches[1..].iter().map(|(messages, _)| messages).sum::<u32>(), 400);
+}
+
+#[test]
+fn a_batch_that_times_out_is_halved() {
+    let (mut bench, mut endpoint) = (bench(&Ear::default(), 1), endpoint());
+    send_many(&mut bench, 200);
+    serve(&mut bench, &mut endpoint, Duration::ZERO);
+    send_many(&mut bench, 400);
+    let batches = serve(&mut bench, &mut endpoint, Duration::from_secs(1));
+    assert_eq!(batches[..4], [(400, false), (200, false), (100, true), (5, true)]);
+    assert_eq!((bench.counter(0, "invocations"), bench.told("dead-letter").len()), (600, 0));
+}
+
+#[test]
+fn a_message_that_hangs_its_program_three_times_is_a_dead_letter() {
+    let (mut bench, mut endpoint) = (bench(&Ear::default(), 1), endpoint());
+    bench.send(&address("remote/a", "x"), "count");
+    answer_for(&mut bench, Duration::from_secs(1), |body| endpoint.answer(body));
+    for text in ["count", "hangs", "count"] {
+        bench.send(&address("remote/a", "x"), text);
+    }
+    let mut trials = Vec::new();
+    for _ in 0..50 {
+        bench.pass_time(Duration::from_secs(1));
+        bench.settle();
+        let Some(trial) = bench.calls.first().map(|(_, call)| call.trial) else { continue };
+        bench.end_call(|body| {
+            if !says(body, "hangs") {
+                return endpoint.answer(body);
+            }
+            trials.push(trial);
+            failed(if trial == Trial::Suspect { CallFailure::Hung } else { CallFailure::TimedOut })
+        });
+    }
+    assert_eq!(trials, [Trial::Ordinary, Trial::Ordinary, Trial::Suspect, Trial::Suspect, Trial::Suspect]);
+    let letters = bench.told("dead-letter");
+    assert!(letters.len() == 1 && letters[0].contains("the program hung"), "{letters:?}");
+    assert_eq!(count(&mut bench, "x"), long(3));
+}

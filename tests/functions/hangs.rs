@@ -1,0 +1,78 @@
+//! Promise: a program that hangs is replaced, and only the message that hangs it becomes a dead letter.
+
+use super::stage::Stage;
+use crate::support::node::PATIENCE;
+use crate::support::wait_until;
+
+const IMPATIENT: &str = "transport: {call: 2s}, retry: {attempts: 2, backoffMax: 200ms}";
+
+#[test]
+fn a_program_that_hangs_once_is_replaced_and_loses_nothing() {
+    let Some(mut stage) = Stage::with_python(IMPATIENT) else { return };
+    stage.start(&[]);
+    assert_eq!(stage.ask("counter/a", "stop-once"), "1");
+    assert!(stage.node.log().contains("program-hung"), "{}", stage.node.log_tail());
+    assert!(stage.node.dead_letters().is_empty());
+}
+
+#[test]
+fn of_the_calls_in_a_blocked_event_loop_only_the_blocking_one_is_a_dead_letter() {
+    let Some(mut stage) = Stage::with_python(IMPATIENT) else { return };
+    stage.node.add_arguments(&["--workers", "3"]);
+    stage.start(&[("ASYNC", "1")]);
+    stage.ask("waiter/first", "count");
+    // The harmless calls begin first, and so time out first.
+    let ids = ["a", "b", "c", "d"];
+    ids.iter().for_each(|id| stage.send(&format!("waiter/{id}"), "count"));
+    stage.send("counter/bad", "block 1000");
+    only_bad_is_given_up(&stage, "the program hung");
+    for id in ids {
+        assert_eq!(stage.ask(&format!("waiter/{id}"), "count"), "2");
+    }
+}
+
+#[test]
+fn a_message_that_blocks_its_thread_is_a_dead_letter() {
+    let Some(mut stage) = Stage::with_python(IMPATIENT) else { return };
+    stage.start(&[]);
+    stage.send("counter/bad", "block 1000");
+    only_bad_is_given_up(&stage, "the program hung");
+}
+
+#[test]
+fn an_exit_in_a_function_fails_only_its_message() {
+    for is_async in ["", "1"] {
+        let Some(mut stage) = Stage::with_python("retry: {attempts: 2}") else { return };
+        stage.start(&[("ASYNC", is_async)]);
+        stage.send("counter/bad", "exit");
+        only_bad_is_given_up(&stage, "SystemExit: 3");
+        assert_eq!(stage.program()["starts"], 1);
+    }
+}
+
+#[test]
+fn a_program_that_always_hangs_is_unhealthy_and_its_messages_wait() {
+    let Some(mut stage) = Stage::with_python("transport: {call: 300ms}, retry: {attempts: 1}") else {
+        return;
+    };
+    let listens = "import os, socket, time\ns = socket.socket(socket.AF_UNIX)\n\
+                   s.bind(os.environ['FOGFUN_SOCKET'])\ns.listen(1)\ntime.sleep(1000)\n";
+    stage.node.write_file("functions.py", listens);
+    stage.start(&[]);
+    stage.send("counter/a", "count");
+    wait_until("the node is unhealthy", 2 * PATIENCE, || {
+        stage.node.command(&["status", "--healthy"]).status.code() == Some(1)
+    });
+    assert!(stage.says(&["status"]).contains("answers no call"));
+    assert!(stage.node.dead_letters().is_empty());
+}
+
+fn only_bad_is_given_up(stage: &Stage, reason: &str) {
+    wait_until("there is a dead letter", 3 * PATIENCE, || stage.node.log().contains("dead-letter"));
+    assert_eq!(stage.ask("counter/bad", "count"), "1");
+    let letters = stage.node.dead_letters();
+    assert!(
+        letters.len() == 1 && letters[0].id == "bad" && letters[0].reason.contains(reason),
+        "{letters:?}"
+    );
+}
