@@ -11,6 +11,7 @@ mod boards;
 mod damage;
 mod faults;
 mod former;
+mod functions;
 mod helpers;
 pub mod intake;
 pub mod obstacles;
@@ -27,6 +28,7 @@ use boards::of_boards;
 pub(super) use faults::keeps_no_copy;
 pub use faults::{BASE_FULL, DEGRADED, DISK_FULL, DISK_HANGS, READ_ONLY, WRITE_FAILED, gets_copy};
 use faults::{has_own, of_faults, of_other_number};
+use functions::{of_failing, of_unbound};
 use intake::of_intake;
 use programs::with_programs;
 
@@ -107,6 +109,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(of_subscriptions(status));
         needs.extend(former::of_former_sessions(node));
         needs.extend(with_programs(node, of_endpoints(status, &clock)));
+        needs.extend(of_failing(status, &clock));
     }
     needs.extend(obstacles::of_obstacles(cluster, &needs));
     needs.extend(obstacles::of_other_code(cluster));
@@ -239,7 +242,8 @@ fn of_endpoints(status: &Status, clock: &Clock) -> Vec<Need> {
     for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
         let lasting = |since: Option<u64>, time_ms| since.filter(|since| time_ms <= clock.age_ms(*since));
         let down = lasting(endpoint.down_since_ms, GRACE_MS);
-        let failing = lasting(endpoint.failing_since_ms, GRACE_MS);
+        // Only a node of an earlier version does not name the functions that fail.
+        let failing = lasting(endpoint.failing_since_ms, GRACE_MS).filter(|_| endpoint.failing.is_empty());
         let Some(since) = down.or(failing).or(lasting(endpoint.unanswered_since_ms, HANGS_AFTER_MS)) else {
             continue;
         };
@@ -327,18 +331,6 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
         link: Some(link),
         command: Some(format!("fogfun dlq list {which}")),
     }
-}
-
-fn of_unbound(status: &Status) -> Vec<Need> {
-    let mut waiting = BTreeMap::<&str, u64>::new();
-    for (function_type, count) in status.workers.iter().flat_map(|worker| &worker.messages_unbound) {
-        *waiting.entry(function_type).or_default() += count;
-    }
-    let need = |(function_type, count)| {
-        let text = format!("{count} messages wait for {function_type}, and the module has no such function");
-        Need::new("messages_unbound", text, "Add the function to the module again, and they are delivered.")
-    };
-    waiting.into_iter().map(need).collect()
 }
 
 /// Converts runtime time to Unix time.

@@ -70,6 +70,10 @@ pub enum AdminRequest {
     DeadLetterRetry { letters: DeadLetterFilter },
     /// Deletes dead letters.
     DeadLetterDrop { letters: DeadLetterFilter },
+    /// Counts the messages that wait for a function type, or for one of its ids.
+    MessageCount { function_type: String, id: Option<String> },
+    /// Deletes as many of these waiting messages as one epoch holds, per address the oldest first.
+    MessageDrop { function_type: String, id: Option<String> },
     /// The operator acknowledges a loss of data, which ends the degraded state. The store answers.
     AcceptDegraded,
     /// The node replies with a snapshot instead of a line of JSON.
@@ -94,7 +98,8 @@ impl AdminRequest {
             Self::IdList { .. } | Self::Why { .. } | Self::Timers { .. } => true,
             Self::DeadLetterList { .. } | Self::DeadLetterGroups | Self::DeadLetterCount { .. } => true,
             Self::StateSet { .. } | Self::StateDelete { .. } => false,
-            Self::Snapshot => false,
+            Self::MessageCount { .. } => true,
+            Self::Snapshot | Self::MessageDrop { .. } => false,
             Self::AcceptDegraded | Self::BeginAnew | Self::AddBoards | Self::RemoveBoards { .. } => false,
             Self::DeadLetterRetry { .. } | Self::DeadLetterDrop { .. } => false,
         }
@@ -384,9 +389,21 @@ pub struct EndpointStatus {
     pub down_since_ms: Option<u64>,
     /// Since when a function at the endpoint answers every message with an error.
     pub failing_since_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failing: Vec<FailingFunction>,
     /// When the oldest unanswered call began, including earlier attempts that timed out.
     pub unanswered_since_ms: Option<u64>,
     pub last_error: Option<String>,
+}
+
+/// A remote function that answers every message with an error.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct FailingFunction {
+    pub function_type: String,
+    /// In milliseconds of runtime time.
+    pub since_ms: u64,
+    pub error: String,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

@@ -61,6 +61,14 @@ impl AdminRequest {
             "dead-letter-count" => Self::DeadLetterCount { letters: fields.letters()? },
             "dead-letter-retry" => Self::DeadLetterRetry { letters: fields.letters()? },
             "dead-letter-drop" => Self::DeadLetterDrop { letters: fields.letters()? },
+            "message-count" => Self::MessageCount {
+                function_type: fields.text("function_type")?,
+                id: fields.text_if_any("id")?,
+            },
+            "message-drop" => Self::MessageDrop {
+                function_type: fields.text("function_type")?,
+                id: fields.text_if_any("id")?,
+            },
             "accept-degraded" => Self::AcceptDegraded,
             "snapshot" => Self::Snapshot,
             "begin-anew" => Self::BeginAnew,
@@ -345,6 +353,8 @@ mod tests {
                     group: Some(text("0f")),
                 },
             },
+            AdminRequest::MessageCount { function_type: text("a/b"), id: None },
+            AdminRequest::MessageDrop { function_type: text("a/b"), id: Some(text("1")) },
             AdminRequest::AcceptDegraded,
             AdminRequest::BeginAnew,
             AdminRequest::AddBoards,

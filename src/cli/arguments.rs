@@ -30,6 +30,7 @@ pub(super) enum Command {
     Demo(Demo),
     State(State),
     Dlq(Dlq),
+    Messages(Messages),
     Cluster(Cluster),
     Snapshot(Snapshot),
     Status(Status),

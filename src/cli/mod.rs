@@ -15,6 +15,7 @@ pub(crate) mod embed;
 mod install;
 mod judge;
 mod load;
+mod messages;
 mod new;
 mod passwd;
 #[cfg(feature = "sim")]
@@ -109,6 +110,7 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         Command::Demo(demo) => Ok(demo::demo(&demo)),
         Command::State(state) => state::state(state.command),
         Command::Dlq(dlq) => dlq::dlq(dlq.command),
+        Command::Messages(messages) => messages::messages(messages.command),
         Command::Cluster(cluster) => cluster::cluster(&cluster.command),
         Command::Snapshot(snapshot) => snapshot::snapshot(&snapshot.command),
         Command::Status(status) => status::status(&status),

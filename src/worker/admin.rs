@@ -33,6 +33,7 @@ use super::{Behind, Notes, REPLAYED, SESSION_TYPE, Worker};
 use find::Wanted;
 
 mod find;
+mod messages;
 mod set;
 mod show;
 
@@ -97,6 +98,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     }
                 }
                 Ok(AdminReply::Done { count })
+            }
+            AdminRequest::MessageCount { function_type, id } => {
+                self.count_messages(&function_type, id.as_deref())
+            }
+            AdminRequest::MessageDrop { function_type, id } => {
+                self.drop_messages(now, &function_type, id.as_deref())
             }
             AdminRequest::AcceptDegraded | AdminRequest::Snapshot => {
                 Err("the store answers this, not a worker".to_owned())

@@ -103,6 +103,13 @@ pub(crate) enum Status {
     Damaged,
 }
 
+impl Status {
+    /// Whether the instance waits until its function can be invoked, which may take long.
+    pub(crate) fn waits_for_function(self) -> bool {
+        matches!(self, Self::Retrying { .. } | Self::Held | Self::Unbound | Self::Damaged)
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct InstanceIndex(usize);
 

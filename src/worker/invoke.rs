@@ -58,15 +58,25 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Err(Unapplied::NoRoom(bytes)) => self.wait_for_memory(at, bytes),
                 Err(Unapplied::Failed(error)) => self.fail(now, at, &error),
             },
-            Called::Remote(function) => self.turn_remote(now, at, function),
+            Called::Remote(function) => {
+                self.turn_remote(now, at, function);
+                self.park(at);
+            }
             Called::Away(function) => self.turn_away(now, at, function, effects),
             Called::Failed(error) => self.fail(now, at, &error),
             Called::Poisoned => {
                 self.look_at_failure(now, at, POISON_REASON);
                 self.give_up(now, at, POISON_REASON);
             }
-            Called::Unbound => self.instances.at(at).status = Status::Unbound,
-            Called::NothingWaits => self.instances.at(at).status = Status::Idle,
+            Called::Unbound => {
+                self.instances.at(at).status = Status::Unbound;
+                self.park(at);
+            }
+            Called::NothingWaits => {
+                self.instances.at(at).status = Status::Idle;
+                self.abandon_call(now, at);
+                self.abandon_offload(at);
+            }
         }
     }
 
@@ -358,7 +368,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Records that the first message is consumed. The caller then removes it from the mailbox.
-    fn consume_first(&mut self, now: Instant, at: InstanceIndex) {
+    pub(super) fn consume_first(&mut self, now: Instant, at: InstanceIndex) {
         let Self { instances, frame, config, .. } = self;
         let Instance { address, hash, mailbox, failures, .. } = instances.at(at);
         *failures = 0;
@@ -430,6 +440,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let due = now + wait;
         self.instances.at(at).status = Status::Retrying { at: due };
         self.retries.insert((due, at));
+        self.park(at);
     }
 
     /// Makes an instance's first message a dead letter. If the group is full and the module forbids drops,

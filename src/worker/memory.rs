@@ -341,6 +341,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
+    /// If an address waits for its function and memory is short, releases what the base holds. Otherwise the
+    /// first messages of thousands of such addresses would close the intake for all functions.
+    pub(super) fn park(&mut self, at: InstanceIndex) {
+        if self.instances.at(at).status.waits_for_function() && self.is_above(EVICT_ABOVE_PERCENT) {
+            let instance = self.instances.at(at);
+            instance.mailbox.spill(self.epochs.folded, instance.kept_envelopes(0));
+            instance.states.give_back(self.epochs.folded);
+        }
+    }
+
     /// Every address that could run waits for memory.
     pub(crate) fn is_saturated(&self) -> bool {
         self.run_queue.is_empty() && !self.memory_waiters.is_empty()
@@ -363,13 +373,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 return;
             }
             let instance = self.instances.at(at);
-            instance.mailbox.spill(folded, instance.kept_envelopes(kept));
+            let is_parked = instance.status.waits_for_function();
+            instance.mailbox.spill(folded, instance.kept_envelopes(if is_parked { 0 } else { kept }));
             instance.states.shed(folded);
             let is_idle = instance.status == Status::Idle && instance.mailbox.is_empty();
             let is_listed = instance.touched == self.epochs.working;
             if is_idle && !is_listed && instance.states.is_evictable(folded) {
                 self.instances.evict(at);
-            } else if matches!(instance.status, Status::WaitingForMemory | Status::Held) {
+            } else if is_parked || instance.status == Status::WaitingForMemory {
                 instance.states.give_back(folded);
             }
         }
@@ -433,7 +444,8 @@ const CREDIT_SLACK_PERCENT: usize = 6;
 /// unsent messages still grants credit if messages take less than this share minus [`CHANNELS_PERCENT`], and
 /// outboxes at most this share.
 const MESSAGES_PERCENT: usize = 100 - EFFECTS_FIT_PERCENT;
-/// Messages that a spilled mailbox keeps in memory, unless an address or another worker waits for memory.
+/// Messages that a spilled mailbox keeps in memory, unless it waits for its function, or an address or
+/// another worker waits for memory.
 const MAILBOX_KEPT_MESSAGES: usize = 16;
 
 const _: () =

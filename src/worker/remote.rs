@@ -30,7 +30,6 @@ use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use foldhash::fast::FixedState;
 
-use crate::admin::EndpointStatus;
 use crate::function::effects::StateAccess;
 use crate::module::Application;
 use crate::remote::breaker::{CircuitBreaker, Ended};
@@ -55,8 +54,10 @@ use super::{Behind, Notes, Worker};
 use failures::Failure;
 
 mod again;
+mod dropped;
 mod failures;
 mod replies;
+mod status;
 
 #[derive(Default)]
 pub(crate) struct Remote {
@@ -71,6 +72,7 @@ pub(crate) struct Remote {
 }
 
 struct RemoteType {
+    name: TypeName,
     config: Arc<EndpointConfig>,
     endpoint: EndpointIndex,
     breaker: usize,
@@ -82,6 +84,7 @@ struct RemoteType {
     permits: Permits<InstanceIndex>,
     size: BatchSize,
     health: Health,
+    last_error: Option<String>,
 }
 
 /// Whether this worker knows which states a type declares.
@@ -126,6 +129,8 @@ struct Batch {
     states_sent: usize,
     /// Whether the operator has changed a state since the request was built.
     is_outdated: bool,
+    /// Whether the operator has dropped the messages of the call in flight.
+    is_dropped: bool,
     /// The pace under which the batch holds a permit of its function, if it holds one.
     permit: Option<Pace>,
     /// Whether the circuit breaker has admitted the call and counts it as in flight.
@@ -176,6 +181,8 @@ impl Remote {
             learning: Learning::Unknown,
             held: VecDeque::new(),
             health: Health::default(),
+            name: function_type.clone(),
+            last_error: None,
         });
         Some(at)
     }
@@ -225,29 +232,6 @@ impl Remote {
 
     pub(crate) fn calls_out(&self) -> usize {
         self.calls.len()
-    }
-
-    pub(crate) fn status(&self) -> Vec<EndpointStatus> {
-        let of = |(at, url): (usize, &UrlBreaker)| {
-            let functions = || self.types.iter().filter(|function| function.breaker == at);
-            let for_permits: usize = functions().map(|function| function.permits.waiting()).sum();
-            let failing = functions().filter_map(|function| function.health.fails_since()).min();
-            let batches = self.batches.values().filter(|batch| self.types[batch.function.0].breaker == at);
-            let in_flight = |batch: &Batch| matches!(batch.holds, Holds::Request(_)).then_some(batch.began);
-            let unanswered = batches.filter_map(|batch| batch.timed_out_since.or(in_flight(batch))).min();
-            EndpointStatus {
-                url: url.url.to_string(),
-                in_flight: url.breaker.in_flight() as u64,
-                places: url.permits as u64,
-                waiting: (for_permits + url.breaker.waiting()) as u64,
-                failures: url.breaker.is_down().map_or(0, |(failures, _)| u64::from(failures)),
-                down_since_ms: url.down_since.map(|since| since.as_millis()),
-                failing_since_ms: failing.map(|since| since.as_millis()),
-                unanswered_since_ms: unanswered.map(|since| since.as_millis()),
-                last_error: url.last_error.clone(),
-            }
-        };
-        self.breakers.iter().enumerate().map(of).collect()
     }
 
     /// The number of addresses with a pending call to a URL.
@@ -310,6 +294,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             counts.call_failures += u64::from(!is_reply);
         }
         self.leave(now, at, ended);
+        if std::mem::take(&mut self.remote.batch(at).is_dropped) {
+            self.discard_reply(at);
+            self.requeue(at);
+            return;
+        }
         if let Some(failure) = probe {
             self.probed(now, at, failure, &verdict);
             return;
@@ -373,11 +362,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
     pub(super) fn abandon_call(&mut self, now: Instant, at: InstanceIndex) {
-        let Some(batch) = self.remote.batches.get(&at) else { return };
-        if batch.is_granted {
+        let Some(&Batch { function, is_granted, .. }) = self.remote.batches.get(&at) else { return };
+        if is_granted {
             self.leave(now, at, Ended::Unused);
         }
         self.return_permit(at);
+        let learning = &mut self.remote.types[function.0].learning;
+        if *learning == Learning::Unknown {
+            // The address may have been woken to ask for the states, and the others wait for it.
+            *learning = Learning::Asking { leader: at, until: None };
+        }
         self.hand_on_learning(at);
         self.discard_reply(at);
         self.remote.batches.remove(&at);
@@ -598,6 +592,7 @@ impl Batch {
             took: Duration::MIN,
             states_sent: 0,
             is_outdated: false,
+            is_dropped: false,
             permit: None,
             is_granted: false,
             probe: None,

@@ -8,5 +8,6 @@ mod examples;
 mod hangs;
 mod processes;
 mod programs;
+mod renamed;
 mod sdks;
 mod stage;

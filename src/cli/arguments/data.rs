@@ -1,4 +1,4 @@
-//! The options of `state` and `dlq`, the commands that read and change stored data.
+//! The options of `state`, `dlq` and `messages`, the commands that read and change stored data.
 
 use std::path::PathBuf;
 
@@ -226,6 +226,38 @@ pub(crate) struct DlqDrop {
     #[argh(option)]
     pub(crate) reason: Option<String>,
     /// apply the filters; without this switch the command only counts the matches
+    #[argh(switch)]
+    pub(crate) yes: bool,
+    /// the data directory (default: data)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+}
+
+/// Drop the messages that wait for a function.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "messages", example = "{command_name} drop example/renamed --yes")]
+pub(crate) struct Messages {
+    #[argh(subcommand)]
+    pub(crate) command: MessagesCommand,
+}
+
+#[derive(FromArgs)]
+#[argh(subcommand)]
+pub(crate) enum MessagesCommand {
+    Drop(MessagesDrop),
+}
+
+/// Delete the messages that wait for a function permanently, for example after it was renamed.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "drop", example = "{command_name} example/renamed --yes")]
+pub(crate) struct MessagesDrop {
+    /// function type, namespace/name
+    #[argh(positional)]
+    pub(crate) function_type: String,
+    /// only this id
+    #[argh(option)]
+    pub(crate) id: Option<String>,
+    /// delete them; without this switch the command only counts them
     #[argh(switch)]
     pub(crate) yes: bool,
     /// the data directory (default: data)

@@ -202,7 +202,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.look_at_failure(now, at, text);
         let Remote { types, breakers, batches, .. } = &mut self.remote;
         let batch = batch_of(batches, at);
-        let function = &types[batch.function.0];
+        let function = &mut types[batch.function.0];
+        function.last_error = Some(text.to_owned());
         let url = &mut breakers[function.breaker];
         let instance = self.instances.at(at);
         let text = format!("{} at {}, attempt {}: {text}", instance.address, url.url, instance.failures + 1);

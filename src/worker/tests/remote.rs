@@ -15,6 +15,7 @@ use crate::worker::io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOu
 
 mod endpoints;
 mod slow;
+mod stuck;
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");
 

@@ -1,0 +1,32 @@
+//! The command `messages drop`: deletes the messages that wait for a function. Without `--yes` it counts
+//! them.
+
+use super::arguments::{MessagesCommand, MessagesDrop};
+use super::{Exit, Failure, ask, say};
+use crate::admin::AdminRequest;
+
+pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
+    let MessagesCommand::Drop(MessagesDrop { function_type, id, yes, data }) = command;
+    let question = AdminRequest::MessageCount { function_type: function_type.clone(), id: id.clone() };
+    let waiting = ask::count(&data, &question)?;
+    if waiting == 0 {
+        return Err(Failure(Exit::NotFound, format!("no such messages wait for {function_type}")));
+    }
+    if !yes {
+        say(&format!("waiting messages: {waiting}; --yes to drop them for good"));
+        return Ok(Exit::Done);
+    }
+    let (question, mut dropped) = (AdminRequest::MessageDrop { function_type, id }, 0);
+    // Each round drops what one epoch holds. New messages may keep arriving, so the count ends the loop.
+    while dropped < waiting {
+        match ask::count(&data, &question) {
+            Ok(0) => break,
+            Ok(more) => dropped += more,
+            Err(Failure(exit, text)) => {
+                return Err(Failure(exit, format!("{text} (dropped before: {dropped})")));
+            }
+        }
+    }
+    say(&format!("dropped: {dropped}"));
+    Ok(Exit::Done)
+}

@@ -1,0 +1,45 @@
+//! The status of a worker's endpoints, and of the functions there that fail for every id.
+
+use crate::admin::{EndpointStatus, FailingFunction};
+
+use super::{Batch, Holds, Remote, UrlBreaker};
+
+impl Remote {
+    pub(crate) fn status(&self) -> Vec<EndpointStatus> {
+        let of = |(at, url): (usize, &UrlBreaker)| {
+            let functions = || self.types.iter().enumerate().filter(|(_, function)| function.breaker == at);
+            let for_permits: usize = functions().map(|(_, function)| function.permits.waiting()).sum();
+            let failing: Vec<_> = functions().filter_map(|(function, _)| self.failing(function)).collect();
+            let batches = self.batches.values().filter(|batch| self.types[batch.function.0].breaker == at);
+            let in_flight = |batch: &Batch| matches!(batch.holds, Holds::Request(_)).then_some(batch.began);
+            let unanswered = batches.filter_map(|batch| batch.timed_out_since.or(in_flight(batch))).min();
+            EndpointStatus {
+                url: url.url.to_string(),
+                in_flight: url.breaker.in_flight() as u64,
+                places: url.permits as u64,
+                waiting: (for_permits + url.breaker.waiting()) as u64,
+                failures: url.breaker.is_down().map_or(0, |(failures, _)| u64::from(failures)),
+                down_since_ms: url.down_since.map(|since| since.as_millis()),
+                failing_since_ms: failing.iter().map(|function| function.since_ms).min(),
+                failing,
+                unanswered_since_ms: unanswered.map(|since| since.as_millis()),
+                last_error: url.last_error.clone(),
+            }
+        };
+        self.breakers.iter().enumerate().map(of).collect()
+    }
+
+    /// A function counts as failing only while it has a message that failed. One that was removed from its
+    /// endpoint never answers again.
+    fn failing(&self, at: usize) -> Option<FailingFunction> {
+        let function = &self.types[at];
+        let since = function.health.fails_since()?;
+        self.batches.values().any(|batch| batch.function.0 == at && 0 < batch.tries).then(|| {
+            FailingFunction {
+                function_type: function.name.to_string(),
+                since_ms: since.as_millis(),
+                error: function.last_error.clone().unwrap_or_default(),
+            }
+        })
+    }
+}
