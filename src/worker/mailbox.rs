@@ -120,6 +120,13 @@ impl Mailbox {
             count += 1;
         };
         let is_held = |waiting: &Waiting| waiting.persisted != Epoch(0) && waiting.persisted <= folded;
+        if self.spilled.is_none() {
+            // Newer messages step aside, or a mailbox that keeps getting some would never spill.
+            let held = self.front.iter().take_while(|waiting| is_held(waiting)).count();
+            if keep < held {
+                self.back = self.front.split_off(held);
+            }
+        }
         // Only a suffix of `front` may be spilled, so that the spilled range stays contiguous.
         while keep < self.front.len() && self.front.back().is_some_and(is_held) {
             if let Some(waiting) = self.front.pop_back() {

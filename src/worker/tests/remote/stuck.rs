@@ -43,6 +43,24 @@ fn one_message_each_for_many_ids_of_a_bad_endpoint_leaves_the_intake_open() {
 }
 
 #[test]
+fn a_mailbox_spills_although_messages_keep_arriving() {
+    let limits = WorkerLimits { memory_bytes: 1024 * 1024, ..limits() };
+    let (mut bench, mut endpoint) = (Bench::new(1, limits, module(|_, _| Ok(()))), endpoint());
+    let send =
+        |bench: &mut Bench| bench.send(&address("remote/a", "x"), format!("{:10000}", "count").as_str());
+    for _ in 0..10 {
+        (0..20).for_each(|_| send(&mut bench));
+        answer_for(&mut bench, Duration::from_millis(100), |_| failed(CallFailure::Unreachable));
+        bench.commit();
+        send(&mut bench);
+        bench.fold();
+        assert_eq!(bench.status(0).intake_closed, None);
+    }
+    answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
+    assert_eq!(count(&mut bench, "x"), long(210));
+}
+
+#[test]
 fn dropped_messages_have_no_effect_and_hold_nothing_wherever_their_addresses_waited() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
