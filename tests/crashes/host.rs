@@ -4,6 +4,8 @@
 //! functions are in `examples/trouble`. The tests add external faults: signals, a full disk, a flipped bit, a
 //! restrictive broker.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::support::connection::Connection;
@@ -26,15 +28,19 @@ fn joined(publishing: std::thread::JoinHandle<Published>) -> Published {
 fn a_stop_under_load_ends_in_time_and_repeats_nothing() {
     let Some(mut rig) = Rig::start(HASTY) else { return };
     let (script, expected) = script(2_000, 0);
-    let publishing = publish(rig.pace(1_000), script);
+    // Each round gets records of its own, however long the restart before it took.
+    let allowance = Arc::new(AtomicUsize::new(0));
+    let publishing = publish(Pace { allowance: Some(Arc::clone(&allowance)), ..rig.pace(1_000) }, script);
     for _ in 0..3 {
         let before = rig.subscriber.count();
+        allowance.fetch_add(600, Ordering::Relaxed);
         wait_until("records flow", PATIENCE, || before + 100 < rig.subscriber.count());
         let begin = Instant::now();
         rig.node.stop();
         assert!(begin.elapsed() < Duration::from_secs(6), "{:?}", begin.elapsed());
         rig.node.start();
     }
+    allowance.store(usize::MAX, Ordering::Relaxed);
     joined(publishing);
     rig.assert_right(&expected);
 }

@@ -252,6 +252,10 @@ fn no_node_starts_on_half_a_restored_state() {
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
+        // On a busy machine the start of the process alone takes longer than the restore.
+        while !half.data().exists() && restoring.try_wait().unwrap().is_none() {
+            std::thread::sleep(Duration::from_micros(200));
+        }
         std::thread::sleep(Duration::from_micros(seeded.within(0, 30_000)));
         restoring.kill().unwrap();
         if restoring.wait().unwrap().success() {
