@@ -1,4 +1,4 @@
-//! A node that takes records over HTTP, and starts `tests/programs/troubled.py` or another program.
+//! A node that takes records over HTTP, and starts `programs/troubled.py` or another program.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use crate::support::mosquitto::free_port;
 use crate::support::node::{Node, PATIENCE};
 use crate::support::wait_until;
 
-pub(super) const FUNCTIONS: &str = include_str!("../programs/troubled.py");
+pub(super) const FUNCTIONS: &str = include_str!("programs/troubled.py");
 
 pub(super) struct Stage {
     pub(super) node: Node,
