@@ -411,8 +411,10 @@ impl Raft {
             Rpc::RequestVote { ballot, last } => return self.on_request_vote(now, from, term, ballot, last),
             Rpc::VoteGranted { ballot, last, committed, runtime_ms } => {
                 // A majority has seen the time of the last answer to a client, so at least one voter has. A
-                // voter that has missed a leader may be ahead of it, if that leader lost time in a reboot.
-                if runtime_ms != 0 && self.log.last().term <= last.term && self.leader().is_none() {
+                // voter that has missed a leader may be ahead of it, if that leader lost time in a reboot, so
+                // its time counts only where the alternative is to turn time back.
+                let counts = self.log.last().term <= last.term || self.runtime.read(now).is_none();
+                if runtime_ms != 0 && counts && self.leader().is_none() {
                     self.runtime.advance(now, runtime_ms);
                 }
                 return self.on_vote_granted(now, from, term, ballot, last, committed);
