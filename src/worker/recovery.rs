@@ -279,7 +279,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn adopt_pending(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
-        match Key::decode(key)? {
+        let key = Key::decode(key)?;
+        // If epochs were lost during an unfinished fold, the base may hold numbers beyond the counter.
+        if let Key::Unsent { number, .. } | Key::AsyncOperation { number, .. } = key {
+            let last = &mut self.arrivals[key.group().index()];
+            *last = number.max(*last);
+        }
+        match key {
             Key::Unsent { group, number } => {
                 let (target, envelope) = decode_unsent(value)?;
                 self.replayed.unsent.push((group, number, join(target, envelope)));
