@@ -169,7 +169,7 @@ fn of_storage(node: &HostStatus) -> Vec<Need> {
     }
     if let Some(lost) = &node.degraded {
         let text = format!("Storage has lost data: {}", short(lost));
-        let advice = "Check your data and replace the disk. Then accept the loss.";
+        let advice = "Check your data and replace the disk. Then restore a snapshot, or accept the loss.";
         needs.push(Need::new("degraded", text, advice).with_command("fogfun doctor --accept"));
     }
     needs

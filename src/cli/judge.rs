@@ -142,7 +142,7 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Findi
             Some(command) => format!("{} `{}`", need.advice, with_data(&command, data)),
             None => need.advice.to_owned(),
         };
-        let is_bad = need.halts || need.kind == "not_folded";
+        let is_bad = need.halts || matches!(need.kind, "not_folded" | "degraded");
         let verdict = if is_bad { Verdict::Fail } else { Verdict::Warn };
         Finding { check: need.kind.to_owned(), verdict, text: need.text, advice: Some(advice) }
     }));

@@ -368,7 +368,8 @@ fn lengths(env: &Env<WithoutTls>) -> Result<(u64, u64), BaseError> {
 
 fn cut_off(length: u64, full_length: u64) -> BaseError {
     BaseError::Failed(format!(
-        "{DATA} was cut off: it has {length} bytes instead of {full_length}; restore it, or start in an empty directory"
+        "{DATA} was cut off: it has {length} bytes instead of {full_length}; restore a snapshot, or keep what \
+         is left with `fogfun doctor --accept`"
     ))
 }
 
@@ -644,7 +645,9 @@ fn base_error(error: heed::Error) -> BaseError {
     let text = error.to_string();
     match error {
         heed::Error::Mdb(MdbError::MapFull) => full(),
-        _ if is_damage(&error) => BaseError::Failed(format!("{text}; {}", guard::ADVICE)),
+        _ if is_damage(&error) || matches!(error, heed::Error::Mdb(MdbError::Invalid)) => {
+            BaseError::Failed(format!("{text}; {}", guard::ADVICE))
+        }
         heed::Error::Io(error)
             if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
         {
