@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
+import subprocess
 import sys
 from datetime import datetime, timezone
 from pathlib import Path
+from typing import NoReturn
 
 from packaging.tags import platform_tags
+from packaging.version import Version
 
 from . import wheel
 from .files import gzipped, tar
@@ -37,7 +41,15 @@ def build_wheel(
     return wheel.pack(_compile().read_bytes(), triple, platform, time, Path(wheel_directory)).name
 
 
+def build_editable(
+    wheel_directory: str, config_settings: object = None, metadata_directory: str | None = None
+) -> NoReturn:
+    sys.exit("FogFun is compiled, and cannot be installed editable: use `pip install .`")
+
+
 def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
+    if not (ROOT / ".git").exists():
+        sys.exit("A source archive is made from a git clone: build only the wheel here, with `--wheel`")
     top = f"fogfun-{VERSION}"
     names = run("git", "ls-files", "-z").split("\0")
     files = {f"{top}/{name}": (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file()}
@@ -50,15 +62,25 @@ def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
 def _find_compilers() -> None:
     if sys.platform != "linux":
         sys.exit("FogFun runs only on Linux: install it in a virtual machine, a container or WSL")
-    # A shell that was open while rustup installed Rust does not have this directory in its PATH yet.
-    rustup = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"), "bin")
-    os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{rustup}"
-    needed = {
-        "cargo": f"Rust {CRATE['rust-version']} or newer (https://rustup.rs)",
-        "cc": "a C compiler (apt install gcc)",
+    if not _has_rust():
+        # A shell that was open while rustup installed Rust does not have this directory in its PATH yet.
+        rustup = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"), "bin")
+        os.environ["PATH"] = f"{rustup}:{os.environ.get('PATH', os.defpath)}"
+    found = {
+        f"Rust {CRATE['rust-version']} or newer (https://rustup.rs)": _has_rust(),
+        "a C compiler (apt install gcc)": shutil.which("cc"),
     }
-    if missing := [what for program, what in needed.items() if not shutil.which(program)]:
+    if missing := [what for what, is_found in found.items() if not is_found]:
         sys.exit(f"FogFun is compiled from its sources: install {' and '.join(missing)}, then try again")
+
+
+def _has_rust() -> bool:
+    """A distribution's Rust is often too old, and rustup may have no toolchain."""
+    if not shutil.which("cargo") or not shutil.which("rustc"):
+        return False
+    said = subprocess.run(["rustc", "-V"], capture_output=True, text=True, check=False).stdout
+    version = re.match(r"rustc ([\d.]+)", said)
+    return version is not None and Version(CRATE["rust-version"]) <= Version(version[1])
 
 
 def _compile() -> Path:

@@ -42,7 +42,7 @@ def gzipped(content: bytes) -> bytes:
 def tar(files: Files, time: datetime, owners: dict[str, int] | None = None) -> bytes:
     """Archives `files` and their parent directories as root's. `owners` adds directories of other users."""
     owners = owners or {}
-    parents = {str(parent) for name in [*files, *owners] for parent in PurePosixPath(name).parents[:-1]}
+    parents = {str(parent) for name in [*files, *owners] for parent in PurePosixPath(name).parents} - {"."}
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
         for name in sorted({*files, *owners, *parents}):

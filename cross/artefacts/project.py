@@ -26,7 +26,7 @@ VERSION: str = CRATE["version"]
 
 
 def fail(text: str) -> NoReturn:
-    sys.exit(f"{sys.argv[0]}: {text}")
+    sys.exit(f"fogfun: {text}")
 
 
 def run(*command: str | Path, **variables: str) -> str:

@@ -5,14 +5,14 @@ use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// Returns the `bin` directory of the Python virtual environment that contains this binary, if any.
+/// Returns the `bin` directory of the virtual or conda environment that contains this binary, if any.
 ///
 /// pip and pipx install the binary there, beside the only Python that is sure to have the module `fogfun`.
 /// pipx puts just a symbolic link on `PATH`, which [`env::current_exe`] resolves.
 pub fn virtual_environment() -> Option<PathBuf> {
     let binary = env::current_exe().ok()?;
     let bin = binary.parent()?;
-    bin.with_file_name("pyvenv.cfg").exists().then(|| bin.to_owned())
+    ["pyvenv.cfg", "conda-meta"].iter().any(|mark| bin.with_file_name(mark).exists()).then(|| bin.to_owned())
 }
 
 /// Returns `PATH` with the [`virtual_environment`] in front, if there is one.
@@ -28,7 +28,7 @@ pub(super) fn advice(line: &str) -> Option<&'static str> {
     if line.ends_with("No module named 'fogfun'") || line.ends_with("No module named 'statefun'") {
         return Some(
             "; install the Python module, then start FogFun again: \
-             `python3 -m venv .venv && . .venv/bin/activate && pip install PATH`, \
+             `python3 -m venv .venv && . .venv/bin/activate && pip install --force-reinstall PATH`, \
              where PATH is FogFun's wheel, or a clone of its repository",
         );
     }
