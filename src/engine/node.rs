@@ -406,6 +406,9 @@ impl Node {
                 self.fold_retry = Some((now + wait, wait));
                 self.event("fold-failed", text.clone());
                 self.status.not_folded = Some(text);
+                if self.status.log_full {
+                    self.outputs.push_back(NodeOutput::Broadcast(Broadcast::NotFolded));
+                }
             }
             StoreEvent::Failed { failure, text } => {
                 self.status.store_failures += 1;

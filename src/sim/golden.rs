@@ -16,7 +16,7 @@ const RUNS: [(Workload, u64, u64); 6] = [
     (Workload::Counting, 2, 0x9a2e_10f6_b68b_7b6f),
     (Workload::Counting, 3, 0xdba8_9072_68a6_c4dc),
     (Workload::Trees, 1, 0x3ea4_a063_c367_7ad5),
-    (Workload::Trees, 2, 0xc934_b6f0_76b7_f938),
+    (Workload::Trees, 2, 0x5150_94f1_2e41_848f),
     (Workload::Trees, 3, 0x70fe_2429_afd4_23aa),
 ];
 

@@ -10,7 +10,7 @@
 //! Invariants:
 //! - While a backlog has records, new ones queue behind them. QoS 0 records never enter it.
 //! - One epoch deletes a record from the backlog and puts it into the outbox.
-//! - A backlog drains while the log is full. The log then exceeds its bound by at most the backlog's size.
+//! - A backlog drains into a full log if folds fail. The log then exceeds its bound by the backlog's records.
 //! - A full backlog pauses the worker. While the broker is connected, a backlog counts as full as soon as it
 //!   grows, so functions cannot outrun a slow broker.
 
@@ -167,6 +167,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         } else {
             self.frame.delete(key);
         }
+    }
+
+    /// The bytes of all backlogs of this worker.
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.sessions.iter().map(|owned| owned.backlog.bytes).sum()
     }
 
     /// Measures a session's backlog at startup, without loading it.

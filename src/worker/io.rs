@@ -69,6 +69,8 @@ pub enum Broadcast {
     /// Stop accepting records and finish the running work by this deadline. Answered by
     /// [`WorkerOutput::Stopped`] once the sessions are disconnected.
     Stop(Instant),
+    /// A fold has failed while the log is full, so only deletes can make room.
+    NotFolded,
 }
 
 #[derive(Debug)]

@@ -29,6 +29,8 @@ pub(crate) struct Account {
     next_fold: Option<NextFold>,
     /// Folds do not keep up with the log, or fail.
     pub(crate) is_log_full: bool,
+    /// The log is full, and the last fold has failed.
+    pub(crate) is_fold_failing: bool,
     /// A session's backlog has reached its bound.
     pub(super) is_backlog_full: bool,
     /// `None` while the intake is open.
@@ -184,15 +186,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.account.is_intake_open() && !self.is_above(FOLD_WANTED_PERCENT) && !self.is_epoch_full()
     }
 
-    /// Whether a page of a backlog may move to an outbox of this size. A full log does not prevent it: if the
-    /// base is full, the deletes of the records that leave are what makes room.
+    /// Whether a page of a backlog may move to an outbox of this size. A full log prevents it, unless folds
+    /// fail: in a full base, the deletes of the records that leave are what makes room.
     pub(super) fn has_room_to_refill(&self, outbox_bytes: usize) -> bool {
         // A worker that full storage has paused frees no memory, so it uses the reserve for pages.
         let is_folded =
             self.account.is_backlog_full && self.overlay.memory_bytes() < self.account.page_bytes();
-        let is_reserved = outbox_bytes == 0 && (is_folded || self.account.is_log_full);
+        let is_reserved = outbox_bytes == 0 && (is_folded || self.account.is_fold_failing);
         let fits = self.memory_bytes() <= self.account.share(EFFECTS_FIT_PERCENT);
-        (fits || is_reserved) && !self.is_epoch_full()
+        let awaits_fold = self.account.is_log_full && !self.account.is_fold_failing;
+        (fits || is_reserved) && !awaits_fold && !self.is_epoch_full()
     }
 
     /// Whether messages take too much memory to grant credit to other workers.
@@ -288,7 +291,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// The base holds every epoch up to `folded`. Drops redundant copies, and evicts if memory is short.
     pub(crate) fn handle_folded(&mut self, now: Instant, folded: Epoch) {
-        self.account.is_fold_wanted = false;
+        (self.account.is_fold_wanted, self.account.is_fold_failing) = (false, false);
         let before = self.memory_used();
         self.epochs.folded = folded;
         self.overlay.folded(folded);

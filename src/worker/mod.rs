@@ -391,11 +391,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             WorkerInput::Broadcast(Broadcast::Committed(epoch)) => self.handle_committed(now, epoch),
             WorkerInput::Broadcast(Broadcast::Folded(epoch)) => self.handle_folded(now, epoch),
             WorkerInput::Broadcast(Broadcast::LogFull(is_full)) => {
-                self.account.is_log_full = is_full;
+                (self.account.is_log_full, self.account.is_fold_failing) = (is_full, false);
                 if is_full {
                     self.delete_all_expired(now);
                 }
             }
+            WorkerInput::Broadcast(Broadcast::NotFolded) => self.account.is_fold_failing = true,
             WorkerInput::Broadcast(Broadcast::GiveWay(session, until)) => self.give_way(now, session, until),
             WorkerInput::Broadcast(Broadcast::Downtime(time)) => self.handle_downtime(now, time),
             WorkerInput::Broadcast(Broadcast::PlainMetrics) => self.move_availability(),

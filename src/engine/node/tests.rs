@@ -118,6 +118,7 @@ fn name(output: &NodeOutput) -> String {
     match output {
         NodeOutput::Cut { epoch } => format!("cut {epoch}"),
         NodeOutput::Broadcast(Broadcast::Committed(epoch)) => format!("committed {epoch}"),
+        NodeOutput::Broadcast(Broadcast::NotFolded) => "not folded".to_owned(),
         NodeOutput::Broadcast(Broadcast::Stop(_)) => "stop".to_owned(),
         NodeOutput::Broadcast(Broadcast::GiveWay(..) | Broadcast::PlainMetrics | Broadcast::Serving(_)) => {
             panic!("the node never says that")

@@ -64,6 +64,8 @@ pub(super) struct SimBoard {
     pub(super) watch: Watch,
     /// Sessions that the broker has lost since the last complete fold.
     pub(super) sessions_lost: u64,
+    /// The largest backlog for brokers that a failed fold has met since the last complete fold.
+    pub(super) backlog_bytes: u64,
     pub(super) sabotaged: Sabotaged,
 }
 
@@ -120,6 +122,7 @@ impl SimBoard {
             invocations: Invocations::default(),
             watch: Watch::default(),
             sessions_lost: 0,
+            backlog_bytes: 0,
             sabotaged: Sabotaged::default(),
         }
     }

@@ -12,6 +12,7 @@ use crate::sim::broker::{BrokerInput, BrokerSettings};
 use crate::sim::disk::Fault;
 use crate::sim::endpoint::{answered, messages_in};
 use crate::store::{LogFill, StoreCommand, StoreEvent};
+use crate::worker::Worker;
 use crate::worker::io::{ChannelItem, SessionIndex, WorkerIndex, WorkerInput};
 
 use super::sabotage::Sabotage;
@@ -124,10 +125,15 @@ impl Simulation {
                     self.watch_log(index);
                 }
             }
-            StoreEvent::Failed { .. } | StoreEvent::NotFolded { .. } => self.counts.store_failures += 1,
+            StoreEvent::Failed { .. } => self.counts.store_failures += 1,
+            StoreEvent::NotFolded { .. } => {
+                self.counts.store_failures += 1;
+                let workers = board.running.iter().flat_map(|running| &running.machines.workers);
+                board.backlog_bytes = board.backlog_bytes.max(workers.map(Worker::backlog_bytes).sum());
+            }
             StoreEvent::Folded { complete, .. } => {
                 if *complete {
-                    board.sessions_lost = 0;
+                    (board.sessions_lost, board.backlog_bytes) = (0, 0);
                 }
             }
         }
@@ -144,12 +150,13 @@ impl Simulation {
 
     /// Checks the size of the log: at most twice its bound, plus what was in memory when it filled up. Each
     /// session that a broker has lost since the last fold allows as much again, since its outbox is
-    /// rewritten.
+    /// rewritten. While folds fail, a backlog drains into the log: each record as a put and some deletes.
     fn watch_log(&mut self, index: BoardIndex) {
         let board = &mut self.boards[index.0];
         let Some(store) = &board.store else { return };
         let in_memory = self.plan.limits.memory_bytes * self.plan.workers.end();
         let bound = 2 * self.plan.store.log_bytes_max + in_memory as u64 * (1 + board.sessions_lost);
+        let bound = bound + 2 * board.backlog_bytes;
         let bytes = store.status().log_bytes;
         if bound < bytes {
             let text = format!("the log has {bytes} bytes that the base lacks, its bound is {bound}");

@@ -8,6 +8,7 @@ use crate::mqtt::record::MqttRecord;
 use crate::sim::disk::SimDisk;
 use crate::state::key::Key;
 use crate::worker::WorkerLimits;
+use crate::worker::io::{Broadcast, WorkerInput};
 
 /// Each message publishes a kilobyte, and the account has 64 KiB.
 fn bench(workers: usize, backlog_bytes_max: u64) -> Bench {
@@ -72,7 +73,7 @@ fn functions_cannot_outrun_a_connected_broker() {
 }
 
 #[test]
-fn a_backlog_drains_while_the_log_is_full() {
+fn a_backlog_drains_into_a_full_log_if_folds_fail() {
     let mut bench = bench(1, u64::MAX);
     publish(&mut bench, 300, "");
     bench.fold();
@@ -80,6 +81,7 @@ fn a_backlog_drains_while_the_log_is_full() {
     bench.limits.memory_bytes *= 100;
     bench.is_log_full = true;
     bench.restart(1);
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::NotFolded));
     bench.live();
     assert_eq!(bench.workers[0].overlay.memory_bytes(), 0, "no fold is needed to free memory");
     bench.fold();
