@@ -204,6 +204,35 @@ fn links_in_the_documents_lead_somewhere() {
     assert!(wrong.is_empty(), "dead links:\n{}", wrong.join("\n"));
 }
 
+/// A row of the README's figures repeats one row of the benchmarks' section that it links to.
+#[test]
+fn the_readme_repeats_figures_of_the_benchmarks() {
+    let readme = read(&root().join("README.md"));
+    let benchmarks = read(&root().join("benches/README.md"));
+    let rows: Vec<&str> =
+        section_of(&readme, "figures").lines().filter(|line| line.starts_with('|')).collect();
+    assert!(5 < rows.len(), "the table was not found");
+    for row in &rows[2..] {
+        let anchor = links_in(row).find_map(|link| link.strip_prefix("benches/README.md#"));
+        let source = section_of(&benchmarks, anchor.unwrap_or_else(|| panic!("no source: {row}")));
+        let figures: Vec<&str> = row.split('|').skip(2).flat_map(numbers_in).collect();
+        let has_all = |line: &str| figures.iter().all(|figure| numbers_in(line).any(|own| own == *figure));
+        assert!(!figures.is_empty() && source.lines().any(has_all), "not in benches/README.md: {row}");
+    }
+}
+
+/// The text under the second-level heading with this anchor.
+fn section_of<'a>(page: &'a str, anchor: &str) -> &'a str {
+    let anchor_of = |section: &str| section.lines().next().unwrap().to_lowercase().replace(' ', "-");
+    page.split("\n## ").find(|section| anchor_of(section) == anchor).unwrap_or_else(|| panic!("no #{anchor}"))
+}
+
+/// `6,862` and `0.6` in `6,862 records, 0.6 ms.`
+fn numbers_in(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|letter: char| !letter.is_ascii_digit() && !",.".contains(letter));
+    words.map(|word| word.trim_matches([',', '.'])).filter(|number| !number.is_empty())
+}
+
 /// Each step that docs/ARCHITECTURE.md lists can be found in the code.
 #[test]
 fn the_trip_of_a_record_leads_through_functions_that_exist() {
