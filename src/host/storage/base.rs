@@ -159,6 +159,10 @@ impl LmdbBase {
     /// Opens the environment in `directory` read-only. The caller must exclude writers.
     pub fn open_read_only(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
         let _guard = Guard::enter();
+        // LMDB would try to write a new base into an empty file.
+        if std::fs::metadata(directory.join(DATA)).is_ok_and(|file| file.len() == 0) {
+            return Err(BaseError::Failed(format!("the file is empty; {}", guard::ADVICE)));
+        }
         // Without a lock file: it would have to be made and written.
         let flags = EnvFlags::NO_READ_AHEAD | EnvFlags::READ_ONLY | EnvFlags::NO_LOCK;
         let env = environment(directory, map_bytes, flags)?;

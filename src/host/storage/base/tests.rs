@@ -136,6 +136,14 @@ fn a_base_of_format_1_without_room_opens_and_gets_its_sums_later() {
 }
 
 #[test]
+fn an_empty_file_is_refused_with_the_repair() {
+    let directory = tempfile::tempdir().unwrap();
+    File::create(directory.path().join(DATA)).unwrap();
+    let error = LmdbBase::open_read_only(directory.path(), MAP_BYTES).map(drop).unwrap_err().to_string();
+    assert!(error.contains("is empty") && error.contains("doctor --accept"), "{error}");
+}
+
+#[test]
 fn a_base_of_format_1_that_was_cut_off_is_an_error() {
     let directory = tempfile::tempdir().unwrap();
     format_1(directory.path());
