@@ -32,7 +32,7 @@ pub struct Repair {
 pub struct Repairs {
     /// The Unix time of the last one; 0 if there was none.
     pub at_ms: u64,
-    /// How many followed each other within [`REMEMBERED_MS`].
+    /// How many followed each other within `REMEMBERED_MS`.
     pub in_a_row: u32,
 }
 

@@ -8,7 +8,7 @@
 //! file](crate::host::snapshots).
 //!
 //! A snapshot of damaged storage says what it lacks. The head repeats the losses that the node has on record.
-//! The writer compares each key group with its sum, and names in [`Gaps`] those that differ.
+//! The writer compares each key group with its sum, and names in `Gaps` those that differ.
 
 use std::io::{ErrorKind, Read, Write};
 use std::ops::ControlFlow;

@@ -4,9 +4,9 @@
 //!   flip on the disk would otherwise be returned as state.
 //! - `meta`: `mark` → CBOR map (0 entry, 1 epoch, 2 view, 3 runtime ms, 4 proven pair, 5 term, 6 members, 7
 //!   later), and `sums` → the sum of each key group ([`audit`](crate::store::audit)). Both end with a
-//!   checksum too. After damage it also takes the [diverted] changes.
+//!   checksum too. After damage it also takes the diverted changes.
 //!
-//! LMDB trusts its pages, so it follows only those that have been [checked](checks).
+//! LMDB trusts its pages, so it follows only those that have been checked.
 //!
 //! A transaction with puts must leave a part of the map free: deletes also need pages, and they are the only
 //! way to make room in a full base.

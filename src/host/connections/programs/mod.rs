@@ -8,7 +8,7 @@
 //! ```
 //! - Each program serves StateFun's protocol on the UNIX socket named by the variable `FOGFUN_SOCKET`.
 //! - Calls wait while a program starts. Once it serves, a broadcast makes all workers retry at once.
-//! - A program that [`hangs`], or does not begin to serve, is replaced without a pause.
+//! - A program that `hangs`, or does not begin to serve, is replaced without a pause.
 //! - A bounded part of its output goes to the log and to `status`. A call that fails because the program
 //!   exited reports the cause.
 //! - A [`shim`] stops the program and its children when the node ends, even by SIGKILL.
