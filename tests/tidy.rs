@@ -187,21 +187,49 @@ fn is_frozen(path: &Path) -> bool {
 #[test]
 fn links_in_the_documents_lead_somewhere() {
     let mut wrong = Vec::new();
-    let documents = files_under(&root().join("docs"), "md")
-        .chain(files_under(&root().join("boards"), "md"))
-        .chain(files_under(&root().join("examples"), "md"))
+    let documents = ["benches", "boards", "cross", "docs", "examples", "tests"]
+        .into_iter()
+        .flat_map(|name| files_under(&root().join(name), "md"))
         .chain(["README.md", "CHANGELOG.md"].map(|name| root().join(name)));
     for path in documents {
         let text = read(&path);
-        for link in links_in(&text) {
-            let target = link.split('#').next().unwrap_or_default();
-            if !target.is_empty() && !target.contains("://") && !path.parent().unwrap().join(target).exists()
-            {
-                wrong.push(format!("{}: {link}", path.display()));
-            }
-        }
+        let dead = links_in(&text).filter(|link| !link.contains("://") && !leads_somewhere(&path, link));
+        wrong.extend(dead.map(|link| format!("{}: {link}", path.display())));
     }
     assert!(wrong.is_empty(), "dead links:\n{}", wrong.join("\n"));
+}
+
+/// Comments and messages name a page by its path from the root.
+#[test]
+fn pages_that_the_sources_name_exist() {
+    let mut wrong = Vec::new();
+    for path in rust_files().filter(|path| !is_frozen(path)) {
+        let text = read(&path);
+        let words = text.split(|letter| !is_word(letter) && !"/.#-".contains(letter));
+        let pages = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
+        let dead =
+            pages.filter(|page| !leads_somewhere(&root().join("README.md"), page.trim_end_matches('.')));
+        wrong.extend(dead.map(|page| format!("{}: {page}", path.display())));
+    }
+    assert!(wrong.is_empty(), "no such page or heading:\n{}", wrong.join("\n"));
+}
+
+/// Whether the file that a link on the page `from` names exists, and has a heading with the link's anchor.
+fn leads_somewhere(from: &Path, link: &str) -> bool {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() { from.to_owned() } else { from.with_file_name(file) };
+    target.exists() && (anchor.is_empty() || anchors_in(&read(&target)).any(|own| own == anchor))
+}
+
+/// The anchors of a page's headings. A `#` in a block of code begins no heading.
+fn anchors_in(page: &str) -> impl Iterator<Item = String> {
+    let prose = page.split("\n```").step_by(2).flat_map(str::lines);
+    prose.filter(|line| line.starts_with('#')).map(|line| anchor_of(line.trim_start_matches('#').trim()))
+}
+
+/// The anchor that GitHub gives a heading.
+fn anchor_of(heading: &str) -> String {
+    heading.to_lowercase().replace(|letter| !is_word(letter) && !" -".contains(letter), "").replace(' ', "-")
 }
 
 /// A row of the README's figures repeats one row of the benchmarks' section that it links to.
@@ -223,8 +251,8 @@ fn the_readme_repeats_figures_of_the_benchmarks() {
 
 /// The text under the second-level heading with this anchor.
 fn section_of<'a>(page: &'a str, anchor: &str) -> &'a str {
-    let anchor_of = |section: &str| section.lines().next().unwrap().to_lowercase().replace(' ', "-");
-    page.split("\n## ").find(|section| anchor_of(section) == anchor).unwrap_or_else(|| panic!("no #{anchor}"))
+    let has_anchor = |section: &&str| anchor_of(section.lines().next().unwrap()) == anchor;
+    page.split("\n## ").find(has_anchor).unwrap_or_else(|| panic!("no #{anchor}"))
 }
 
 /// `6,862` and `0.6` in `6,862 records, 0.6 ms.`
@@ -492,11 +520,14 @@ fn rust_files() -> impl Iterator<Item = PathBuf> {
     ["src", "tests", "benches", "examples"].into_iter().flat_map(|name| files_under(&root().join(name), "rs"))
 }
 
-/// All files with this ending, in order; none if there is no such directory.
+/// All files with this ending, in order; none if there is no such directory. Skips what tools install.
 fn files_under(directory: &Path, extension: &str) -> std::vec::IntoIter<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).into_iter().flatten() {
         let path = entry.unwrap().path();
+        if ["target", "node_modules", ".venv"].iter().any(|name| path.ends_with(name)) {
+            continue;
+        }
         if path.is_dir() {
             found.extend(files_under(&path, extension));
         } else if path.extension().is_some_and(|ending| ending == extension) {
@@ -530,6 +561,8 @@ fn the_readers_of_this_test_read() {
     assert_eq!(layers_in(text).get("store"), Some(&10));
     assert!(exceptions_in(text).contains(&("store".to_owned(), "cli".to_owned())));
     assert_eq!(links_in("see [a](b.md#c) and [d](e)").collect::<Vec<_>>(), ["b.md#c", "e"]);
+    let page = "# Is it `a.b/c`?\n```sh\n# comment\n```\n## 32-bit, and_more";
+    assert_eq!(anchors_in(page).collect::<Vec<_>>(), ["is-it-abc", "32-bit-and_more"]);
 }
 
 #[test]
