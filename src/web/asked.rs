@@ -203,7 +203,7 @@ fn bad(text: String) -> Refusal {
 fn nowhere(path: &str) -> Refusal {
     Refusal::new(
         StatusCode::NOT_FOUND,
-        format!("nothing is at `{path}`: docs/protocols/http-api.md lists the routes"),
+        format!("nothing is at `{path}`: docs/operating/page-api.md lists the routes"),
     )
 }
 
