@@ -209,7 +209,7 @@ pub(super) enum ClusterCommand {
     Remove(ClusterRemove),
 }
 
-/// Show the active board and the standbys. Exits with 1 if no board is active, 4 if one is missing.
+/// Show the active board and the standbys. Exits with 1 if none is active, 4 if one is missing or unfit.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "status", example = "{command_name} --data /var/lib/fogfun")]
 pub(super) struct ClusterStatus {
@@ -303,7 +303,7 @@ pub(super) struct SnapshotList {
 
 /// Verify a snapshot and summarise its contents.
 #[derive(FromArgs)]
-#[argh(subcommand, name = "inspect")]
+#[argh(subcommand, name = "inspect", example = "{command_name} FILE")]
 pub(super) struct SnapshotInspect {
     /// the file, or s3://BUCKET/PREFIX/FILE
     #[argh(positional)]
@@ -335,7 +335,7 @@ pub(super) struct Status {
     /// print the full status as JSON
     #[argh(switch)]
     pub(super) json: bool,
-    /// for health checks: exit with 0 if the node is active (even if degraded) or a standby, else 1
+    /// for health checks: exit with 0 if active (even degraded) or a standby, and no program keeps hanging
     #[argh(switch)]
     pub(super) healthy: bool,
     /// exit with 0 if this board is the active one, else 1
@@ -415,7 +415,7 @@ pub(super) struct Doctor {
     /// print JSON
     #[argh(switch)]
     pub(super) json: bool,
-    /// accept that storage lost data, which ends the status `degraded`
+    /// accept that storage lost data, and rebuild a damaged base; ends the status `degraded`
     #[argh(switch)]
     pub(super) accept: bool,
     /// the data directory (default: data)
