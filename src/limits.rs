@@ -1,4 +1,4 @@
-//! Every bound of FogFun, with its unit, what it costs and what happens when it is reached.
+//! The bounds that several modules share, each with its unit and reason. Most others stand beside their code.
 //!
 //! A bound that differs between boards is a field of [`BoardProfile`](crate::module::BoardProfile); the
 //! constants here hold on every board.
