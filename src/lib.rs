@@ -63,6 +63,7 @@ extern crate self as fogfun;
 pub mod function;
 pub mod value;
 
+mod backoff;
 mod cli;
 
 // Internals. These modules are public only for this crate's tests, benchmarks and fuzzers. They may change in

@@ -19,6 +19,7 @@ use super::members::{BoardId, Members};
 use super::peer_info::Table;
 use crate::admin::judgement::DEGRADED;
 use crate::admin::judgement::obstacles::DAMAGED;
+use crate::backoff::Backoff;
 
 /// Each process has one.
 pub struct Repair {
@@ -104,7 +105,7 @@ impl Repairs {
     }
 
     fn is_pausing(self, wall_ms: u64) -> bool {
-        let pause_ms = PAUSE_FIRST_MS << self.in_a_row.saturating_sub(1).min(DOUBLINGS_MAX);
+        let pause_ms = PAUSES.nth(self.in_a_row).as_millis();
         0 < self.in_a_row && wall_ms.abs_diff(self.at_ms) < pause_ms
     }
 }
@@ -133,10 +134,8 @@ impl RepairView<'_> {
     }
 }
 
-/// The pause after a first repair (chosen).
-const PAUSE_FIRST_MS: u64 = 1_000;
-/// How often the pause doubles: to 68 minutes, in which the others copy their base at most once.
-const DOUBLINGS_MAX: u32 = 12;
+/// The pauses between repairs (chosen): up to 68 minutes, in which the others copy their base at most once.
+const PAUSES: Backoff = Backoff::millis(1_000, 4_096_000);
 /// A board that needs another repair within this time has a bad disk.
 const REMEMBERED_MS: u64 = 24 * 3_600_000;
 

@@ -37,6 +37,7 @@ use super::members::{BoardId, Members};
 use super::raft::{Raft, RaftEvent, RaftInput, RaftOutput, RaftStart};
 use super::runtime::RuntimeClock;
 use crate::admin::copies::ENTRIES_UNDER_WAY;
+use crate::backoff::Backoff;
 use crate::state::epoch::Epoch;
 use crate::store::{Degraded, Entry, LogEntry, LogFill, Recovered, SharedLog, StoreCommand, StoreEvent};
 
@@ -522,8 +523,8 @@ impl ReplicatedStore {
             StoreEvent::Failed { failure, text } => {
                 self.write_blocked = Some(format!("{failure:?}: {text}"));
                 let wait = match before {
-                    StorePhase::Rewriting { wait } => (wait * 2).min(RETRY_MAX),
-                    _ => RETRY_MIN,
+                    StorePhase::Rewriting { wait } => RETRY.after(wait),
+                    _ => RETRY.first,
                 };
                 self.store = StorePhase::WriteBlocked { retry_at: now + wait, wait };
             }
@@ -549,7 +550,7 @@ impl ReplicatedStore {
             }
             StoreEvent::NotFolded { text } => {
                 self.fold = None;
-                self.fold_retry = Some(now + RETRY_MAX);
+                self.fold_retry = Some(now + RETRY.max);
                 if self.is_full() {
                     self.write_blocked = Some(text.clone());
                 }
@@ -633,10 +634,8 @@ const PASS_ON_MAX: Duration = Duration::from_secs(5);
 const HAND_OVER_EVERY: Duration = Duration::from_secs(60);
 /// Bytes of entries that the leader's disk may lack. They are in memory twice; more would slow a restart.
 const DISK_LAG_BYTES_MAX: u64 = if cfg!(test) { 4 * 1024 } else { 8 * 1024 * 1024 };
-/// The first delay before a failed write is retried. It doubles with each failure.
-const RETRY_MIN: Duration = Duration::from_millis(100);
-/// The longest delay before a failed write or fold is retried.
-const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The waits before a failed write is retried. A failed fold is retried after the longest.
+const RETRY: Backoff = Backoff::millis(100, 5_000);
 
 #[cfg(test)]
 mod tests;

@@ -25,6 +25,7 @@ use embassy_time::{Duration, Instant};
 
 use super::time::downtime_ms;
 use crate::admin::NodeStatus;
+use crate::backoff::Backoff;
 use crate::state::epoch::{Epoch, TimeStamp};
 use crate::store::{LogEntry, LogFill, StoreCommand, StoreEvent};
 use crate::worker::io::{Activity, Broadcast, SessionIndex, WorkerIndex};
@@ -402,7 +403,7 @@ impl Node {
             StoreEvent::NotFolded { text } => {
                 self.store = StorePhase::Idle;
                 self.status.store_failures += 1;
-                let wait = self.fold_retry.map_or(RETRY_MIN, |(_, wait)| (wait * 2).min(RETRY_MAX));
+                let wait = self.fold_retry.map_or(RETRY.first, |(_, wait)| RETRY.after(wait));
                 self.fold_retry = Some((now + wait, wait));
                 self.event("fold-failed", text.clone());
                 self.status.not_folded = Some(text);
@@ -414,8 +415,8 @@ impl Node {
                 self.status.store_failures += 1;
                 self.status.write_blocked = Some(format!("{failure:?}: {text}"));
                 let wait = match self.store {
-                    StorePhase::Rewriting { wait } => (wait * 2).min(RETRY_MAX),
-                    _ => RETRY_MIN,
+                    StorePhase::Rewriting { wait } => RETRY.after(wait),
+                    _ => RETRY.first,
                 };
                 self.store = StorePhase::WriteBlocked { retry_at: now + wait, wait };
             }
@@ -475,10 +476,8 @@ impl Node {
 
 /// How often the time is persisted while a delayed message waits, so that a crash loses little of it.
 const STAMP_EVERY: Duration = Duration::from_secs(600);
-/// The first backoff before a failed write or fold is retried. It doubles with each failure.
-const RETRY_MIN: Duration = Duration::from_millis(100);
-/// The maximum backoff before a failed write or fold is retried.
-const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The waits before a failed write or fold is retried.
+const RETRY: Backoff = Backoff::millis(100, 5_000);
 
 #[cfg(test)]
 mod tests;

@@ -18,6 +18,7 @@ use embassy_time::{Duration, Instant};
 use super::codec::{self, Connect, Packet};
 use super::config::Broker;
 use super::reason::broker_says;
+use crate::backoff::Backoff;
 use crate::value::credentials::Secret;
 
 /// A session to end, and how to reach its broker.
@@ -95,7 +96,7 @@ impl Farewell {
             former,
             began: now,
             phase: Phase::Waiting { until },
-            pause: PAUSE_MIN,
+            pause: RETRY.first,
             is_free,
             input: BytesMut::new(),
             outputs: VecDeque::new(),
@@ -206,7 +207,7 @@ impl Farewell {
         }
         self.outputs.push_back(FarewellOutput::Failed { text });
         self.phase = Phase::Waiting { until: now + self.pause };
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.pause = RETRY.after(self.pause);
     }
 
     fn end(&mut self, outcome: Outcome) {
@@ -224,8 +225,7 @@ const LISTEN: Duration = Duration::from_secs(10);
 /// The expiry for a session that may be in use: never, as in MQTT 3.1.1.
 const SHARED_EXPIRY_SECONDS: u32 = u32::MAX;
 /// The first and the longest retry delay (chosen to suit a restarting broker and a removed one).
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const RETRY: Backoff = Backoff::millis(1_000, 600_000);
 /// The machine gives up after failing for this long (chosen).
 const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 

@@ -31,7 +31,8 @@ use embassy_time::{Duration, Instant};
 use super::codec::{self, Connect, Packet, PublishRef, Will};
 use super::config::{MetricsConfig, MetricsRoot, Qos, ticks};
 use super::reason::broker_says;
-use super::reconnect::Backoff;
+use super::reconnect::RECONNECT;
+use crate::backoff::Decorrelated;
 use crate::value::credentials::Secret;
 
 /// The maximum number of values per node, in topic order; the rest are omitted and counted. Costs about 150
@@ -115,7 +116,7 @@ pub struct MetricsPublisher {
     /// How many consecutive test connections the broker has closed. `None` once it has accepted the topics.
     closes: Option<u8>,
     link: Link,
-    backoff: Backoff,
+    backoff: Decorrelated,
     /// The values last published on this connection.
     published: BTreeMap<String, String>,
     /// The earliest time of the next reading.
@@ -160,7 +161,7 @@ impl MetricsPublisher {
             closes: (config.root == MetricsRoot::Dollar).then_some(0),
             config,
             link: Link::Waiting { until: now },
-            backoff: Backoff::new(seed),
+            backoff: RECONNECT.decorrelated(seed),
             published: BTreeMap::new(),
             read_due: now,
             received: BytesMut::new(),

@@ -2,37 +2,7 @@
 
 use embassy_time::Duration;
 
-/// Seeded backoff with decorrelated jitter: each pause is drawn between `shortest` and three times the
-/// previous pause, and capped at `longest`.
-#[derive(Debug)]
-pub(super) struct Backoff {
-    random: fastrand::Rng,
-    last: Duration,
-    shortest: Duration,
-    longest: Duration,
-}
-
-impl Backoff {
-    pub(super) fn new(seed: u64) -> Self {
-        Self::between(PAUSE_MIN, PAUSE_MAX, seed)
-    }
-
-    fn between(shortest: Duration, longest: Duration, seed: u64) -> Self {
-        Self { random: fastrand::Rng::with_seed(seed), last: shortest, shortest, longest }
-    }
-
-    pub(super) fn pause(&mut self) -> Duration {
-        let low = self.shortest.as_micros();
-        let high = (self.last.as_micros() * 3).max(low + 1);
-        self.last = Duration::from_micros(self.random.u64(low..high)).min(self.longest);
-        self.last
-    }
-
-    /// Returns to short pauses after a successful connection.
-    pub(super) fn reset(&mut self) {
-        self.last = self.shortest;
-    }
-}
+use crate::backoff::{Backoff, Decorrelated};
 
 /// Detects that another client uses the same client id.
 ///
@@ -50,12 +20,12 @@ pub(super) struct Tenure {
     patience: u32,
     /// Whether the session has given way and has had no undisturbed connection since.
     pub(super) has_given_way: bool,
-    pauses: Backoff,
+    pauses: Decorrelated,
 }
 
 impl Tenure {
     pub(super) fn new(seed: u64, is_chosen: bool) -> Self {
-        let pauses = Backoff::between(GIVEN_WAY_MIN, GIVEN_WAY_MAX, seed);
+        let pauses = GIVEN_WAY.decorrelated(seed);
         Self { is_chosen, patience: PATIENCE_NEW, has_given_way: false, pauses }
     }
 
@@ -108,30 +78,10 @@ const SETTLED_AFTER: Duration = Duration::from_secs(60);
 /// Short-lived connections after which a new session gives way. More than it takes to suspect a record.
 const PATIENCE_NEW: u32 = 8;
 const PATIENCE_SETTLED: u32 = 2 * PATIENCE_NEW;
-/// The shortest time to give way. The actual time is random, so that one of two new nodes returns first and
-/// is settled when the other returns.
-const GIVEN_WAY_MIN: Duration = Duration::from_secs(60);
-/// The longest time to give way. Checks this rare hardly disturb the other client; a longer time would
+/// How long a session gives way. The time is random, so that one of two new nodes returns first and is
+/// settled when the other returns. Checks this rare hardly disturb the other client; a longer time would
 /// penalise an unreliable link.
-const GIVEN_WAY_MAX: Duration = Duration::from_secs(600);
-/// Shortest pause (chosen: a broker's restart takes longer).
-pub(super) const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Longest pause (chosen: an operator readily waits this long).
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(30);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_grow_to_the_cap_and_repeat_from_a_seed() {
-        let pauses = |seed| {
-            let mut backoff = Backoff::new(seed);
-            (0..50).map(|_| backoff.pause()).collect::<Vec<_>>()
-        };
-        assert_eq!(pauses(1), pauses(1));
-        assert_ne!(pauses(1), pauses(2));
-        assert!(pauses(1).iter().all(|pause| (PAUSE_MIN..=PAUSE_MAX).contains(pause)));
-        assert!(pauses(1)[20..].iter().any(|pause| PAUSE_MAX / 4 < *pause));
-    }
-}
+const GIVEN_WAY: Backoff = Backoff::millis(60_000, 600_000);
+/// The pauses between connections (chosen: a broker's restart takes longer than the first, and an operator
+/// readily waits for the longest).
+pub(crate) const RECONNECT: Backoff = Backoff::millis(100, 30_000);

@@ -34,12 +34,13 @@ pub use super::io::{
 use super::outbound::{Outbound, Peer};
 use super::queue::shrink;
 use super::reason::broker_says;
-use super::reconnect::{Backoff, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
+use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
 use super::subscriptions::Subscriptions;
 use super::values::SessionValue;
 pub use super::values::{Abandoned, RecoveredSession, outdated};
 use super::wire::Wire;
 use crate::admin::SessionStatus;
+use crate::backoff::Decorrelated;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::{Direction, Key};
@@ -127,7 +128,7 @@ pub struct Session {
     /// committed.
     stale: Vec<(u64, Option<Epoch>)>,
     peer: Peer,
-    backoff: Backoff,
+    backoff: Decorrelated,
     tenure: Tenure,
     clean_start: bool,
     /// Whether a connection must stay undisturbed before the session may change anything at the broker.
@@ -221,7 +222,7 @@ impl Session {
             identity_due: is_clean.then_some(Instant::MIN),
             stale,
             peer: peer_of(&config, None),
-            backoff: Backoff::new(seed),
+            backoff: RECONNECT.decorrelated(seed),
             tenure: Tenure::new(seed, start == SessionStart::TakeOver),
             // A broker that still holds the packet ids of a lost store would drop new records as repeats.
             clean_start: is_left || is_egress && (is_outdated || incarnation == 0),

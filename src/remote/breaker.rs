@@ -24,12 +24,13 @@ use std::collections::VecDeque;
 
 use embassy_time::{Duration, Instant};
 
+use crate::backoff::Backoff;
+
 /// The circuit breaker of one URL. `T` identifies a caller, which asks again only after its call has ended.
 #[derive(Clone, Debug)]
 pub struct CircuitBreaker<T> {
     window: usize,
-    backoff_first: Duration,
-    backoff_max: Duration,
+    backoff: Backoff,
     mode: Mode,
     in_flight: usize,
     waiting: VecDeque<T>,
@@ -63,13 +64,9 @@ impl<T> CircuitBreaker<T> {
     /// `backoff_first` and doubles up to `backoff_max`; jitter shortens it by up to half.
     pub fn new(window: usize, backoff_first: std::time::Duration, backoff_max: std::time::Duration) -> Self {
         assert!(0 < window, "the window must admit a call");
-        let ticks = |wait: std::time::Duration| {
-            Duration::from_micros(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX).min(WAIT_MICROS_MAX))
-        };
         Self {
             window,
-            backoff_first: ticks(backoff_first).max(BACKOFF_MIN),
-            backoff_max: ticks(backoff_max).max(BACKOFF_MIN),
+            backoff: Backoff::configured(backoff_first.max(BACKOFF_MIN), backoff_max.max(BACKOFF_MIN)),
             mode: Mode::Closed,
             in_flight: 0,
             waiting: VecDeque::new(),
@@ -181,17 +178,14 @@ impl<T> CircuitBreaker<T> {
     }
 
     fn wait(&self, failures: u32, jitter: u64) -> Duration {
-        let doubled = 1_u64.checked_shl(failures.saturating_sub(1)).unwrap_or(u64::MAX);
-        let micros = self.backoff_first.as_micros().saturating_mul(doubled).min(self.backoff_max.as_micros());
+        let micros = self.backoff.nth(failures).as_micros();
         let sure = micros.div_ceil(2);
         Duration::from_micros(sure + jitter % (micros - sure + 1))
     }
 }
 
 /// Shortest wait (chosen: a probe must begin later than every earlier call).
-const BACKOFF_MIN: Duration = Duration::from_millis(1);
-/// Longest wait in microseconds (a year), so that no instant overflows.
-const WAIT_MICROS_MAX: u64 = 365 * 24 * 60 * 60 * 1_000_000;
+const BACKOFF_MIN: std::time::Duration = std::time::Duration::from_millis(1);
 
 #[cfg(test)]
 mod tests {
@@ -326,7 +320,8 @@ mod tests {
         for failures in [1, 2, 64, 65, u32::MAX] {
             for jitter in [0, 1, u64::MAX] {
                 let wait = breaker.wait(failures, jitter).as_micros();
-                assert!((WAIT_MICROS_MAX / 2..=WAIT_MICROS_MAX).contains(&wait));
+                let year = crate::backoff::YEAR.as_micros();
+                assert!((year / 2..=year).contains(&wait));
             }
         }
         let breaker: CircuitBreaker<u32> =

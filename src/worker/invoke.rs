@@ -8,6 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use embassy_time::{Duration, Instant};
 
+use crate::backoff::Backoff;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
 use crate::function::{Context, FunctionError, StatefulFunction, panicked};
 use crate::module::WhenFull;
@@ -466,16 +467,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.queue_next(at);
     }
 
-    /// Exponential backoff, capped at `longest`. Half of the result is jitter.
+    /// Exponential backoff, capped at `longest` and at 16 doublings. Half of the result is jitter.
     pub(crate) fn backoff(
         &mut self,
         failures: u32,
         first: std::time::Duration,
         longest: std::time::Duration,
     ) -> Duration {
-        let doubled = first.saturating_mul(1 << failures.saturating_sub(1).min(16));
-        let ceiling_us = u64::try_from(doubled.min(longest).as_micros()).unwrap_or(u64::MAX);
-        let half = ceiling_us / 2;
+        let half = Backoff::configured(first, longest).nth(failures.min(17)).as_micros() / 2;
         Duration::from_micros(half + self.random.u64(..=half))
     }
 }

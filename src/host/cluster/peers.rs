@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::CLUSTER_PORT;
+use crate::backoff::Backoff;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::last_addresses;
 
@@ -16,8 +17,8 @@ pub(super) struct Peer {
     host: String,
     port: u16,
     due: Instant,
-    /// The current backoff between attempts.
-    wait: Duration,
+    /// The attempts in a row that left an address unlinked.
+    failures: u32,
     is_resolving: bool,
     /// The result of the last resolution.
     pub(super) addresses: Vec<SocketAddr>,
@@ -42,7 +43,7 @@ impl Peer {
             host,
             port,
             due: now,
-            wait: WAIT_MIN,
+            failures: 0,
             is_resolving: false,
             addresses: Vec::new(),
             is_found: false,
@@ -76,7 +77,7 @@ impl Peer {
 
     /// Whether an attempt has ended, successfully or not.
     pub(super) fn was_tried(&self) -> bool {
-        !self.addresses.is_empty() || WAIT_MIN < self.wait
+        !self.addresses.is_empty() || 0 < self.failures
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -103,16 +104,16 @@ impl Peer {
     /// Ends an attempt and schedules the next: with backoff, or rarely if all addresses were already linked.
     pub(super) fn put_off(&mut self, now: Instant, is_everybody_reached: bool) {
         self.is_resolving = false;
-        self.wait = if is_everybody_reached { WAIT_MIN } else { (self.wait * 2).min(WAIT_MAX) };
-        let wait = if is_everybody_reached { LOOK_INTERVAL } else { self.wait };
+        self.failures = if is_everybody_reached { 0 } else { self.failures.saturating_add(1) };
+        let wait = if is_everybody_reached { LOOK_INTERVAL } else { REDIAL.nth(self.failures).into() };
         // Jitter keeps boards that lost each other from reconnecting at the same instant.
         self.due = now + wait.mul_f64(0.5 + fastrand::f64() / 2.0);
     }
 
     /// Resets the backoff, for example after a link has closed.
     pub(super) fn hurry(&mut self, now: Instant) {
-        self.wait = WAIT_MIN;
-        self.due = self.due.min(now + WAIT_MIN.mul_f64(fastrand::f64()));
+        self.failures = 0;
+        self.due = self.due.min(now + HURRY_MAX.mul_f64(fastrand::f64()));
     }
 }
 
@@ -133,10 +134,11 @@ fn split(text: &str) -> Option<(String, u16)> {
     is_name.then(|| (host.to_owned(), port))
 }
 
-/// The first delay between attempts to reach a board. It doubles with each attempt.
-const WAIT_MIN: Duration = Duration::from_millis(25);
-/// The longest delay. More would delay a returning board; less would waste packets on one that is off.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The waits between attempts to reach a board. Longer ones would delay a returning board; shorter ones would
+/// waste packets on one that is off.
+const REDIAL: Backoff = Backoff::millis(50, 1_000);
+/// The longest wait for the first attempt after a link has closed.
+const HURRY_MAX: Duration = Duration::from_millis(25);
 /// Interval between DNS queries while all boards are linked. One name may stand for all healthy boards, so
 /// this bounds the time to find a new one.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -180,10 +182,11 @@ mod tests {
         for _ in 0..10 {
             peer.put_off(now, false);
         }
-        assert!(now + WAIT_MAX / 2 <= peer.due && peer.due <= now + WAIT_MAX);
+        let longest = Duration::from(REDIAL.max);
+        assert!(now + longest / 2 <= peer.due && peer.due <= now + longest);
         peer.put_off(now, true);
         assert!(now + LOOK_INTERVAL / 2 <= peer.due);
         peer.hurry(now);
-        assert!(peer.due <= now + WAIT_MIN);
+        assert!(peer.due <= now + HURRY_MAX);
     }
 }

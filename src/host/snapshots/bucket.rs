@@ -12,6 +12,7 @@ use md5::{Digest, Md5};
 use ring::{digest, hmac};
 
 use crate::admin::judgement::percent_encoded;
+use crate::backoff::Backoff;
 use crate::host::connections::http::ask_once;
 use crate::host::process::clock::{utc, wall_ms};
 use crate::http::Whole;
@@ -120,7 +121,7 @@ impl Bucket {
         range: Option<&str>,
         body: Bytes,
     ) -> Result<Response<Bytes>, String> {
-        let (mut tries, mut pause) = (1, PAUSE);
+        let mut tries = 1;
         loop {
             let request = self.request(method, name, query, range, body.clone(), &utc(wall_ms()))?;
             let site = self.site.borrow().clone();
@@ -146,9 +147,8 @@ impl Bucket {
             if !is_worth_a_retry || TRIES_MAX <= tries {
                 return Err(error);
             }
+            std::thread::sleep(RETRY.nth(tries).into());
             tries += 1;
-            std::thread::sleep(pause);
-            pause *= 2;
         }
     }
 
@@ -345,9 +345,8 @@ const FIRST_BYTES: u64 = 16 * 1024;
 const ANSWER_BYTES_MAX: usize = PIECE_BYTES;
 /// The timeout of a request, long enough for a piece on a slow link.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(300);
-const TRIES_MAX: usize = 5;
-/// The delay before the first retry; it doubles for each further one.
-const PAUSE: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 1_000 });
+const TRIES_MAX: u32 = 5;
+const RETRY: Backoff = Backoff::millis(if cfg!(test) { 1 } else { 1_000 }, 8_000);
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,6 @@
 use super::*;
 use crate::mqtt::codec::ConnAck;
 use crate::mqtt::config::{Broker, Protocol};
-use crate::mqtt::reconnect::PAUSE_MAX;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -95,7 +94,7 @@ impl World {
 
     /// Runs a test connection. Returns the will's topic and the PUBLISH, which must not be retained.
     fn ask(&mut self) -> (Option<String>, (String, String)) {
-        assert!(self.pass(PAUSE_MAX).contains(&MetricsOutput::Connect));
+        assert!(self.pass(RECONNECT.max).contains(&MetricsOutput::Connect));
         let greeting = self.give(MetricsInput::Connected);
         let will = will(&greeting);
         self.packets(greeting);
@@ -108,7 +107,7 @@ impl World {
     }
 
     fn connect(&mut self) -> Vec<(String, String)> {
-        assert!(self.pass(PAUSE_MAX).contains(&MetricsOutput::Connect));
+        assert!(self.pass(RECONNECT.max).contains(&MetricsOutput::Connect));
         let greeting = self.give(MetricsInput::Connected);
         assert!(matches!(&self.packets(greeting)[..], [Packet::Connect(connect)] if connect.clean_start));
         let outputs = self.receive(&Packet::ConnAck(welcome()));
@@ -287,13 +286,13 @@ fn a_broker_that_refuses_a_dollar_gets_topics_without_it() {
         refuse(&mut world, times, refusal);
         assert_eq!(world.ask(), (None, plain("offline")));
         assert_eq!(world.receive(&ACCEPTED), [MetricsOutput::Close, MetricsOutput::Settle]);
-        assert_eq!(world.pass(PAUSE_MAX), [], "nothing before it is remembered");
+        assert_eq!(world.pass(RECONNECT.max), [], "nothing before it is remembered");
         let outputs = world.give(MetricsInput::Settled);
         assert!(matches!(&outputs[..], [MetricsOutput::Event { kind: "metrics-moved", .. }]), "{outputs:?}");
         assert_eq!(world.connect(), [plain("online")]);
     }
     let mut later = World::asking(MetricsRoot::Plain);
-    assert!(later.pass(PAUSE_MAX).contains(&MetricsOutput::Connect));
+    assert!(later.pass(RECONNECT.max).contains(&MetricsOutput::Connect));
     assert_eq!(will(&later.give(MetricsInput::Connected)), Some("fogfun/kitchen/status".to_owned()));
 }
 
@@ -318,7 +317,7 @@ fn a_broker_that_restarts_refuses_nothing() {
     let mut world = World::asking(MetricsRoot::Dollar);
     for _ in 0..5 {
         refuse(&mut world, 2, close);
-        assert!(world.pass(PAUSE_MAX).contains(&MetricsOutput::Connect));
+        assert!(world.pass(RECONNECT.max).contains(&MetricsOutput::Connect));
         close(&mut world);
         refuse(&mut world, 2, |world| world.receive(&Packet::Disconnect { reason: 0x8B }));
     }

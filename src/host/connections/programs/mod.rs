@@ -46,6 +46,7 @@ use self::shim::{SHIM_COMMAND, STOP_PATIENCE};
 use super::dial;
 use super::stream::Stream;
 use crate::admin::status::ProgramStatus;
+use crate::backoff::Backoff;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::runtime;
@@ -55,10 +56,8 @@ use crate::remote::config::UrlTemplate;
 use crate::remote::program::{Program, SOCKET_VARIABLE};
 use crate::worker::io::Broadcast;
 
-/// The first delay before a restart. It doubles up to [`PAUSE_MAX`], and resets once the program has served
-/// for that long.
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The pauses before a restart. They begin anew once the program has served for the longest.
+const RESTART: Backoff = Backoff::millis(100, 30_000);
 /// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// The least time that a program gets to begin to serve. It gets its endpoint's `call` if that is longer, and
@@ -256,7 +255,7 @@ impl Programs {
 
 impl Running {
     async fn run(&self) {
-        let mut pause = PAUSE_FIRST;
+        let mut failures = 0_u32;
         while !self.is_stopping.get() {
             self.starts.set(self.starts.get() + 1);
             *self.state.borrow_mut() = State::Starting { since: Instant::now() };
@@ -264,14 +263,15 @@ impl Running {
             self.hangs.borrow_mut().on_start();
             let (end, served) = self.live().await;
             if self.interrupt.1.try_recv().is_ok() {
-                pause = PAUSE_FIRST;
+                failures = 0;
                 continue;
             }
-            pause = if PAUSE_MAX <= served { PAUSE_FIRST } else { pause };
+            failures = if served < RESTART.max.into() { failures.saturating_add(1) } else { 1 };
             if served.is_zero() && is_under_dev() {
                 // The developer must fix a file first. Repeated tracebacks would only flood the terminal.
-                pause = PAUSE_MAX;
+                failures = u32::MAX;
             }
+            let pause = Duration::from(RESTART.nth(failures));
             let why = self.describe_exit(&end);
             self.report("program-ended", &why);
             self.silent_since.set(None);
@@ -279,13 +279,13 @@ impl Running {
             *self.state.borrow_mut() = State::Away { why, until: Instant::now() + pause };
             let elapsed = async {
                 Timer::after(pause).await;
-                (2 * pause).min(PAUSE_MAX)
+                failures
             };
             let interrupted = async {
                 let _never_closed = self.interrupt.1.recv().await;
-                PAUSE_FIRST
+                0
             };
-            pause = smol::future::or(interrupted, elapsed).await;
+            failures = smol::future::or(interrupted, elapsed).await;
         }
         // A leftover socket file is harmless: the next start replaces it.
         let _left_behind = std::fs::remove_file(&self.socket);

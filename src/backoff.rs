@@ -1,0 +1,96 @@
+//! The waits between the attempts at something that keeps failing.
+//!
+//! [`Backoff`] is the schedule. Its caller keeps the number of failures or the previous wait, and adds jitter
+//! if it needs any. [`Decorrelated`] draws each wait at random between the schedule's bounds.
+
+use embassy_time::Duration;
+
+/// Exponential backoff: the wait begins at `first`, and doubles with each failure up to `max`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backoff {
+    pub(crate) first: Duration,
+    pub(crate) max: Duration,
+}
+
+impl Backoff {
+    pub(crate) const fn millis(first: u64, max: u64) -> Self {
+        Self { first: Duration::from_millis(first), max: Duration::from_millis(max) }
+    }
+
+    /// A schedule from configured times, which are capped at a year so that no instant overflows.
+    pub(crate) fn configured(first: std::time::Duration, max: std::time::Duration) -> Self {
+        let capped = |wait| Duration::try_from(wait).map_or(YEAR, |wait| wait.min(YEAR));
+        Self { first: capped(first), max: capped(max) }
+    }
+
+    /// The wait after this many failures in a row.
+    pub(crate) fn nth(self, failures: u32) -> Duration {
+        let factor = 2_u64.saturating_pow(failures.saturating_sub(1));
+        Duration::from_ticks(self.first.as_ticks().saturating_mul(factor)).min(self.max)
+    }
+
+    /// The wait that follows `previous`.
+    pub(crate) fn after(self, previous: Duration) -> Duration {
+        (previous * 2).min(self.max)
+    }
+
+    pub(crate) fn decorrelated(self, seed: u64) -> Decorrelated {
+        Decorrelated { bounds: self, random: fastrand::Rng::with_seed(seed), previous: self.first }
+    }
+}
+
+/// Backoff with decorrelated jitter: each pause is drawn between `first` and three times the previous pause,
+/// and capped at `max`. Clients that failed together therefore return at different times.
+#[derive(Debug)]
+pub(crate) struct Decorrelated {
+    bounds: Backoff,
+    random: fastrand::Rng,
+    previous: Duration,
+}
+
+impl Decorrelated {
+    pub(crate) fn pause(&mut self) -> Duration {
+        let low = self.bounds.first.as_micros();
+        let high = (self.previous.as_micros() * 3).max(low + 1);
+        self.previous = Duration::from_micros(self.random.u64(low..high)).min(self.bounds.max);
+        self.previous
+    }
+
+    /// Returns to short pauses after a success.
+    pub(crate) fn reset(&mut self) {
+        self.previous = self.bounds.first;
+    }
+}
+
+pub(crate) const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BACKOFF: Backoff = Backoff::millis(100, 30_000);
+
+    #[test]
+    fn waits_double_up_to_the_cap() {
+        let waits = [0, 1, 2, 9, 10, u32::MAX].map(|failures| BACKOFF.nth(failures).as_millis());
+        assert_eq!(waits, [100, 100, 200, 25_600, 30_000, 30_000]);
+        assert!((1..100).all(|failures| BACKOFF.after(BACKOFF.nth(failures)) == BACKOFF.nth(failures + 1)));
+    }
+
+    #[test]
+    fn no_configured_time_overflows() {
+        assert_eq!(Backoff::configured(std::time::Duration::MAX, std::time::Duration::MAX).nth(99), YEAR);
+    }
+
+    #[test]
+    fn random_pauses_grow_to_the_cap_and_repeat_from_a_seed() {
+        let pauses = |seed| {
+            let mut backoff = BACKOFF.decorrelated(seed);
+            (0..50).map(|_| backoff.pause()).collect::<Vec<_>>()
+        };
+        assert_eq!(pauses(1), pauses(1));
+        assert_ne!(pauses(1), pauses(2));
+        assert!(pauses(1).iter().all(|pause| (BACKOFF.first..=BACKOFF.max).contains(pause)));
+        assert!(pauses(1)[20..].iter().any(|pause| BACKOFF.max / 4 < *pause));
+    }
+}
