@@ -31,8 +31,8 @@ pub enum Rpc {
     /// whole log are durable.
     RequestVote { ballot: BallotKind, last: Position },
     /// Grants a pre-vote, or a vote once that is durable. `last` is the end of the sender's log, `committed`
-    /// the highest commit index that it knows of, and `runtime_ms` its runtime time.
-    VoteGranted { ballot: BallotKind, last: Position, committed: u64, runtime_ms: u64 },
+    /// the highest commit index that it knows of, and `runtime_ms` the time of `runtime_term`'s leader.
+    VoteGranted { ballot: BallotKind, last: Position, committed: u64, runtime_ms: u64, runtime_term: u64 },
     /// The leader's entries after `previous`. Without entries, a heartbeat.
     AppendEntries {
         previous: Position,
@@ -167,7 +167,7 @@ mod tests {
         let last = Position { term: 1, index: 2 };
         let rpcs = [
             Rpc::RequestVote { ballot: BallotKind::PreVote, last },
-            Rpc::VoteGranted { ballot: BallotKind::HandedOver, last, committed: 3, runtime_ms: 4 },
+            Rpc::VoteGranted { ballot: BallotKind::HandedOver, last, committed: 3, runtime_ms: 4, runtime_term: 5 },
             Rpc::AppendAck { synced: 1, held: 2, round: 3 },
             Rpc::LogMismatch { common: 1, round: 2 },
             Rpc::StaleTerm,

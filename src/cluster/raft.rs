@@ -232,7 +232,7 @@ impl Raft {
             RaftInput::Copied(folded) => self.on_copied(folded),
             RaftInput::HandOverTo { board } => self.choose_successor(now, |voter| voter == board),
             RaftInput::Confirm { question } => self.on_confirm(question),
-            RaftInput::Runtime { runtime_ms } => self.runtime.advance(now, runtime_ms),
+            RaftInput::Runtime { runtime_ms } => self.runtime.advance(now, self.ballot.term, runtime_ms),
             RaftInput::HandOver => self.hand_over(now),
             RaftInput::Members { wanted } => self.wanted = Some(wanted),
             RaftInput::RaiseAbove { generation } => self.raises_above = self.raises_above.max(generation),
@@ -409,13 +409,12 @@ impl Raft {
     fn on_message(&mut self, now: Instant, from: BoardId, Message { term, rpc }: Message) {
         match rpc {
             Rpc::RequestVote { ballot, last } => return self.on_request_vote(now, from, term, ballot, last),
-            Rpc::VoteGranted { ballot, last, committed, runtime_ms } => {
+            Rpc::VoteGranted { ballot, last, committed, runtime_ms, runtime_term } => {
                 // A majority has seen the time of the last answer to a client, so at least one voter has. A
-                // voter that has missed a leader may be ahead of it, if that leader lost time in a reboot, so
-                // its time counts only where the alternative is to turn time back.
-                let counts = self.log.last().term <= last.term || self.runtime.read(now).is_none();
-                if runtime_ms != 0 && counts && self.leader().is_none() {
-                    self.runtime.advance(now, runtime_ms);
+                // voter that has missed a leader may be ahead of it, so its time does not count.
+                let runtime_term = runtime_term.max(last.term);
+                if runtime_ms != 0 && self.log.last().term <= runtime_term && self.leader().is_none() {
+                    self.runtime.advance(now, runtime_term, runtime_ms);
                 }
                 return self.on_vote_granted(now, from, term, ballot, last, committed);
             }
@@ -434,7 +433,7 @@ impl Raft {
         match rpc {
             Rpc::AppendEntries { previous, is_oldest, committed, round, runtime_ms, had, entries } => {
                 self.follow(now, from);
-                self.runtime.follow(now, runtime_ms);
+                self.runtime.follow(now, term, runtime_ms);
                 self.lacks.extend(had.map(|(board, index)| (board, committed.saturating_sub(index))));
                 self.note_had(had);
                 self.committed_known = self.committed_known.max(committed);

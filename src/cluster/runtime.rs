@@ -2,6 +2,9 @@
 //!
 //! A follower takes the time of each heartbeat, even an earlier one. So it is never ahead of the leader,
 //! whatever the speed of its own clock, and no timer fires early after a failover.
+//!
+//! A leader that starts without the time continues from the log, and so behind all earlier leaders. Times are
+//! therefore comparable only within a term, and the time of a later term replaces that of an earlier one.
 
 use embassy_time::{Duration, Instant};
 
@@ -11,26 +14,32 @@ pub struct RuntimeClock {
     at: Instant,
     /// `None` if no node has told its time since this board, or its leader, started.
     runtime_ms: Option<u64>,
+    /// The term of the leader whose time this is.
+    term: u64,
 }
 
 impl RuntimeClock {
     pub(super) fn unknown(now: Instant) -> Self {
-        Self { at: now, runtime_ms: None }
+        Self { at: now, runtime_ms: None, term: 0 }
     }
 
     /// Takes the [encoded](Self::encode) time of a leader's heartbeat.
-    pub(super) fn follow(&mut self, now: Instant, runtime_ms: u64) {
-        self.runtime_ms = None;
+    pub(super) fn follow(&mut self, now: Instant, term: u64, runtime_ms: u64) {
+        (self.runtime_ms, self.term) = (None, term);
         if runtime_ms != 0 {
-            self.advance(now, runtime_ms);
+            self.advance(now, term, runtime_ms);
         }
     }
 
-    /// Takes a time, unless the clock knows a later one.
-    pub(super) fn advance(&mut self, now: Instant, runtime_ms: u64) {
-        if self.read(now).is_none_or(|own| own.as_millis() < runtime_ms) {
-            *self = Self { at: now, runtime_ms: Some(runtime_ms) };
+    /// Takes the time of a term's leader, unless the clock knows a later term, or a later time of this one.
+    pub(super) fn advance(&mut self, now: Instant, term: u64, runtime_ms: u64) {
+        if (self.term, self.read(now).map(|own| own.as_millis())) < (term, Some(runtime_ms)) {
+            *self = Self { at: now, runtime_ms: Some(runtime_ms), term };
         }
+    }
+
+    pub(super) fn term(&self) -> u64 {
+        self.term
     }
 
     /// The runtime time at the board's own time `now`, if it is known.

@@ -151,6 +151,7 @@ impl Raft {
             last,
             committed: self.committed_known,
             runtime_ms: self.runtime.encode(now),
+            runtime_term: self.runtime.term(),
         }
     }
 

@@ -300,6 +300,26 @@ fn a_new_leader_is_not_ahead_of_the_last_one_though_its_clock_was() {
 }
 
 #[test]
+fn a_candidate_takes_a_voters_time_only_from_the_last_leader_of_its_log() {
+    for (missed_terms, expected) in [(0, Some(2 * HOUR_MS)), (1, None)] {
+        let mut cluster = Cluster::led();
+        cluster.pass(Duration::from_millis(200));
+        let (now, member) = (cluster.now, &mut cluster.boards[2].member);
+        member.handle_input(now, RaftInput::Closed { board: member.leader().unwrap() }.into());
+        let (term, last) = (member.status().term, Position::default());
+        let rpc = Rpc::VoteGranted {
+            ballot: BallotKind::PreVote,
+            last,
+            committed: 0,
+            runtime_ms: 2 * HOUR_MS,
+            runtime_term: term - missed_terms,
+        };
+        member.handle_input(now, RaftInput::Message { from: BoardId(2), message: Message { term, rpc } }.into());
+        assert_eq!(member.runtime().read(now).map(|time| time.as_millis()), expected);
+    }
+}
+
+#[test]
 fn the_first_leader_after_a_start_of_all_boards_knows_no_runtime_time() {
     assert_eq!(handed_ms(&Cluster::led(), 0), None);
 }
