@@ -1,12 +1,13 @@
 //! Carries a call to a program across its starts and replacements, and replaces a program that hangs.
 
-use std::time::Instant;
+use embassy_time::{Duration, Instant};
 
-use super::hangs::Finding;
 use super::{Programs, State};
+use crate::host::process::clock::monotonic_micros;
 use crate::http::client::Failure;
 use crate::remote::call::{CallFailure, CallOutcome, Trial};
 use crate::remote::config::Transport;
+use crate::remote::hangs::Finding;
 use crate::remote::program::Program;
 
 impl Programs {
@@ -22,6 +23,7 @@ impl Programs {
         let running = self.find(program);
         let is_serving = || matches!(*running.state.borrow(), State::Serving { .. });
         let (mut is_suspect, mut turn) = (matches!(trial, Trial::Suspect | Trial::Suspects), None);
+        let timeout = Duration::try_from(transport.work_time_max()).unwrap_or(Duration::MAX);
         loop {
             if is_suspect && turn.is_none() {
                 turn = Some(running.suspects_turn.lock().await);
@@ -31,7 +33,7 @@ impl Programs {
                 connected.map_err(|error| Failure::new(CallFailure::Unreachable, error.to_string()))?;
             }
             let (start, replaced) = (running.starts.get(), running.replaced.borrow().1.clone());
-            let sent = running.hangs.borrow().send(trial, transport.work_time_max());
+            let sent = running.hangs.borrow().send(trial, timeout);
             let interrupted = async {
                 let _closed = replaced.recv().await;
                 None
@@ -44,7 +46,8 @@ impl Programs {
                 return result;
             }
             let failure = result.as_ref().err().map(|failure| failure.kind);
-            let finding = running.hangs.borrow_mut().judge(Instant::now(), sent, failure);
+            let now = Instant::from_micros(monotonic_micros());
+            let finding = running.hangs.borrow_mut().judge(now, sent, failure);
             let Err(failure) = result else { return result };
             if finding != Finding::Nothing {
                 running.replace_hung(&failure.text);

@@ -16,7 +16,6 @@
 //!   not count as a failed attempt.
 
 mod calls;
-mod hangs;
 pub mod interpreter;
 mod output;
 mod script;
@@ -40,7 +39,6 @@ use smol::lock::Mutex;
 use smol::stream::StreamExt;
 use smol::{Async, LocalExecutor, Task, Timer};
 
-use self::hangs::Hangs;
 use self::output::Output;
 use self::shim::{SHIM_COMMAND, STOP_PATIENCE};
 use super::dial;
@@ -53,6 +51,7 @@ use crate::host::process::runtime;
 use crate::module::Application;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::UrlTemplate;
+use crate::remote::hangs::Hangs;
 use crate::remote::program::{Program, SOCKET_VARIABLE};
 use crate::worker::io::Broadcast;
 

@@ -12,14 +12,14 @@
 //! while other calls go on. If the program had stopped answering, all calls that its replacement interrupts
 //! become suspects. A harmless message is therefore blamed only if a new bad one arrives during its call.
 //!
-//! This module reads no clock. It serves all workers, which is why it is not part of one.
+//! A program serves all workers, so the shell keeps one [`Hangs`] for each program.
 
-use std::time::{Duration, Instant};
+use embassy_time::{Duration, Instant};
 
-use crate::remote::call::{CallFailure, Trial};
+use super::call::{CallFailure, Trial};
 
 #[derive(Default, Debug)]
-pub(super) struct Hangs {
+pub struct Hangs {
     answered: Option<Instant>,
     /// When the first call since the last answer got no connection from the current process.
     refused: Option<Instant>,
@@ -33,7 +33,7 @@ pub(super) struct Hangs {
 
 /// A call whose request went to the current process.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sent {
+pub struct Sent {
     trial: Trial,
     /// Whether no call of the process had timed out before.
     is_fair: bool,
@@ -41,7 +41,7 @@ pub(super) struct Sent {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Finding {
+pub enum Finding {
     Nothing,
     ProgramHangs,
     /// The program hangs, perhaps because of an earlier call. This call must be repeated.
@@ -50,16 +50,16 @@ pub(super) enum Finding {
 }
 
 impl Hangs {
-    pub(super) fn on_start(&mut self) {
+    pub fn on_start(&mut self) {
         (self.refused, self.has_abandoned) = (None, false);
     }
 
-    pub(super) fn send(&self, trial: Trial, timeout: Duration) -> Sent {
+    pub fn send(&self, trial: Trial, timeout: Duration) -> Sent {
         Sent { trial, is_fair: !self.has_abandoned, timeout }
     }
 
     /// Judges the end of a call. After any finding except `Nothing`, the caller must replace the program.
-    pub(super) fn judge(&mut self, now: Instant, sent: Sent, failure: Option<CallFailure>) -> Finding {
+    pub fn judge(&mut self, now: Instant, sent: Sent, failure: Option<CallFailure>) -> Finding {
         let finding = match failure {
             None | Some(CallFailure::TooLarge | CallFailure::Malformed) => {
                 (self.answered, self.refused, self.in_a_row) = (Some(now), None, 0);
@@ -87,11 +87,11 @@ impl Hangs {
     }
 
     /// Whether the calls that the last replacement interrupted are suspects.
-    pub(super) fn suspects_all(&self) -> bool {
+    pub fn suspects_all(&self) -> bool {
         self.was_silent
     }
 
-    pub(super) fn in_a_row(&self) -> u32 {
+    pub fn in_a_row(&self) -> u32 {
         self.in_a_row
     }
 }
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_message_is_blamed_only_in_a_process_that_was_sound() {
-        let (mut hangs, now) = (Hangs::default(), Instant::now());
+        let (mut hangs, now) = (Hangs::default(), Instant::MIN);
         assert_eq!(call(&mut hangs, now, Trial::Ordinary, LATE), Finding::Nothing);
         assert_eq!(call(&mut hangs, now, Trial::Suspects, LATE), Finding::Nothing);
         assert_eq!(call(&mut hangs, now, Trial::Suspect, LATE), Finding::ProgramHungBefore);
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn other_calls_are_suspects_only_if_the_whole_program_hangs() {
         for (silence, is_whole) in [(TIMEOUT / 10, false), (TIMEOUT, true)] {
-            let (mut hangs, now) = (Hangs::default(), Instant::now());
+            let (mut hangs, now) = (Hangs::default(), Instant::MIN);
             call(&mut hangs, now, Trial::Ordinary, None);
             call(&mut hangs, now + silence, Trial::Suspect, LATE);
             assert_eq!(hangs.suspects_all(), is_whole);
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_program_that_accepts_no_connection_for_a_whole_timeout_hangs() {
-        let (mut hangs, now) = (Hangs::default(), Instant::now());
+        let (mut hangs, now) = (Hangs::default(), Instant::MIN);
         let refused = Some(CallFailure::Unreachable);
         assert_eq!(call(&mut hangs, now, Trial::Ordinary, refused), Finding::Nothing);
         call(&mut hangs, now + TIMEOUT / 2, Trial::Ordinary, None);
