@@ -167,7 +167,13 @@ mod tests {
         let last = Position { term: 1, index: 2 };
         let rpcs = [
             Rpc::RequestVote { ballot: BallotKind::PreVote, last },
-            Rpc::VoteGranted { ballot: BallotKind::HandedOver, last, committed: 3, runtime_ms: 4, runtime_term: 5 },
+            Rpc::VoteGranted {
+                ballot: BallotKind::HandedOver,
+                last,
+                committed: 3,
+                runtime_ms: 4,
+                runtime_term: 5,
+            },
             Rpc::AppendAck { synced: 1, held: 2, round: 3 },
             Rpc::LogMismatch { common: 1, round: 2 },
             Rpc::StaleTerm,

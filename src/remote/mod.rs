@@ -20,6 +20,7 @@ pub mod health;
 pub mod outcome;
 pub mod permits;
 pub mod program;
+pub mod quarantine;
 pub mod reply;
 pub mod request;
 pub mod size;

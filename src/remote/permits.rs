@@ -6,9 +6,14 @@
 //! one function        ████████████████████████          three quarters of them
 //!   possibly slow     ██████████████████                three quarters of those
 //! ```
-//! Addresses are served in order, except that a quick one overtakes those that wait for a slow permit.
+//! Addresses are served in order, except that a quick one overtakes those that wait for a slow permit. Of the
+//! calls that may hang a program, one has a permit at a time, and none during its [`Quarantine`]'s pause.
 
 use std::collections::VecDeque;
+
+use embassy_time::Instant;
+
+use super::quarantine::Quarantine;
 
 /// The permits of one function. `T` identifies an address, which holds at most one permit.
 #[derive(Clone, Debug)]
@@ -17,6 +22,8 @@ pub struct Permits<T> {
     taken: usize,
     /// The permits held by addresses that are not known to be quick.
     taken_unproven: usize,
+    has_suspect: bool,
+    pub quarantine: Quarantine,
     waiting: VecDeque<(T, Pace)>,
 }
 
@@ -27,24 +34,29 @@ pub enum Pace {
     Unproven,
     /// The address's last call was quick.
     Quick,
+    /// The call has no messages, so it runs no function.
+    Probe,
+    /// A program has left the call's first message unanswered before.
+    Suspect,
+    /// The call is in [quarantine](super::quarantine).
+    Offender,
 }
 
 impl<T: Copy> Permits<T> {
     /// Creates a function's share of the URL's `of_url` permits.
     pub fn new(of_url: usize) -> Self {
-        Self { most: most_of(of_url), taken: 0, taken_unproven: 0, waiting: VecDeque::new() }
+        let (quarantine, waiting) = Default::default();
+        Self { most: most_of(of_url), taken: 0, taken_unproven: 0, has_suspect: false, quarantine, waiting }
     }
 
-    /// Takes a permit and returns true, or queues `who` until [`released`](Self::released) returns it.
+    /// Takes a permit and returns its pace, or queues `who` until [`released`](Self::released) returns it.
     #[must_use]
-    pub fn ask(&mut self, who: T, pace: Pace) -> bool {
-        let has_room = self.has_room(pace);
-        if has_room {
-            self.take(pace);
-        } else {
+    pub fn ask(&mut self, now: Instant, who: T, pace: Pace) -> Option<Pace> {
+        if !self.has_room(now, pace) {
             self.waiting.push_back((who, pace));
+            return None;
         }
-        has_room
+        Some(self.take(pace))
     }
 
     /// Returns a permit taken with this pace. Drain [`released`](Self::released) afterwards.
@@ -52,31 +64,50 @@ impl<T: Copy> Permits<T> {
         assert!(0 < self.taken, "more permits returned than taken");
         self.taken -= 1;
         self.taken_unproven -= usize::from(pace == Pace::Unproven);
+        self.has_suspect &= !matches!(pace, Pace::Suspect | Pace::Offender);
     }
 
     /// Gives a permit to the first waiting address that may have one.
     #[must_use]
-    pub fn released(&mut self) -> Option<(T, Pace)> {
+    pub fn released(&mut self, now: Instant) -> Option<(T, Pace)> {
         if self.taken == self.most {
             return None;
         }
-        let at = self.waiting.iter().position(|&(_, pace)| self.has_room(pace))?;
-        let next = self.waiting.remove(at)?;
-        self.take(next.1);
-        Some(next)
+        let at = self.waiting.iter().position(|&(_, pace)| self.has_room(now, pace))?;
+        let (who, pace) = self.waiting.remove(at)?;
+        Some((who, self.take(pace)))
+    }
+
+    /// Returns when to call [`released`](Self::released) even if no call ends.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let until = self.quarantine.until()?;
+        self.waiting.iter().any(|&(_, pace)| self.has_room(until, pace)).then_some(until)
     }
 
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    fn has_room(&self, pace: Pace) -> bool {
-        self.taken < self.most && (pace == Pace::Quick || self.taken_unproven < most_of(self.most))
+    fn has_room(&self, now: Instant, pace: Pace) -> bool {
+        self.taken < self.most
+            && match self.in_effect(pace) {
+                Pace::Quick | Pace::Probe => true,
+                Pace::Unproven => self.taken_unproven < most_of(self.most),
+                Pace::Suspect => !self.has_suspect,
+                Pace::Offender => !self.has_suspect && self.quarantine.until() <= Some(now),
+            }
     }
 
-    fn take(&mut self, pace: Pace) {
+    fn take(&mut self, pace: Pace) -> Pace {
+        let pace = self.in_effect(pace);
         self.taken += 1;
         self.taken_unproven += usize::from(pace == Pace::Unproven);
+        self.has_suspect |= matches!(pace, Pace::Suspect | Pace::Offender);
+        pace
+    }
+
+    fn in_effect(&self, pace: Pace) -> Pace {
+        if self.quarantine.covers_all() && pace != Pace::Probe { Pace::Offender } else { pace }
     }
 }
 
@@ -89,24 +120,26 @@ const fn most_of(permits: usize) -> usize {
 mod tests {
     use super::*;
 
+    const NOW: Instant = Instant::MIN;
+
     #[test]
     fn one_function_leaves_a_quarter_and_its_slow_addresses_a_quarter_of_the_rest() {
         let mut permits = Permits::new(32);
-        let slow = (0..40).filter(|&who| permits.ask(who, Pace::Unproven)).count();
-        let quick = (40..80).filter(|&who| permits.ask(who, Pace::Quick)).count();
+        let slow = (0..40).filter(|&who| permits.ask(NOW, who, Pace::Unproven).is_some()).count();
+        let quick = (40..80).filter(|&who| permits.ask(NOW, who, Pace::Quick).is_some()).count();
         assert_eq!((slow, quick, permits.waiting()), (18, 6, 22 + 34));
         // A returned permit goes to the first waiting address of the same pace.
         permits.leave(Pace::Quick);
-        assert_eq!((permits.released(), permits.released()), (Some((46, Pace::Quick)), None));
+        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((46, Pace::Quick)), None));
         permits.leave(Pace::Unproven);
-        assert_eq!((permits.released(), permits.released()), (Some((18, Pace::Unproven)), None));
+        assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((18, Pace::Unproven)), None));
     }
 
     #[test]
     fn a_small_pool_reserves_no_permits() {
         for few in 1..4 {
             let mut permits = Permits::new(few);
-            assert_eq!((0..10).filter(|&who| permits.ask(who, Pace::Unproven)).count(), few);
+            assert_eq!((0..10).filter(|&who| permits.ask(NOW, who, Pace::Unproven).is_some()).count(), few);
         }
     }
 }

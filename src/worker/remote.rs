@@ -34,7 +34,7 @@ use crate::function::effects::StateAccess;
 use crate::module::Application;
 use crate::remote::breaker::{CircuitBreaker, Ended};
 use crate::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
-use crate::remote::config::EndpointConfig;
+use crate::remote::config::{EndpointConfig, UrlTemplate};
 use crate::remote::health::Health;
 use crate::remote::outcome::{Verdict, judge};
 use crate::remote::permits::{Pace, Permits};
@@ -227,7 +227,8 @@ impl Remote {
     /// The next time at which a held address may proceed.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let probes = self.breakers.iter().filter_map(|url| url.breaker.poll_timeout());
-        probes.chain(self.types.iter().filter_map(RemoteType::held_until)).min()
+        let waits = |function: &RemoteType| [function.held_until(), function.permits.poll_timeout()];
+        probes.chain(self.types.iter().flat_map(waits).flatten()).min()
     }
 
     pub(crate) fn calls_out(&self) -> usize {
@@ -284,7 +285,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         };
         let is_reply = matches!(verdict, Verdict::Reply(_));
         let instance = self.instances.at(at);
-        instance.pace = if is_reply && now < began + SLOW { Pace::Quick } else { Pace::Unproven };
+        if instance.pace != Pace::Offender || is_reply && probe.is_none() {
+            instance.pace = if is_reply && now < began + SLOW { Pace::Quick } else { Pace::Unproven };
+        }
         if !is_reply {
             instance.called_envelopes = 0;
         }
@@ -293,7 +296,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             counts.call_latency.observe((now - began).as_micros());
             counts.call_failures += u64::from(!is_reply);
         }
-        self.leave(now, at, ended);
+        let breaker = self.leave_breaker(now, at, ended);
+        match &verdict {
+            // The address keeps its permit for the probe, which the next suspect could hang.
+            Verdict::Hung(_) if probe.is_none() => self.note_hang(now, at),
+            Verdict::Reply(_) if probe.is_none() => {
+                self.note_reply(at);
+                self.return_permit(now, at);
+            }
+            _ => self.return_permit(now, at),
+        }
+        self.release(now, breaker);
         if std::mem::take(&mut self.remote.batch(at).is_dropped) {
             self.discard_reply(at);
             self.requeue(at);
@@ -326,16 +339,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if self.remote.types[function].held_until().is_some_and(|until| until <= now) {
                 self.release_held(function);
             }
+            self.release_permits(now, function);
         }
     }
 
     /// Returns an address's permit and its slot at the circuit breaker, and wakes the next in line.
-    fn leave(&mut self, now: Instant, at: InstanceIndex, ended: Ended) {
+    fn leave(&mut self, now: Instant, at: InstanceIndex) {
+        let breaker = self.leave_breaker(now, at, Ended::Unused);
+        self.return_permit(now, at);
+        self.release(now, breaker);
+    }
+
+    /// Ends an address's call at its circuit breaker, and returns the breaker's index.
+    fn leave_breaker(&mut self, now: Instant, at: InstanceIndex, ended: Ended) -> usize {
         let jitter = self.random.u64(..);
         let batch = self.remote.batch(at);
         batch.is_granted = false;
         let (function, began) = (batch.function.0, batch.began);
-        self.return_permit(at);
         let breaker = self.remote.types[function].breaker;
         let url = &mut self.remote.breakers[breaker];
         url.breaker.ended(now, ended, began, jitter);
@@ -345,16 +365,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let name = url.url.to_string();
             self.tell_up(&name, breaker, now - since);
         }
-        self.release(now, breaker);
+        breaker
     }
 
-    fn return_permit(&mut self, at: InstanceIndex) {
+    fn return_permit(&mut self, now: Instant, at: InstanceIndex) {
         let batch = self.remote.batch(at);
         let function = batch.function.0;
         if let Some(pace) = batch.permit.take() {
             self.remote.types[function].permits.leave(pace);
         }
-        while let Some((next, pace)) = self.remote.types[function].permits.released() {
+        self.release_permits(now, function);
+    }
+
+    fn release_permits(&mut self, now: Instant, function: usize) {
+        while let Some((next, pace)) = self.remote.types[function].permits.released(now) {
             self.remote.batch(next).permit = Some(pace);
             self.requeue(next);
         }
@@ -364,9 +388,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn abandon_call(&mut self, now: Instant, at: InstanceIndex) {
         let Some(&Batch { function, is_granted, .. }) = self.remote.batches.get(&at) else { return };
         if is_granted {
-            self.leave(now, at, Ended::Unused);
+            self.leave(now, at);
         }
-        self.return_permit(at);
+        self.return_permit(now, at);
         let learning = &mut self.remote.types[function.0].learning;
         if *learning == Learning::Unknown {
             // The address may have been woken to ask for the states, and the others wait for it.
@@ -421,8 +445,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Remote { types, breakers, batches, .. } = &mut self.remote;
         let (batch, instance) = (batch_of(batches, at), self.instances.at(at));
         let function = &mut types[batch.function.0];
-        if batch.permit.is_none() && function.permits.ask(at, instance.pace) {
-            batch.permit = Some(instance.pace);
+        if batch.permit.is_none() {
+            let pace = match instance.pace {
+                _ if !function.is_program() => instance.pace,
+                _ if batch.probe.is_some() => Pace::Probe,
+                Pace::Quick | Pace::Unproven if batch.is_suspect => Pace::Suspect,
+                pace => pace,
+            };
+            batch.permit = function.permits.ask(now, at, pace);
+        }
+        if batch.permit == Some(Pace::Offender) {
+            (batch.is_suspect, batch.envelopes) = (true, batch.envelopes.min(1));
         }
         let may_go =
             batch.permit.is_some() && (batch.is_granted || breakers[function.breaker].breaker.ask(now, at));
@@ -447,7 +480,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match self.request(now, at) {
             Ok(body) => self.transmit_call(at, body, reply_bytes_max),
             Err(error) => {
-                self.leave(now, at, Ended::Unused);
+                self.leave(now, at);
                 self.blame(now, at, &Failure::Error(error));
             }
         }
@@ -484,6 +517,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let text = |error: BaseError| error.to_string();
         if batch.envelopes == 0 {
             let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
+            let most = if batch.permit == Some(Pace::Offender) { 1 } else { most };
             batch.envelopes = letters_of(mailbox.in_memory(), most, config.batch.bytes_max);
             batch.asked_at = now;
         }
@@ -560,6 +594,10 @@ fn batch_of(batches: &mut Batches, at: InstanceIndex) -> &mut Batch {
 }
 
 impl RemoteType {
+    fn is_program(&self) -> bool {
+        matches!(self.config.url, UrlTemplate::Program(_))
+    }
+
     /// The deadline of the addresses that wait for this type's states.
     fn held_until(&self) -> Option<Instant> {
         match self.learning {

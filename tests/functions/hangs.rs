@@ -32,6 +32,23 @@ fn of_the_calls_in_a_blocked_event_loop_only_the_blocking_one_is_a_dead_letter()
 }
 
 #[test]
+fn a_function_that_blocks_the_event_loop_for_every_id_leaves_it_to_the_others() {
+    let Some(mut stage) = Stage::with_python(IMPATIENT) else { return };
+    stage.node.add_arguments(&["--workers", "1"]);
+    stage.start(&[("ASYNC", "1")]);
+    (0..8).for_each(|id| stage.send(&format!("counter/{id}"), "block 1000"));
+    wait_until("the function is named as failing", 3 * PATIENCE, || {
+        stage.node.status().0["workers"][0]["endpoints"][0]["failing"][0]["function_type"] == "home/counter"
+    });
+    let starts = || stage.program()["starts"].as_u64().unwrap();
+    let before = starts();
+    for count in 1..=10 {
+        assert_eq!(stage.ask("waiter/a", "count"), count.to_string());
+    }
+    assert!(starts() - before < 5, "{}", stage.node.log_tail());
+}
+
+#[test]
 fn a_message_that_blocks_its_thread_is_a_dead_letter() {
     let Some(mut stage) = Stage::with_python(IMPATIENT) else { return };
     stage.start(&[]);

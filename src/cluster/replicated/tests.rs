@@ -314,7 +314,10 @@ fn a_candidate_takes_a_voters_time_only_from_the_last_leader_of_its_log() {
             runtime_ms: 2 * HOUR_MS,
             runtime_term: term - missed_terms,
         };
-        member.handle_input(now, RaftInput::Message { from: BoardId(2), message: Message { term, rpc } }.into());
+        member.handle_input(
+            now,
+            RaftInput::Message { from: BoardId(2), message: Message { term, rpc } }.into(),
+        );
         assert_eq!(member.runtime().read(now).map(|time| time.as_millis()), expected);
     }
 }

@@ -7,10 +7,12 @@
 
 use std::sync::Arc;
 
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
 
-use crate::remote::config::{EndpointConfig, OnFailure, UrlTemplate};
+use crate::remote::config::{EndpointConfig, OnFailure};
 use crate::remote::outcome::Verdict;
+use crate::remote::permits::Pace;
+use crate::remote::quarantine::Hang;
 use crate::store::BaseRead;
 
 use super::super::instances::InstanceIndex;
@@ -47,11 +49,35 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if batch.envelopes == 1 {
             return self.stand_by(now, at, text);
         }
-        let is_program = matches!(types[batch.function.0].config.url, UrlTemplate::Program(_));
+        let is_program = types[batch.function.0].is_program();
         let envelopes = std::mem::take(&mut batch.envelopes);
         let fewer = if is_program && batch.split.now().is_some() { 1 } else { envelopes / 2 };
         batch.split.begin(envelopes, fewer);
         self.stand_by(now, at, &format!("{text}; {envelopes} messages, now {fewer} at a time"));
+    }
+
+    /// Counts a hang towards the function's quarantine.
+    pub(super) fn note_hang(&mut self, now: Instant, at: InstanceIndex) {
+        let Remote { types, batches, .. } = &mut self.remote;
+        let batch = batch_of(batches, at);
+        let function = &mut types[batch.function.0];
+        let workers = u32::try_from(self.config.placement.worker_count()).unwrap_or(u32::MAX);
+        let timeout = function.config.transport.work_time_max().saturating_mul(workers);
+        let hang = Hang {
+            is_first_of_message: batch.failed == 0,
+            is_of_offender: batch.permit == Some(Pace::Offender),
+            timeout: Duration::try_from(timeout).unwrap_or(Duration::MAX),
+        };
+        function.permits.quarantine.hung(now, hang);
+        if function.permits.quarantine.covers_all() {
+            function.health.fails_for_all(now);
+        }
+    }
+
+    pub(super) fn note_reply(&mut self, at: InstanceIndex) {
+        let batch = self.remote.batch(at);
+        let (function, is_offender) = (batch.function, batch.permit == Some(Pace::Offender));
+        self.remote.types[function.0].permits.quarantine.answered(is_offender);
     }
 
     /// Blames the messages if the function has answered other addresses meanwhile. Otherwise sends a probe.
@@ -60,6 +86,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Remote { types, batches, .. } = &mut self.remote;
         let batch = batch_of(batches, at);
         if types[batch.function.0].health.has_answered_since(batch.began) {
+            self.return_permit(now, at);
             self.blame(now, at, &failure);
         } else {
             batch.probe = Some(failure);
@@ -143,7 +170,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.remote.batch(at).failed = 0;
             self.wait_for_function(now, at, &policy, &text);
         } else {
-            self.instances.at(at).failures += 1;
+            let instance = self.instances.at(at);
+            instance.failures += 1;
+            if matches!(failure, Failure::Hung(_)) {
+                instance.pace = Pace::Offender;
+            }
             self.finish_batch(at, 1);
             self.give_up(now, at, &text);
         }
