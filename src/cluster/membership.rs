@@ -86,7 +86,7 @@ pub struct Settings {
     pub served: Vec<(u64, u64)>,
 }
 
-/// The outermost state machine of the cluster. Each process has one.
+/// Each process has one.
 pub struct Membership {
     own: BoardId,
     stage: Stage,
@@ -287,6 +287,10 @@ impl Membership {
     /// Whether this branch had a leader `ago_ms` milliseconds ago, as far as this board knows.
     pub fn had_leader(&self, now: Instant, ago_ms: u64) -> bool {
         self.served.had_leader(now, ago_ms)
+    }
+
+    pub fn connected(&self) -> &BTreeSet<BoardId> {
+        &self.here
     }
 
     /// Whether `board` is connected, or is this board.

@@ -3,8 +3,8 @@
 //! **The epoch log is a Raft log, and its leader is the active board.** Followers keep a copy and are ready
 //! to take over.
 //!
-//! - [`membership`] is the machine that a shell drives. It founds a cluster, admits boards, and notices when
-//!   this board was left behind.
+//! - [`member`] is the machine that a shell drives. It wires all others together; [`frame`] is its protocol.
+//! - [`membership`] founds a cluster, admits boards, and notices when this board was left behind.
 //! - [`replicated`] runs inside it once the board is a member, between the node and its store. Start there.
 //! - [`raft`] is the Raft core inside that, in three parts: election, follower and leader.
 //! - [`message`] defines Raft's messages, [`members`] its configuration, and [`log`] the log in memory.
@@ -20,7 +20,9 @@ pub mod checkpoint;
 mod disk;
 pub mod fitness;
 pub mod founding;
+pub mod frame;
 pub mod log;
+pub mod member;
 pub mod members;
 pub mod membership;
 pub mod message;
@@ -33,9 +35,11 @@ pub mod runtime;
 pub mod served;
 
 pub use disk::LogWrite;
+pub use frame::Frame;
 pub use log::{Folded, Position};
+pub use member::{Member, MemberInput, MemberOutput, MemberSettings, Notice, Refusal, Restart};
 pub use members::{BoardId, Members};
-pub use membership::{Membership, MembershipInput, MembershipOutput};
+pub use membership::Membership;
 pub use message::{MalformedMessage, Message, Rpc};
 pub use raft::{RaftEvent, RaftInput, RaftStart};
 pub use replicated::{

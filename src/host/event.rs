@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminAnswer, AdminRequest};
+use crate::cluster::MemberOutput;
 use crate::compute::message::Outcome;
 use crate::engine::Delivery;
-use crate::host::cluster::member::MemberOutput;
 use crate::host::process::inbox::Inbox;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::remote::call::{CallNumber, CallOutcome};

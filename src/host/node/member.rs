@@ -29,22 +29,25 @@ use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status};
 use crate::cluster::membership;
 use crate::cluster::peer_info::PeerInfo;
-use crate::cluster::{BoardId, Handoff, MemberStart, Members, RaftInput, ReplicatedInput, ReplicatedOutput};
+use crate::cluster::{
+    BoardId, Handoff, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Members, RaftInput,
+    ReplicatedInput, ReplicatedOutput, Restart,
+};
 use crate::host::cluster::copy::{self, Copier, REPAIRED};
 use crate::host::cluster::key::ClusterKey;
 use crate::host::cluster::links::Links;
 use crate::host::cluster::member::rescue::fetch_base;
-use crate::host::cluster::member::{MemberOutput, MemberThread, Order, Settings};
+use crate::host::cluster::member::{MemberThread, Order, Report, Wiring, now};
 use crate::host::cluster::outside::{self, GIVES_WAY, LEFT_BEHIND};
 use crate::host::cluster::replace;
-use crate::host::compute::{Compute, Report};
+use crate::host::compute::{self, Compute};
 use crate::host::connections::programs::Programs;
 use crate::host::connections::rivals;
 use crate::host::event::{Event, Paths};
 use crate::host::operator::alarms::Alarms;
 use crate::host::operator::{admin, metrics};
 use crate::host::process::AbortOnPanic;
-use crate::host::process::clock::{Clock, monotonic_micros, wall_ms};
+use crate::host::process::clock::{Clock, wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::last_addresses;
 use crate::host::process::notify::{StartProgress, Supervisor};
@@ -117,18 +120,18 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     readiness::watch(&application, &executor, &ground.paths.main, &orders);
     let reported = Arc::clone(&orders);
     ground.start_compute(Some(BoardId(links.board())), move |report| match report {
-        Report::Send(messages) => reported.push(Order::Compute(messages)),
-        Report::Load(load) => reported.push(Order::Load(load)),
+        compute::Report::Send(messages) => reported.push(Order::Compute(messages)),
+        compute::Report::Load(load) => reported.input(MemberInput::Load(load)),
     })?;
     let compute = ground.compute.clone();
     let (leaving, notified) = (Arc::clone(&orders), supervisor.clone());
     let stop = move || {
         notified.extend();
-        leaving.push(Order::Leave);
+        leaving.input(MemberInput::Leave);
     };
     listen_to_people(&data, &executor, &ground.paths, stop, &supervisor, reload.as_ref())?;
     let (main, answered) = (Arc::clone(&ground.paths.main), Arc::clone(&orders));
-    let answer = move |event| answered.push(Order::Replicated(ReplicatedInput::Store(event)));
+    let answer = move |event| answered.input(ReplicatedInput::Store(event));
     threads::spawn_store(store, Some(&reader), path.clone(), Arc::clone(&main), answer).map_err(no_thread)?;
     let (jobs, notes) = (Arc::clone(&path.jobs), Arc::clone(&ground.notes));
     let notified = supervisor.clone();
@@ -136,12 +139,12 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let emit = Box::new(move |output| copied.push(Order::Copier(output)));
     let copies = Copier { data: data.clone(), map_bytes, reader: reader.clone(), emit };
     let copies = copies.spawn().map_err(no_thread)?;
-    let (directory, repaired) = (data.clone(), data.join(REPAIRED));
+    let directory = data.clone();
     let suspects = ground.notes.suspects().into_iter();
     let repairs = copy::repairs(&data);
-    let settings = Settings {
+    let settings = MemberSettings {
         sessions: application.sessions.len(),
-        store: Arc::clone(&path.summary),
+        wall_ms: wall_ms(),
         membership: membership::Settings {
             boards: others.boards,
             replace_after: to_ticks(others.replace_after),
@@ -150,7 +153,6 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
             at_seconds: seconds(&recovered),
             served: replace::served(),
         },
-        set_aside: outside::set_aside(&data),
         repairs,
         failure: replace::failure(),
         about: PeerInfo {
@@ -167,41 +169,48 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let cleared = Arc::clone(&ground.notes);
     let (own, probed, module) = (recovered.identity, Arc::clone(&orders), Arc::clone(&application));
     let followed = clock_file::Follower::new(&data);
-    let emit = move |output| match output {
-        MemberOutput::Runtime { cluster, runtime } => followed.follow(cluster, runtime),
-        MemberOutput::Replicated(ReplicatedOutput::Store(command)) => jobs.push(StoreJob::Command(command)),
+    let emit = move |report| match report {
+        Report::Member(MemberOutput::Runtime { cluster, runtime }) => followed.follow(cluster, runtime),
+        Report::Member(MemberOutput::Replicated(ReplicatedOutput::Store(command))) => {
+            jobs.push(StoreJob::Command(command))
+        }
+        Report::Member(MemberOutput::MayStop) => main.push(Event::Stop),
+        Report::Member(MemberOutput::ProbeBrokers { asked_ms }) => {
+            let probed = Arc::clone(&probed);
+            trial::count_sessions(&module, own, move |sessions| {
+                probed.input(MemberInput::Probed { asked_ms, sessions })
+            });
+        }
+        Report::Member(MemberOutput::Probe { with_brokers }) => {
+            let probed = Arc::clone(&probed);
+            let tell = move |obstacles| probed.input(MemberInput::Unreachable(obstacles));
+            trial::find_obstacles(&module, with_brokers.then_some(own), tell);
+        }
+        Report::Member(MemberOutput::Restart(restart)) => note_restart(&directory, restart),
+        Report::Member(MemberOutput::SuspectsCleared) => cleared.clear_suspects(),
+        Report::Member(output) => main.push(Event::Member(output)),
+        Report::Deposed => main.push(Event::Member(MemberOutput::Restart(Restart::Deposed))),
         // The copier lives as long as this sender.
-        MemberOutput::Copy(job) => drop(copies.send(job)),
-        MemberOutput::Compute(input) => compute.as_ref().map_or((), |compute| compute.push(input)),
-        MemberOutput::Summary { text } => {
+        Report::Copy(job) => drop(copies.send(job)),
+        Report::Compute(input) => compute.as_ref().map_or((), |compute| compute.push(input)),
+        Report::Happened { kind, text } => main.push(Event::Happened { kind, text }),
+        Report::Summary(text) => {
             log::info!("{text}");
             notified.status(&text);
         }
-        MemberOutput::MayStop => main.push(Event::Stop),
-        MemberOutput::ProbeBrokers { asked_ms } => {
-            let probed = Arc::clone(&probed);
-            trial::count_sessions(&module, own, move |sessions| {
-                probed.push(Order::Probed { asked_ms, sessions })
-            });
-        }
-        MemberOutput::Probe { with_brokers } => {
-            let probed = Arc::clone(&probed);
-            let tell = move |obstacles| probed.push(Order::Unreachable(obstacles));
-            trial::find_obstacles(&module, with_brokers.then_some(own), tell);
-        }
-        MemberOutput::LeftBehind { text } => outside::note(&directory.join(LEFT_BEHIND), &text),
-        MemberOutput::GivesWay { text } => outside::note(&directory.join(GIVES_WAY), &text),
-        MemberOutput::LooksAgain => drop(std::fs::remove_file(directory.join(LEFT_BEHIND))),
-        MemberOutput::Repaired(it) => outside::note(&repaired, &format!("{} {}", it.at_ms, it.in_a_row)),
-        MemberOutput::SuspectsCleared => cleared.clear_suspects(),
-        output => main.push(Event::Member(output)),
     };
     let replace = move |why: &str| {
         notes.replace();
         (others.replace)(why);
     };
-    let member =
-        MemberThread::new(links, Arc::clone(&orders), found, settings, Box::new(emit), Box::new(replace));
+    let wiring = Wiring {
+        inbox: Arc::clone(&orders),
+        emit: Box::new(emit),
+        replace: Box::new(replace),
+        store: Arc::clone(&path.summary),
+        set_aside: outside::set_aside(&data),
+    };
+    let member = MemberThread::new(Member::new(now(), found, settings), links, wiring);
     let body = move || {
         let _guard = AbortOnPanic;
         replace::take_signals();
@@ -226,7 +235,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         Ok(Some(lead)) => {
             let (suspects, is_takeover) = (lead.suspects.clone(), lead.is_takeover);
             let (executor, programs) = (Rc::clone(&executor), programs.clone());
-            let clock = lead.handoff.runtime.read(Instant::from_micros(monotonic_micros())).map(Clock::start);
+            let clock = lead.handoff.runtime.read(now()).map(Clock::start);
             let joined =
                 Joined { executor, programs, orders: Arc::clone(&orders), clock, suspects, is_takeover };
             lead.serve(ground, &path, placement, &reader, joined)
@@ -235,13 +244,26 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         Err(text) => Err(text),
     };
     // Hand over before exiting.
-    orders.push(Order::End);
+    orders.input(MemberInput::End);
     let _aborts_if_it_panics = member.join();
     programs.end(&executor);
     path.jobs.push(StoreJob::End);
     let _left_behind = std::fs::remove_file(admin::socket_path(&data));
     clock_file::note_stop(&data);
     served
+}
+
+/// Leaves in the data directory what the next start must know.
+fn note_restart(data: &Path, restart: Restart) {
+    match restart {
+        Restart::Deposed | Restart::Copied(None) => {}
+        Restart::Copied(Some(it)) => {
+            outside::note(&data.join(REPAIRED), &format!("{} {}", it.at_ms, it.in_a_row))
+        }
+        Restart::LeftBehind(why) => outside::note(&data.join(LEFT_BEHIND), &why),
+        Restart::GivesWay(why) => outside::note(&data.join(GIVES_WAY), &why),
+        Restart::LooksAgain => drop(std::fs::remove_file(data.join(LEFT_BEHIND))),
+    }
 }
 
 /// Opens the data directory. If its base is too damaged for that, fetches another board's first.
@@ -347,21 +369,22 @@ impl Follower {
             self.paths.main.take(&mut events);
             while let Some(event) = events.pop_front() {
                 match event {
-                    Event::Member(MemberOutput::Leads { up_to, handoff, suspects, is_takeover }) => {
+                    Event::Member(MemberOutput::Leads { up_to, handoff, died_on, is_takeover }) => {
+                        let suspect =
+                            |(address_hash, message_hash, ends)| Suspect { address_hash, message_hash, ends };
+                        let suspects = died_on.into_iter().map(suspect).collect();
                         // Leave the remaining events to the new node.
                         events.drain(..).for_each(|event| self.paths.main.push(event));
                         return Ok(Some(Lead { up_to, handoff, suspects, is_takeover }));
                     }
                     Event::Member(MemberOutput::Failed { text }) => return Err(text),
-                    Event::Member(MemberOutput::Happened { kind, text }) | Event::Happened { kind, text }
-                        if alarms.happened(Instant::now(), kind, &text) =>
-                    {
+                    Event::Happened { kind, text } if alarms.happened(Instant::now(), kind, &text) => {
                         log::warn!("{kind}: {text}");
                     }
                     Event::Admin { question, answer } => self.answer(question, answer),
                     Event::Snapshot { to } => self.send_snapshot(to),
                     // Without workers, this can only be the store's thread requesting a fold for a snapshot.
-                    Event::Worker { .. } => self.orders.push(Order::Replicated(ReplicatedInput::FoldWanted)),
+                    Event::Worker { .. } => self.orders.input(ReplicatedInput::FoldWanted),
                     Event::Stop => return Ok(None),
                     _ => {}
                 }
@@ -483,8 +506,8 @@ impl Lead {
         }
         let orders = Arc::clone(&joined.orders);
         let shell = ground.build(&mut recovered, replayed, reader, store.clone(), Some(joined))?;
-        orders.push(Order::Replicated(ReplicatedInput::Built));
-        orders.push(Order::Replicated(RaftInput::Runtime { runtime_ms: Instant::now().as_millis() }.into()));
+        orders.input(ReplicatedInput::Built);
+        orders.input(RaftInput::Runtime { runtime_ms: Instant::now().as_millis() });
         log::info!("this board takes over after log entry {}", self.up_to);
         shell.run()
     }

@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::admin::judgement::obstacles;
 use crate::admin::{AdminAnswer, AdminRequest};
+use crate::cluster::MemberInput;
 use crate::cluster::peer_info::Fault;
 use crate::host::cluster::member::Order;
 use crate::host::event::Event;
@@ -31,7 +32,7 @@ pub(super) fn watch(
         let report_code = async |binary: &Option<(String, u64)>| {
             let module = Arc::clone(&module);
             let programs = smol::unblock(move || of_programs(&module)).await;
-            orders.push(Order::Code(binary.iter().cloned().chain(programs).collect()));
+            orders.input(MemberInput::Code(binary.iter().cloned().chain(programs).collect()));
         };
         let binary = smol::unblock(of_binary).await;
         report_code(&binary).await;
@@ -41,7 +42,7 @@ pub(super) fn watch(
             main.push(Event::Admin { question: AdminRequest::Status, answer });
             if let Ok(AdminAnswer::Status(status)) = answered.recv().await {
                 let seen = obstacles::seen(&status).into_iter().map(|it| Fault::new(&it.kind, &it.text));
-                orders.push(Order::Seen(seen.collect()));
+                orders.input(MemberInput::Seen(seen.collect()));
                 // A program runs the files that it found at its start.
                 let now: u64 = status.node.programs.iter().map(|program| program.starts).sum();
                 if starts.replace(now).is_some_and(|before| before != now) {

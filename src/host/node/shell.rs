@@ -19,12 +19,12 @@ use super::watchdog::Watchdog;
 use super::{operations, snapshot};
 use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
-use crate::cluster::{RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
+use crate::cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
 use crate::compute::io::{ComputeInput, Job};
 use crate::engine::leadership_check::LeadershipCheck;
 use crate::engine::node::NodeInput;
 use crate::engine::{Delivery, Engine};
-use crate::host::cluster::member::{MemberOutput, Order};
+use crate::host::cluster::member::Order;
 use crate::host::compute::Compute;
 use crate::host::connections::farewells::Farewells;
 use crate::host::connections::http::{HttpClient, ReadAgain};
@@ -413,7 +413,7 @@ impl Shell {
         match &self.config.member {
             Some(member) => {
                 let question = self.leadership_check.hold(session, held);
-                member.orders.push(Order::Replicated(RaftInput::Confirm { question }.into()));
+                member.orders.input(RaftInput::Confirm { question });
             }
             None => self.let_go(now, held),
         }
@@ -485,7 +485,7 @@ impl Shell {
             }
             Delivery::Node(_) => unreachable!("the node lives on this thread"),
             Delivery::Store(command) => match &self.config.member {
-                Some(member) => member.orders.push(Order::Replicated(ReplicatedInput::Node(command))),
+                Some(member) => member.orders.input(ReplicatedInput::Node(command)),
                 None => self.store.jobs.push(StoreJob::Command(command)),
             },
             Delivery::ShellRequest(worker, shell_request) => self.run_request(now, worker, shell_request),
@@ -510,7 +510,7 @@ impl Shell {
                     *attempt = Attempt::Failed;
                 }
                 if let Some(member) = &self.config.member {
-                    member.orders.push(Order::Session { session, is_reached });
+                    member.orders.input(MemberInput::Session { session: session.0, is_reached });
                 }
             }
             ShellRequest::Operate { number, operation, request } => {
@@ -554,25 +554,9 @@ impl Shell {
                     self.drain(now);
                 }
             }
-            MemberOutput::Happened { kind, text } => self.on_counted(now, kind, &text),
-            MemberOutput::Deposed => self.is_deposed = true,
+            MemberOutput::Restart(_) => self.is_deposed = true,
             MemberOutput::Failed { text } => self.failure = Some(text),
-            MemberOutput::MayStop
-            | MemberOutput::Replicated(_)
-            | MemberOutput::Leads { .. }
-            | MemberOutput::Summary { .. }
-            | MemberOutput::Copy(_)
-            | MemberOutput::Compute(_)
-            | MemberOutput::ProbeBrokers { .. }
-            | MemberOutput::SuspectsCleared
-            | MemberOutput::Probe { .. }
-            | MemberOutput::Repaired(_)
-            | MemberOutput::Runtime { .. }
-            | MemberOutput::LeftBehind { .. }
-            | MemberOutput::GivesWay { .. }
-            | MemberOutput::LooksAgain => {
-                unreachable!("{output:?} is not for a node that serves")
-            }
+            _ => unreachable!("{output:?} is not for a node that serves"),
         }
     }
 

@@ -12,6 +12,8 @@ use super::invocations::{Invocations, SimNotes};
 use super::members::{ClusterMachines, Held};
 use super::sabotage::{Sabotage, Sabotaged};
 use super::{Event, Pipe, Simulation, below};
+use crate::cluster::MemberInput;
+use crate::cluster::repair::Repairs;
 use crate::compute::io::ComputeInput;
 use crate::engine::node::NodeInput;
 use crate::engine::start::{Blueprint, Replay, WorkerSeed};
@@ -45,6 +47,7 @@ pub(super) struct SimBoard {
     pub(super) identity: u64,
     /// The periods in which the cluster had a leader, passed from one process to the next.
     pub(super) served: Vec<(Instant, Instant)>,
+    pub(super) repairs: Repairs,
     /// Whether the board waits with a restored state, because other boards still had that cluster.
     pub(super) waits: bool,
     /// Counts starts, so that events in transit at a crash are dropped.
@@ -111,6 +114,7 @@ impl SimBoard {
             copy: Copy::default(),
             identity: 0,
             served: Vec::new(),
+            repairs: Repairs::default(),
             waits: false,
             start: 0,
             is_stopping: false,
@@ -236,10 +240,21 @@ impl Simulation {
         }
     }
 
+    /// Asks a board to stop. A member decides when its node may.
     pub(super) fn stop_board(&mut self, board: BoardIndex) {
-        let is_last_witness = self.is_last_witness(board);
+        match self.boards[board.0].member {
+            Some(_) => self.tell_member(board, MemberInput::Leave),
+            None => self.stop_node(board),
+        }
+    }
+
+    pub(super) fn stop_node(&mut self, board: BoardIndex) {
+        if self.is_last_witness(board) {
+            let again = BoardEvent::Member(MemberInput::Leave);
+            return self.schedule_for(board, self.now + Duration::from_secs(1), again);
+        }
         let stopping = &mut self.boards[board.0];
-        if stopping.store.is_none() || stopping.is_stopping || is_last_witness {
+        if stopping.store.is_none() || stopping.is_stopping {
             return;
         }
         stopping.is_stopping = true;
@@ -259,7 +274,7 @@ impl Simulation {
 
     /// Restarts a process that has exited by itself.
     pub(super) fn replace(&mut self, board: BoardIndex, why: &str) {
-        let served = self.boards[board.0].member.as_ref().map(|member| member.membership.served(self.now));
+        let served = self.boards[board.0].member.as_ref().map(|member| member.membership().served(self.now));
         if !self.boards[board.0].end_process() {
             return;
         }
@@ -401,6 +416,7 @@ impl Simulation {
             BoardEvent::Unanswered { asked } => return self.ask_again(board, asked),
             BoardEvent::Confirmed { question } => return self.go_on_confirmed(board, question),
             BoardEvent::Tried { asked_ms } => return self.note_trial(board, asked_ms),
+            BoardEvent::Probed { with_brokers } => return self.note_obstacles(board, with_brokers),
             BoardEvent::Synchronised => return self.prove_clock(board),
             BoardEvent::Thaw => return self.thaw(board),
             event => event,
@@ -431,6 +447,7 @@ impl Simulation {
             | BoardEvent::Unanswered { .. }
             | BoardEvent::Confirmed { .. }
             | BoardEvent::Tried { .. }
+            | BoardEvent::Probed { .. }
             | BoardEvent::Synchronised
             | BoardEvent::Thaw => unreachable!("that is for no node"),
             BoardEvent::End { is_undisturbed } => {
@@ -475,7 +492,7 @@ impl Simulation {
         self.drain_scheduler(board);
         self.watch_memory(board);
         if self.boards[board.0].has_stopped() {
-            self.hand_over(board);
+            self.exit(board);
         }
     }
 

@@ -10,7 +10,7 @@ use embassy_time::{Duration, Instant};
 
 use super::event::Said;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
-use crate::cluster::{BoardId, Message, RaftInput};
+use crate::cluster::{BoardId, Frame, MemberInput, RaftInput};
 use crate::sim::disk::Crash;
 
 #[derive(Default)]
@@ -68,8 +68,8 @@ impl Simulation {
         open.map(|(_, other)| *other).collect()
     }
 
-    pub(super) fn send_between(&mut self, from: BoardIndex, to: BoardId, message: Message) {
-        let input = RaftInput::Message { from: self.id_of(from), message }.into();
+    pub(super) fn send_frame(&mut self, from: BoardIndex, to: BoardId, frame: Frame) {
+        let input = MemberInput::Received { from: self.id_of(from), frame };
         self.carry(from, to, BoardEvent::Member(input));
     }
 
@@ -87,7 +87,11 @@ impl Simulation {
         match self.cables.cut.get(&(from, to)).filter(|until| self.now < **until) {
             None => self.tell_over(from, to, event),
             // Raft resends lost messages. Other traffic relies on the connection, so it is only delayed.
-            Some(_) if matches!(event, BoardEvent::Member(_)) => {}
+            Some(_)
+                if matches!(
+                    event,
+                    BoardEvent::Member(MemberInput::Received { frame: Frame::Raft(_), .. })
+                ) => {}
             Some(&until) => {
                 let last = self.pipes.entry(Pipe::Between(from, to)).or_insert(until);
                 *last = until.max(*last);

@@ -68,7 +68,7 @@ impl Simulation {
         Duration::from_ticks(if is_long { self.random.u64(0..ticks_max) } else { 0 })
     }
 
-    fn wall_ms(&self, board: BoardIndex) -> u64 {
+    pub(super) fn wall_ms(&self, board: BoardIndex) -> u64 {
         self.boards[board.0].wall_ms + self.now.as_millis()
     }
 }

@@ -60,9 +60,9 @@ impl Simulation {
     /// Marks a leader's entries as committed in its `Watch`, as far as a majority has them on disk.
     pub(super) fn cover(&mut self, leader: BoardIndex) {
         while 0 < self.boards[leader.0].watch.waiting()
-            && let Some(ClusterMachines { membership, lead: Some((term, covered)), .. }) =
+            && let Some(ClusterMachines { machine, lead: Some((term, covered)), .. }) =
                 &self.boards[leader.0].member
-            && let Some(member) = membership.member()
+            && let Some(member) = machine.membership().member()
             && self.is_on_majority(member.members(), covered + 1, *term)
         {
             let board = &mut self.boards[leader.0];
@@ -106,7 +106,7 @@ impl Simulation {
         if self.boards.len() == 1 {
             return Ok(());
         }
-        let members = self.boards.iter().map(|board| board.member.as_ref()?.membership.status());
+        let members = self.boards.iter().map(|board| board.member.as_ref()?.membership().status());
         let committed: Vec<u64> = members.map(|member| member.map_or(0, |member| member.committed)).collect();
         let last = committed.iter().copied().max().unwrap_or(0);
         let mut copies = committed.iter().zip(&self.boards);

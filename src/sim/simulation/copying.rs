@@ -7,7 +7,7 @@ use embassy_time::Duration;
 use super::event::{BoardEvent, BoardIndex, Said};
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
-use crate::cluster::BoardId;
+use crate::cluster::{BoardId, MemberInput};
 use crate::sim::base::SimBase;
 use crate::store::part::{Copy, Part};
 use crate::store::{Base, Mark};
@@ -112,7 +112,7 @@ impl Simulation {
         self.counts.copies += 1;
         self.boards[index.0].arrived = Some(base);
         if !self.draws_crash(index, self.plan.store_crash_one_in) {
-            return self.replace(index, "has another's base");
+            return self.handle_member(index, MemberInput::Copied { wall_ms: self.wall_ms(index) });
         }
         // The copy's name is durable only after a sync of the directory.
         if self.random.bool() {

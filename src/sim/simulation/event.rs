@@ -1,7 +1,6 @@
 //! The events that a board's process handles.
 
-use crate::cluster::founding::MemberList;
-use crate::cluster::{BoardId, Handoff, ReplicatedInput};
+use crate::cluster::{BoardId, Handoff, MemberInput};
 use crate::compute::io::ComputeInput;
 use crate::compute::message::Message;
 use crate::engine::node::NodeInput;
@@ -25,15 +24,15 @@ pub(super) enum BoardEvent {
     },
     Node(NodeInput),
     Store(StoreCommand),
-    /// An input for the replicated store, which sits between node and store in a cluster.
-    Member(ReplicatedInput),
+    /// An input for the member, which sits between node and store in a cluster.
+    Member(MemberInput),
     Compute(ComputeInput),
     /// The board has become leader, and builds node and workers from the entries up to `up_to`.
     Lead {
         up_to: u64,
         handoff: Handoff,
     },
-    /// A message from another board that is not part of Raft.
+    /// A message from another board's scheduler or copier.
     Said {
         from: BoardId,
         said: Said,
@@ -51,6 +50,10 @@ pub(super) enum BoardEvent {
     Tried {
         asked_ms: u64,
     },
+    /// The board has finished its regular probe.
+    Probed {
+        with_brokers: bool,
+    },
     /// The leadership check with this number has succeeded.
     Confirmed {
         question: u64,
@@ -65,14 +68,9 @@ pub(super) enum BoardEvent {
     },
 }
 
-/// Messages between boards that are not part of Raft.
+/// The messages between boards that the host sends as opaque frames.
 #[derive(Clone, Debug)]
 pub(super) enum Said {
-    MemberList(MemberList),
-    /// The sender has an empty disk and wants to become a member.
-    Join,
-    /// The sender's gossip table.
-    PeerInfo(Vec<u8>),
     Compute(Message),
     /// Requests the part of the base that begins at this key.
     Ask {

@@ -144,7 +144,7 @@ impl Simulation {
         if self.boards[index.0].member.is_none() {
             self.schedule_for(index, at, BoardEvent::Node(NodeInput::Store(event)));
         } else if let Some(event) = self.sabotage_disk(index, event) {
-            self.schedule_for(index, at, BoardEvent::Member(ReplicatedInput::Store(event)));
+            self.schedule_for(index, at, BoardEvent::Member(ReplicatedInput::Store(event).into()));
         }
     }
 

@@ -56,12 +56,12 @@ impl Simulation {
         let all: BTreeSet<BoardId> = self.all_boards().map(|board| self.id_of(board)).collect();
         let knows = |board: &BoardIndex| {
             let board = &self.boards[board.0];
-            let (Some(ClusterMachines { membership, lead: Some(_), .. }), Some(store)) =
+            let (Some(ClusterMachines { machine, lead: Some(_), .. }), Some(store)) =
                 (&board.member, &board.store)
             else {
                 return false;
             };
-            let Some(status) = membership.status() else { return false };
+            let Some(status) = machine.membership().status() else { return false };
             let (log, committed) = (store.shared_log(), status.committed);
             let entries = (log.mark.entry + 1..=committed).zip(&log.entries).map(|(_, entry)| entry);
             let last = entries.filter(|entry| entry.kind == Entry::MEMBERS).last();
@@ -125,12 +125,12 @@ impl Simulation {
         for _ in 0..TRIES_MAX {
             self.run_until(self.now + Duration::from_secs(1));
             let (now, at_seconds) = (self.now, self.wall_seconds(on));
-            let Some(ClusterMachines { membership, .. }) = &mut self.boards[on.0].member else { continue };
+            let Some(ClusterMachines { machine, .. }) = &mut self.boards[on.0].member else { continue };
             // The operator repeats the command until it has worked.
             if before < self.anew.branch {
                 break;
             }
-            membership.recover(now, at_seconds);
+            let _refused = machine.recover(now, at_seconds);
             self.drain_board(on);
         }
         for board in boards {
@@ -156,7 +156,7 @@ impl Simulation {
         let member = self.boards[board.0]
             .member
             .as_ref()
-            .and_then(|cluster_machines| cluster_machines.membership.member());
+            .and_then(|cluster_machines| cluster_machines.membership().member());
         member.is_some_and(|member| member.members().voters.contains(&self.id_of(board)))
     }
 

@@ -1,9 +1,9 @@
 //! Drives the cluster state machines of each board, and builds the node of a new leader.
 //!
 //! ```text
-//!  node and workers ⇄ Membership ⇄ Store    on each board: the production code
+//!  node and workers ⇄ Member ⇄ Store    on each board: the production code
 //!                       ⇅
-//!                     cables                delayed, cut in one direction or both, closed
+//!                     cables            delayed, cut in one direction or both, closed
 //! ```
 //! A new leader reads its state as the host does. A deposed leader restarts from its disk.
 
@@ -12,14 +12,13 @@ use embassy_time::{Duration, Instant};
 use super::copying::Filling;
 use super::event::{BoardEvent, BoardIndex, Said};
 use super::sabotage::Sabotage;
-use super::{Pipe, Simulation};
+use super::{Pipe, SimBoard, Simulation};
 use crate::cluster::checkpoint::Checkpoint;
 use crate::cluster::membership::Settings;
-use crate::cluster::peer_info::{PeerInfo, Table};
-use crate::cluster::reach::Reach;
+use crate::cluster::peer_info::PeerInfo;
 use crate::cluster::{
-    BoardId, Handoff, MemberStart, Membership, MembershipInput, MembershipOutput, RaftEvent, RaftInput,
-    ReplicatedInput, ReplicatedOutput,
+    BoardId, Handoff, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Membership, Notice,
+    RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput, Restart,
 };
 use crate::compute::io::ComputeInput;
 use crate::engine::leadership_check::LeadershipCheck;
@@ -34,13 +33,11 @@ use crate::worker::io::{OperationNumber, SessionIndex, WorkerIndex, WorkerInput}
 
 /// The state machines that a board's process runs only in a cluster.
 pub(super) struct ClusterMachines {
-    pub(super) membership: Membership,
-    pub(super) table: Table,
-    pub(super) reach: Reach,
+    pub(super) machine: Member,
     pub(super) filling: Option<Filling>,
     leadership_check: LeadershipCheck<Waiting>,
-    /// Whether the board is stopping and has begun to transfer the leadership.
-    hands_over: bool,
+    /// Whether the board is stopping and has told its member so.
+    is_ending: bool,
     /// While the board leads: its term, and the last entry that is on the disks of a majority.
     pub(super) lead: Option<(u64, u64)>,
     /// The last checkpoint that the board has reported.
@@ -73,26 +70,21 @@ pub(super) enum Held {
 }
 
 impl ClusterMachines {
-    fn new(now: Instant, start: MemberStart, settings: Settings, sessions: usize) -> Self {
-        let table = Table::new(now, start.raft.id, now.as_millis(), PeerInfo::default());
-        Self {
-            membership: Membership::new(now, start, settings),
-            table,
-            reach: Reach::new(sessions),
-            filling: None,
-            leadership_check: LeadershipCheck::default(),
-            hands_over: false,
-            lead: None,
-            compared: None,
-        }
+    fn new(machine: Member) -> Self {
+        let leadership_check = LeadershipCheck::default();
+        Self { machine, filling: None, leadership_check, is_ending: false, lead: None, compared: None }
     }
 
     pub(super) fn poll_timeout(&self) -> Instant {
-        self.membership.poll_timeout().unwrap_or(Instant::MAX).min(self.table.poll_timeout())
+        self.machine.poll_timeout()
+    }
+
+    pub(super) fn membership(&self) -> &Membership {
+        self.machine.membership()
     }
 
     pub(super) fn checkpoint(&self) -> Option<Checkpoint> {
-        self.membership.member()?.checkpoint()
+        self.membership().member()?.checkpoint()
     }
 }
 
@@ -112,14 +104,16 @@ impl Simulation {
         // The restarted board may have been the only one that knew the latest runtime time.
         self.shown_ms = 0;
         let (boards, at_seconds) = (self.boards.len(), self.wall_seconds(index));
-        let sessions = self.application.sessions.len();
+        let (sessions, wall_ms) = (self.application.sessions.len(), self.wall_ms(index));
         let board = &mut self.boards[index.0];
         let served = std::mem::take(&mut board.served);
         let ago = |at: Instant| (self.now - at).as_millis();
         let served = served.into_iter().map(|(begin, end)| (ago(begin), ago(end))).collect();
-        let settings =
+        let membership =
             Settings { boards, replace_after: REPLACE_AFTER, left_behind, brings, at_seconds, served };
-        board.member = Some(ClusterMachines::new(self.now, start, settings, sessions));
+        let (repairs, about) = (board.repairs, PeerInfo::default());
+        let settings = MemberSettings { membership, repairs, failure: None, about, sessions, wall_ms };
+        board.member = Some(ClusterMachines::new(Member::new(self.now, start, settings)));
         board.store = Some(store);
         self.note_copy(index);
         self.start_helpers(index);
@@ -142,99 +136,64 @@ impl Simulation {
         (store, recovered)
     }
 
-    pub(super) fn handle_member(&mut self, index: BoardIndex, input: ReplicatedInput) {
-        if let ReplicatedInput::Node(StoreCommand::Append(entries)) = &input {
+    pub(super) fn handle_member(&mut self, index: BoardIndex, input: MemberInput) {
+        if let MemberInput::Replicated(ReplicatedInput::Node(StoreCommand::Append(entries))) = &input {
             self.boards[index.0].watch.handed(entries.clone());
         }
-        if let (ReplicatedInput::Built, Some(cluster_machines)) = (&input, &mut self.boards[index.0].member) {
-            cluster_machines.reach.handle_built(self.now);
-        }
-        if let ReplicatedInput::Raft(RaftInput::Closed { board }) = &input {
-            self.tell_scheduler(index, ComputeInput::Closed { board: *board });
-        }
-        let opened =
-            if let ReplicatedInput::Raft(RaftInput::Opened { board }) = &input { Some(*board) } else { None };
-        self.tell_membership(index, MembershipInput::Member(input));
-        if let (Some(board), Some(cluster_machines)) = (opened, &mut self.boards[index.0].member) {
-            cluster_machines.table.handle_opened(board);
-            self.send_gossip(index);
+        if let Some(input) = self.sabotage_member_input(index, input)
+            && let Some(member) = &mut self.boards[index.0].member
+        {
+            member.machine.handle_input(self.now, input);
         }
         self.compare(index);
     }
 
-    fn tell_membership(&mut self, index: BoardIndex, input: MembershipInput) {
-        if let Some(ClusterMachines { membership, .. }) = &mut self.boards[index.0].member {
-            membership.handle_input(self.now, input);
-        }
-    }
-
-    /// Handles a message from another board that is not part of Raft.
+    /// Handles a message of another board's scheduler or copier.
     pub(super) fn hear(&mut self, index: BoardIndex, from: BoardId, said: Said) {
-        let Some(ClusterMachines { membership, .. }) = &self.boards[index.0].member else { return };
         match said {
-            Said::MemberList(member_list)
-                if self.plan.sabotage == Sabotage::RecoveredAndBack && self.is_left(index, &member_list) =>
-            {
-                self.anew.returning.remove(&index);
-            }
-            Said::MemberList(mut member_list) => {
-                if self.plan.sabotage == Sabotage::MistakeWins {
-                    member_list.began_ago_ms = None;
-                }
-                self.tell_membership(index, MembershipInput::MemberList { from, member_list });
-            }
-            Said::Join => self.tell_membership(index, MembershipInput::Join { from }),
-            _ if !membership.hears(from) => {}
-            Said::PeerInfo(peer_info) => {
-                let Some(ClusterMachines { table, .. }) = &mut self.boards[index.0].member else { return };
-                let told = table.handle_gossip(&peer_info);
-                assert_eq!(told, Ok(()), "seed {}: all boards have one version", self.plan.seed);
-            }
+            _ if self.boards[index.0].member.as_ref().is_none_or(|it| !it.membership().hears(from)) => {}
             Said::Compute(message) => self.hear_compute(index, from, message),
             Said::Ask { from_key } => self.read_part_soon(index, from, from_key),
             Said::Part { from_key, mark, part } => self.take_part(index, from, &from_key, mark, part),
         }
     }
 
-    pub(super) fn fire_member_timer(&mut self, board: BoardIndex) {
-        if let Some(ClusterMachines { membership, .. }) = &mut self.boards[board.0].member
-            && membership.poll_timeout().is_some_and(|due| due <= self.now)
-        {
-            membership.handle_timeout(self.now);
+    pub(super) fn fire_member_timer(&mut self, index: BoardIndex) {
+        let (now, wall_ms) = (self.now, self.wall_ms(index));
+        if self.boards[index.0].member.as_ref().is_some_and(|it| it.machine.table().poll_timeout() <= now) {
+            self.draw_lost_route(index);
         }
-        if let Some(ClusterMachines { table, .. }) = &self.boards[board.0].member
-            && table.poll_timeout() <= self.now
-        {
-            self.gossip(board);
+        let SimBoard { member: Some(member), store, .. } = &mut self.boards[index.0] else { return };
+        if member.poll_timeout() <= now {
+            member.machine.handle_timeout(now, wall_ms, || store.as_ref().map(Store::status));
         }
     }
 
     pub(super) fn drain_member(&mut self, board: BoardIndex) {
-        while let Some(ClusterMachines { membership, .. }) = &mut self.boards[board.0].member
-            && let Some(output) = membership.poll_output()
+        while let Some(member) = &mut self.boards[board.0].member
+            && let Some(output) = member.machine.poll_output()
         {
             if self.draws_crash(board, self.plan.crash_one_in) {
                 return self.crash(board);
             }
-            self.carry_out(board, output);
+            if let Some(output) = self.sabotage_member(board, output) {
+                self.carry_out(board, output);
+            }
             if self.chance(self.plan.faults.freezes_one_in) {
                 self.freeze(board);
             }
         }
     }
 
-    /// Ends a stopped board's process. A leader first waits, with a timeout, for another board to take over.
-    pub(super) fn hand_over(&mut self, board: BoardIndex) {
-        let id = BoardId(self.boards[board.0].identity);
-        match &mut self.boards[board.0].member {
-            Some(cluster_machines) if cluster_machines.membership.leader() == Some(id) => {
-                if !std::mem::replace(&mut cluster_machines.hands_over, true) {
-                    self.tell_member(board, RaftInput::HandOver.into());
-                    let event = BoardEvent::End { is_undisturbed: false };
-                    self.schedule_for(board, self.now + HAND_OVER_TIME_MAX, event);
-                }
-            }
-            _ => self.end(board),
+    /// Ends the process of a board whose node has stopped. A member decides when.
+    pub(super) fn exit(&mut self, board: BoardIndex) {
+        let Some(member) = &mut self.boards[board.0].member else { return self.end(board) };
+        if !std::mem::replace(&mut member.is_ending, true) {
+            member.machine.handle_input(self.now, MemberInput::End);
+            self.drain_member(board);
+        }
+        if self.boards[board.0].member.as_ref().is_some_and(|member| member.machine.has_ended(self.now)) {
+            self.end(board);
         }
     }
 
@@ -260,32 +219,45 @@ impl Simulation {
         }
     }
 
-    fn carry_out(&mut self, board: BoardIndex, output: MembershipOutput) {
+    fn carry_out(&mut self, board: BoardIndex, output: MemberOutput) {
         match output {
-            MembershipOutput::Member(output) => {
-                if let Some(output) = self.sabotage_member(board, output) {
-                    self.carry_out_member(board, output);
+            MemberOutput::Send { to, frame } => self.send_frame(board, to, frame),
+            MemberOutput::Broadcast(frame) => {
+                self.connected(board).into_iter().for_each(|to| self.send_frame(board, to, frame.clone()));
+            }
+            MemberOutput::Replicated(output) => self.carry_out_replicated(board, output),
+            MemberOutput::Leads { up_to, handoff, .. } => {
+                if handoff.is_degraded && handoff.members.branch() == 0 {
+                    let text = "a leader lacks what is committed, and no disk has lost anything";
+                    self.boards[board.0].watch.violation(text.to_owned());
                 }
+                let at = self.arrival(Pipe::FromMember(board));
+                self.schedule_for(board, at, BoardEvent::Lead { up_to, handoff });
             }
-            MembershipOutput::MemberList(member_list) => {
-                for other in self.connected(board) {
-                    self.say(board, other, Said::MemberList(member_list.clone()));
-                }
+            MemberOutput::Restart(Restart::Deposed) => self.replace(board, "leads no more"),
+            MemberOutput::Restart(Restart::Copied(repairs)) => {
+                self.boards[board.0].repairs = repairs.unwrap_or(self.boards[board.0].repairs);
+                self.replace(board, "has another's base");
             }
-            MembershipOutput::Join { to } => {
-                self.trace.remark(self.now, &format!("board {} wants to join", board.0));
-                self.say(board, to, Said::Join);
+            MemberOutput::Restart(Restart::LeftBehind(_) | Restart::GivesWay(_)) => self.leave_behind(board),
+            MemberOutput::Restart(Restart::LooksAgain) => self.look_again(board),
+            MemberOutput::Failed { .. } => self.replace(board, "has not written the first entry"),
+            MemberOutput::MayStop => self.stop_node(board),
+            MemberOutput::ProbeBrokers { asked_ms } => self.probe(board, BoardEvent::Tried { asked_ms }),
+            MemberOutput::Probe { with_brokers } => self.probe(board, BoardEvent::Probed { with_brokers }),
+            MemberOutput::Notice(notice @ (Notice::Contradicted { .. } | Notice::Malformed { .. })) => {
+                self.boards[board.0]
+                    .watch
+                    .violation(format!("no disk or link has failed like this: {notice:?}"));
             }
-            MembershipOutput::NotFounded { .. } => self.replace(board, "has not written the first entry"),
-            MembershipOutput::LeftBehind { .. } | MembershipOutput::GivesWay { .. } => {
-                self.leave_behind(board)
+            MemberOutput::Notice(notice) => {
+                self.trace.remark(self.now, &format!("board {}: {notice:?}", board.0))
             }
-            MembershipOutput::LooksAgain if self.plan.sabotage == Sabotage::WaitsForEver => {}
-            MembershipOutput::LooksAgain => self.look_again(board),
+            MemberOutput::SuspectsCleared | MemberOutput::Runtime { .. } => {}
         }
     }
 
-    fn carry_out_member(&mut self, board: BoardIndex, output: ReplicatedOutput) {
+    fn carry_out_replicated(&mut self, board: BoardIndex, output: ReplicatedOutput) {
         let event = match output {
             ReplicatedOutput::FoldWanted => {
                 BoardEvent::Node(NodeInput::FoldWanted { worker: WorkerIndex(0) })
@@ -298,29 +270,13 @@ impl Simulation {
                 BoardEvent::Node(NodeInput::Store(event))
             }
             ReplicatedOutput::Store(command) => return self.tell_store(board, command),
-            ReplicatedOutput::Raft(RaftEvent::Send { to, message }) => {
-                return self.send_between(board, to, message);
-            }
-            ReplicatedOutput::Leads { up_to, handoff } => {
-                if handoff.is_degraded && handoff.members.branch() == 0 {
-                    let text = "a leader lacks what is committed, and no disk has lost anything";
-                    self.boards[board.0].watch.violation(text.to_owned());
-                }
-                BoardEvent::Lead { up_to, handoff }
-            }
-            ReplicatedOutput::Deposed => return self.replace(board, "leads no more"),
             ReplicatedOutput::Raft(RaftEvent::Follows { leader }) => {
                 let leader = leader.and_then(|leader| self.index_of(leader));
                 return self.trace.remark(self.now, &format!("board {} follows {leader:?}", board.0));
             }
             ReplicatedOutput::Raft(RaftEvent::Confirmed { question }) => BoardEvent::Confirmed { question },
-            ReplicatedOutput::Raft(RaftEvent::Copy { from, is_contradicted }) => {
-                if is_contradicted {
-                    let text = "something else was committed here, and no disk has lost anything";
-                    self.boards[board.0].watch.violation(text.to_owned());
-                }
-                return self.begin_copy(board, from);
-            }
+            ReplicatedOutput::Raft(RaftEvent::Copy { from, .. }) => return self.begin_copy(board, from),
+            _ => unreachable!("the member handles {output:?}"),
         };
         let at = self.arrival(Pipe::FromMember(board));
         self.schedule_for(board, at, event);
@@ -336,9 +292,9 @@ impl Simulation {
         self.schedule_for(board, at, BoardEvent::Store(command));
     }
 
-    pub(super) fn tell_member(&mut self, board: BoardIndex, input: ReplicatedInput) {
+    pub(super) fn tell_member(&mut self, board: BoardIndex, input: impl Into<MemberInput>) {
         let at = self.arrival(Pipe::Member(board));
-        self.schedule_for(board, at, BoardEvent::Member(input));
+        self.schedule_for(board, at, BoardEvent::Member(input.into()));
     }
 
     /// Builds node and workers from base and log, as a start does.
@@ -364,7 +320,7 @@ impl Simulation {
         self.tell_scheduler(index, ComputeInput::Lead { term });
         self.serve(index, &recovered, read);
         self.tell_member(index, ReplicatedInput::Built);
-        self.tell_member(index, RaftInput::Runtime { runtime_ms }.into());
+        self.tell_member(index, RaftInput::Runtime { runtime_ms });
     }
 
     /// Whether the event needs a leadership check: it connects to a broker, or is a read-only request.
@@ -394,13 +350,13 @@ impl Simulation {
     pub(super) fn confirm(&mut self, board: BoardIndex, held: Held) {
         let asked_ms = self.boards[board.0].runtime(self.now).as_millis();
         let Some(cluster_machines) = &mut self.boards[board.0].member else {
-            return self.let_go(board, held);
+            return self.release(board, held);
         };
         let session = if let Held::Event(event) = &held { event.session() } else { None };
         let question = cluster_machines
             .leadership_check
             .hold(session, Waiting { asked_ms, shown_ms: self.shown_ms, held });
-        self.tell_member(board, RaftInput::Confirm { question }.into());
+        self.tell_member(board, RaftInput::Confirm { question });
     }
 
     pub(super) fn go_on_confirmed(&mut self, board: BoardIndex, question: u64) {
@@ -410,7 +366,7 @@ impl Simulation {
         {
             if self.is_mistaken(board) {
                 // This board's runtime time is unrelated to that of the others.
-                self.let_go(board, held);
+                self.release(board, held);
                 continue;
             }
             let runtime_ms = self.boards[board.0].runtime(self.now).as_millis();
@@ -420,11 +376,11 @@ impl Simulation {
                 self.boards[board.0].watch.violation(text);
             }
             self.shown_ms = self.shown_ms.max(asked_ms);
-            self.let_go(board, held);
+            self.release(board, held);
         }
     }
 
-    pub(super) fn let_go(&mut self, board: BoardIndex, held: Held) {
+    pub(super) fn release(&mut self, board: BoardIndex, held: Held) {
         match held {
             // The isolated board cannot reach the broker either. If it reached the broker some seconds before
             // its peers, it would take over their sessions.
@@ -451,8 +407,6 @@ impl Simulation {
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 /// The absence after which a new board replaces a member: longer than any fault except a lost disk.
 const REPLACE_AFTER: Duration = Duration::from_secs(15);
-/// How long a stopping leader waits for another board to take over.
-const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(2);
 /// The longest stall of a disk: longer than a leader waits for it.
 const DISK_HANGS_MAX: Duration = Duration::from_secs(10);
 /// How far runtime time may go back at a failover, because a suspended follower learns the time late.

@@ -61,10 +61,10 @@ impl Simulation {
             let are_well =
                 self.all_boards().filter(|other| *other != board).all(|other| self.is_member(other));
             let is_served = are_well && self.all_boards().any(|other| other != board && self.leads(other));
-            let Some(ClusterMachines { membership, .. }) = &mut self.boards[board.0].member else { continue };
+            let Some(ClusterMachines { machine, .. }) = &mut self.boards[board.0].member else { continue };
             if is_served
-                && membership.recover(now, at_seconds)
-                && let Some(member) = membership.member()
+                && machine.recover(now, at_seconds).is_ok()
+                && let Some(member) = machine.membership().member()
             {
                 let branch = member.members().branch();
                 self.trace.remark(now, &format!("board {} goes on alone, and others serve", board.0));
@@ -81,7 +81,7 @@ impl Simulation {
     /// Whether this board is on the branch of a mistaken recovery.
     pub(super) fn is_mistaken(&self, board: BoardIndex) -> bool {
         let branch = |mistaken: &Mistaken| {
-            let member = self.boards[board.0].member.as_ref()?.membership.member()?;
+            let member = self.boards[board.0].member.as_ref()?.membership().member()?;
             Some(member.members().branch() == mistaken.branch)
         };
         self.anew.mistaken.as_ref().and_then(branch) == Some(true)
@@ -96,7 +96,7 @@ impl Simulation {
             let member = &self.boards[other.0].member;
             member
                 .as_ref()
-                .is_some_and(|cluster_machines| cluster_machines.membership.had_leader(self.now, ago_ms))
+                .is_some_and(|cluster_machines| cluster_machines.membership().had_leader(self.now, ago_ms))
         };
         board != mistaken
             && !self.all_boards().any(|other| ![board, mistaken].contains(&other) && remembers(other))
@@ -111,7 +111,7 @@ impl Simulation {
     pub(super) fn leads(&self, board: BoardIndex) -> bool {
         let member = self.boards[board.0].member.as_ref();
         member.is_some_and(|member| {
-            member.lead.is_some() && member.membership.leader() == Some(self.id_of(board))
+            member.lead.is_some() && member.membership().leader() == Some(self.id_of(board))
         })
     }
 

@@ -8,7 +8,9 @@ use super::sabotage::Sabotage;
 use crate::cluster::founding::MemberList;
 use crate::cluster::members::Relation;
 use crate::cluster::message::Rpc;
-use crate::cluster::{MemberStart, Message, RaftEvent, ReplicatedInput, ReplicatedOutput};
+use crate::cluster::{
+    Frame, MemberInput, MemberOutput, MemberStart, Message, ReplicatedInput, ReplicatedOutput, Restart,
+};
 use crate::engine::node::NodeInput;
 use crate::store::{Ballot, Base, LogFill, StoreCommand, StoreEvent};
 use crate::worker::io::WorkerInput;
@@ -44,8 +46,61 @@ impl Simulation {
         Some(event)
     }
 
+    /// Alters an input of a member. Returns `None` if the mistake drops it.
+    pub(super) fn sabotage_member_input(
+        &mut self,
+        board: BoardIndex,
+        mut input: MemberInput,
+    ) -> Option<MemberInput> {
+        match (self.plan.sabotage, &mut input) {
+            (Sabotage::RecoveredAndBack, MemberInput::Received { frame: Frame::MemberList(list), .. })
+                if self.is_left(board, list) =>
+            {
+                self.anew.returning.remove(&board);
+                return None;
+            }
+            (Sabotage::MistakeWins, MemberInput::Received { frame: Frame::MemberList(list), .. }) => {
+                list.began_ago_ms = None
+            }
+            (Sabotage::ServesWithoutBroker, MemberInput::Probed { sessions, .. }) => *sessions = 0,
+            (Sabotage::ServesWithoutBroker, MemberInput::Unreachable(obstacles)) => obstacles.clear(),
+            _ => {}
+        }
+        Some(input)
+    }
+
     /// Alters an output of a member. Returns `None` if the mistake drops it.
     pub(super) fn sabotage_member(
+        &mut self,
+        board: BoardIndex,
+        mut output: MemberOutput,
+    ) -> Option<MemberOutput> {
+        match (self.plan.sabotage, &mut output) {
+            (Sabotage::CommitsAsFollower, MemberOutput::Restart(Restart::Deposed)) => {
+                self.tell_committed(board);
+                let event = BoardEvent::End { is_undisturbed: false };
+                self.schedule_for(board, self.now + Duration::from_millis(100), event);
+                return None;
+            }
+            (Sabotage::WaitsForEver, MemberOutput::Restart(Restart::LooksAgain)) => return None,
+            (
+                Sabotage::LateYes,
+                MemberOutput::Send {
+                    frame: Frame::Raft(Message { rpc: Rpc::AppendAck { round, .. }, .. }),
+                    ..
+                },
+            ) => *round = u64::MAX,
+            _ => {}
+        }
+        match output {
+            MemberOutput::Replicated(output) => {
+                self.sabotage_replicated(board, output).map(MemberOutput::Replicated)
+            }
+            _ => Some(output),
+        }
+    }
+
+    fn sabotage_replicated(
         &mut self,
         board: BoardIndex,
         mut output: ReplicatedOutput,
@@ -54,22 +109,7 @@ impl Simulation {
             (Sabotage::PublishesOwnSync, ReplicatedOutput::Node(StoreEvent::Appended { .. })) => return None,
             (Sabotage::SaysBeforeSync, ReplicatedOutput::Store(StoreCommand::Write { .. })) => {
                 let event = StoreEvent::Appended { synced: 0, log: LogFill::Room };
-                self.schedule_for(board, self.now, BoardEvent::Member(ReplicatedInput::Store(event)));
-            }
-            (Sabotage::CommitsAsFollower, ReplicatedOutput::Deposed) => {
-                self.tell_committed(board);
-                let event = BoardEvent::End { is_undisturbed: false };
-                self.schedule_for(board, self.now + Duration::from_millis(100), event);
-                return None;
-            }
-            (
-                Sabotage::LateYes,
-                ReplicatedOutput::Raft(RaftEvent::Send {
-                    message: Message { rpc: Rpc::AppendAck { round, .. }, .. },
-                    ..
-                }),
-            ) => {
-                *round = u64::MAX;
+                self.schedule_for(board, self.now, BoardEvent::Member(ReplicatedInput::Store(event).into()));
             }
             (Sabotage::FoldsUncommitted, ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to })) => {
                 *up_to = u64::MAX
@@ -78,7 +118,7 @@ impl Simulation {
                 let status = self.boards[board.0]
                     .member
                     .as_ref()
-                    .and_then(|cluster_machines| cluster_machines.membership.status());
+                    .and_then(|cluster_machines| cluster_machines.membership().status());
                 *up_to = status.map_or(*up_to, |status| status.committed);
             }
             (Sabotage::ChangesBase, ReplicatedOutput::Store(StoreCommand::FoldUpTo { .. }))
@@ -100,11 +140,11 @@ impl Simulation {
     }
 
     /// Whether this member list shows that the others have recovered without the board.
-    pub(super) fn is_left(&self, index: BoardIndex, member_list: &MemberList) -> bool {
+    fn is_left(&self, index: BoardIndex, member_list: &MemberList) -> bool {
         let member = self.boards[index.0]
             .member
             .as_ref()
-            .and_then(|cluster_machines| cluster_machines.membership.member());
+            .and_then(|cluster_machines| cluster_machines.membership().member());
         member.is_some_and(|member| {
             member.members().relation(self.id_of(index), &member_list.members) == Relation::LeftBehind
         })

@@ -70,7 +70,7 @@ impl Simulation {
             else {
                 continue;
             };
-            let Some(status) = board.member.as_ref().and_then(|member| member.membership.status()) else {
+            let Some(status) = board.member.as_ref().and_then(|member| member.membership().status()) else {
                 continue;
             };
             let (Some(values), Some(store)) = (board.state_at(status.committed), &board.store) else {
@@ -113,7 +113,7 @@ impl Simulation {
         recovered: &Recovered,
     ) -> Option<String> {
         let has_it = |other: &BoardIndex| {
-            let member = self.boards[other.0].member.as_ref().and_then(|member| member.membership.member());
+            let member = self.boards[other.0].member.as_ref().and_then(|member| member.membership().member());
             member.is_some_and(|member| member.members().cluster == recovered.identity)
         };
         if self.all_boards().filter(|other| *other != index).any(|other| has_it(&other)) {

@@ -117,7 +117,7 @@ impl Simulation {
                 let is_late = self.is_succeeded(board);
                 let held = Held::Operate { worker, number, operation, request, is_late };
                 match self.plan.sabotage {
-                    Sabotage::OperatesAfterUnknown => self.let_go(board, held),
+                    Sabotage::OperatesAfterUnknown => self.release(board, held),
                     _ => self.confirm(board, held),
                 }
             }

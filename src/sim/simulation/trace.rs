@@ -12,7 +12,7 @@ use std::rc::Rc;
 use embassy_time::Instant;
 
 use super::{BoardEvent, BoardIndex, Event};
-use crate::cluster::{RaftInput, ReplicatedInput};
+use crate::cluster::{MemberInput, RaftInput, ReplicatedInput};
 use crate::engine::node::NodeInput;
 use crate::mqtt::session::SessionInput;
 use crate::sim::broker::BrokerInput;
@@ -151,24 +151,7 @@ impl Scratch {
             BoardEvent::Store(command) => self.numbers([4, start, kind_of(command)]),
             BoardEvent::Synchronised => self.numbers([40, start]),
             BoardEvent::End { .. } => self.numbers([11, start]),
-            BoardEvent::Member(ReplicatedInput::Raft(RaftInput::Message { from, message })) => {
-                self.numbers([14, start, from.0]);
-                self.bytes(&message.encode());
-            }
-            BoardEvent::Member(ReplicatedInput::Node(command)) => self.numbers([25, start, kind_of(command)]),
-            BoardEvent::Member(ReplicatedInput::Raft(RaftInput::Confirm { question })) => {
-                self.numbers([26, start, *question])
-            }
-            BoardEvent::Member(ReplicatedInput::Raft(RaftInput::Runtime { runtime_ms })) => {
-                self.numbers([27, start, *runtime_ms])
-            }
-            BoardEvent::Member(ReplicatedInput::Store(StoreEvent::Appended { synced, log })) => {
-                self.numbers([28, start, *synced, *log as u64]);
-            }
-            BoardEvent::Member(input) => {
-                self.numbers([15, start]);
-                self.text(input);
-            }
+            BoardEvent::Member(input) => self.member(start, input),
             BoardEvent::Lead { up_to, handoff } => self.numbers([16, start, handoff.term, *up_to]),
             BoardEvent::Said { from, said } => {
                 self.numbers([19, start, from.0]);
@@ -183,6 +166,7 @@ impl Scratch {
                 self.numbers([30, start]);
                 self.text(input);
             }
+            BoardEvent::Probed { with_brokers } => self.numbers([20, start, (*with_brokers).into()]),
             BoardEvent::Thaw => self.numbers([18, start]),
             BoardEvent::Confirmed { question } => self.numbers([17, start, *question]),
             BoardEvent::Tried { asked_ms } => self.numbers([29, start, *asked_ms]),
@@ -219,6 +203,28 @@ impl Scratch {
         self.bytes(message.target.id().as_bytes());
         self.bytes(message.argument.typename.as_bytes());
         self.bytes(message.argument.bytes());
+    }
+
+    fn member(&mut self, start: u64, input: &MemberInput) {
+        match input {
+            MemberInput::Received { from, frame } => {
+                self.numbers([14, start, from.0]);
+                self.bytes(&frame.encode());
+            }
+            MemberInput::Replicated(ReplicatedInput::Node(command)) => {
+                self.numbers([25, start, kind_of(command)])
+            }
+            MemberInput::Replicated(ReplicatedInput::Raft(RaftInput::Confirm { question })) => {
+                self.numbers([26, start, *question])
+            }
+            MemberInput::Replicated(ReplicatedInput::Store(StoreEvent::Appended { synced, log })) => {
+                self.numbers([28, start, *synced, *log as u64]);
+            }
+            _ => {
+                self.numbers([15, start]);
+                self.text(input);
+            }
+        }
     }
 
     fn node(&mut self, input: &NodeInput) {

@@ -1,19 +1,17 @@
-//! The routes from the boards to the broker, and the gossip about them.
+//! The routes from the boards to the broker, and the probes of them.
 //!
 //! A board may reach its peers but not the broker, for a while or permanently. Another board must then take
 //! over ([`reach`](crate::cluster::reach)).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
 use super::Simulation;
-use super::event::{BoardEvent, BoardIndex, Said};
-use super::members::ClusterMachines;
-use super::sabotage::Sabotage;
-use crate::cluster::peer_info::PeerInfo;
-use crate::cluster::reach::{ReachOutput, View};
-use crate::cluster::{BoardId, RaftInput};
+use super::event::{BoardEvent, BoardIndex};
+use crate::admin::judgement::obstacles::NO_BROKER;
+use crate::cluster::MemberInput;
+use crate::cluster::peer_info::Fault;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::worker::io::{SessionIndex, WorkerInput};
 
@@ -77,68 +75,40 @@ impl Simulation {
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
     }
 
-    /// Runs a gossip round of a board.
-    pub(super) fn gossip(&mut self, index: BoardIndex) {
+    /// May cut a board's route for a while. Called at each of its rounds of gossip.
+    pub(super) fn draw_lost_route(&mut self, index: BoardIndex) {
         if self.chance(self.plan.faults.ways_cut_one_in) {
             let time = Duration::from_micros(self.random.u64(0..CUT_US_MAX));
             self.cut_way(index, self.now + time);
         }
-        let (now, own) = (self.now, self.id_of(index));
-        let hears: BTreeSet<BoardId> = self.connected(index).into_iter().collect();
-        let Some(ClusterMachines { membership, table, reach, .. }) = &mut self.boards[index.0].member else {
-            return;
-        };
-        let (leader, status) = (membership.leader(), membership.status());
-        let members = status.as_ref().map(|status| status.members.clone()).unwrap_or_default();
-        let may_lead = |board: &&BoardId| {
-            **board != own
-                && hears.contains(board)
-                && status.as_ref().is_some_and(|status| status.has_all(**board))
-        };
-        let successors = members.voters.iter().filter(may_lead).copied().collect();
-        let runtime_ms = membership.member().map_or(0, |member| member.runtime_ms(now));
-        reach.handle_turn(now, &View { own, leader, runtime_ms, table, successors });
-        let peer_info = PeerInfo { hears, reach: reach.peer_info(), ..PeerInfo::default() };
-        table.handle_timeout(now, peer_info, &members);
-        let outputs: Vec<ReachOutput> = std::iter::from_fn(|| reach.poll_output()).collect();
-        self.send_gossip(index);
-        for output in outputs {
-            match output {
-                ReachOutput::Probe { asked_ms } => {
-                    let after = Duration::from_micros(self.random.u64(0..CONNECT_US_MAX));
-                    self.schedule_for(index, now + after, BoardEvent::Tried { asked_ms });
-                }
-                ReachOutput::HandOver { .. } if self.plan.sabotage == Sabotage::ServesWithoutBroker => {}
-                ReachOutput::HandOver { to } => {
-                    self.trace.remark(now, &format!("board {} hands over to reach the broker", index.0));
-                    self.tell_member(index, RaftInput::HandOverTo { board: to }.into());
-                }
-            }
-        }
     }
 
-    pub(super) fn send_gossip(&mut self, index: BoardIndex) {
-        while let Some(ClusterMachines { table, .. }) = &mut self.boards[index.0].member
-            && let Some((to, peer_info)) = table.poll_output()
-        {
-            self.say(index, to, Said::PeerInfo(peer_info));
-        }
+    /// Schedules the end of a probe.
+    pub(super) fn probe(&mut self, index: BoardIndex, ended: BoardEvent) {
+        let after = Duration::from_micros(self.random.u64(0..CONNECT_US_MAX));
+        self.schedule_for(index, self.now + after, ended);
     }
 
-    /// Reports the result of a board's probe of the broker.
+    /// Reports the result of the probe of the broker that the leader has asked for.
     pub(super) fn note_trial(&mut self, index: BoardIndex, asked_ms: u64) {
+        self.handle_member(index, MemberInput::Probed { asked_ms, sessions: self.sessions_reached(index) });
+    }
+
+    /// Reports the result of a board's regular probe.
+    pub(super) fn note_obstacles(&mut self, index: BoardIndex, with_brokers: bool) {
+        let lacks_broker = with_brokers && self.sessions_reached(index) < self.application.sessions.len();
+        let obstacles = lacks_broker.then(|| Fault::new(NO_BROKER, "no route"));
+        self.handle_member(index, MemberInput::Unreachable(obstacles.into_iter().collect()));
+    }
+
+    fn sessions_reached(&self, index: BoardIndex) -> usize {
         let present = self.application.sessions.len() - usize::from(self.ways.absent.is_some());
-        let sessions = if self.reaches_broker(index) { present } else { 0 };
-        if let Some(ClusterMachines { reach, .. }) = &mut self.boards[index.0].member {
-            reach.handle_probed(asked_ms, sessions);
-        }
+        if self.reaches_broker(index) { present } else { 0 }
     }
 
     /// A session has reached the broker, or lost it.
     pub(super) fn note_reached(&mut self, index: BoardIndex, session: SessionIndex, is_reached: bool) {
-        if let Some(ClusterMachines { reach, .. }) = &mut self.boards[index.0].member {
-            reach.handle_session(self.now, session.0, is_reached);
-        }
+        self.handle_member(index, MemberInput::Session { session: session.0, is_reached });
     }
 }
 

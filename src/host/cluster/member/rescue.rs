@@ -8,11 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{COPY, GOSSIP, MEMBER_LIST, frame, now};
-use crate::cluster::BoardId;
-use crate::cluster::founding::MemberList;
+use super::now;
 use crate::cluster::peer_info::{PeerInfo, Table};
 use crate::cluster::repair::source_for_lost_base;
+use crate::cluster::{BoardId, Frame};
 use crate::host::cluster::copy::{Copier, CopyJob, CopyOutput};
 use crate::host::cluster::links::{LinkEvent, Links};
 use crate::host::process::inbox::Inbox;
@@ -46,17 +45,17 @@ pub fn fetch_base(
         while let Some(event) = links.poll_event() {
             if let LinkEvent::Frame { board, frame } = event
                 && board == from
-                && frame.first() == Some(&COPY)
+                && let Ok(Some(Frame::Copy(frame))) = Frame::decode(&frame)
             {
                 heard = Instant::now();
                 on_part();
-                let _lives_with_its_sender = copier.send(CopyJob::Frame { from, frame: frame.slice(1..) });
+                let _lives_with_its_sender = copier.send(CopyJob::Frame { from, frame });
             }
         }
         outputs.take(&mut taken);
         for output in taken.drain(..) {
             match output {
-                CopyOutput::Send { board, bytes } => links.send(board, frame(COPY, &bytes)),
+                CopyOutput::Send { board, bytes } => links.send(board, Frame::Copy(bytes.into()).encode()),
                 CopyOutput::Complete => return Ok(()),
                 CopyOutput::Failed { text } => return Err(text),
             }
@@ -73,12 +72,13 @@ fn find_source(links: &mut Links, own: BoardId) -> Option<u64> {
         links.turn(Some(left));
         while let Some(event) = links.poll_event() {
             let LinkEvent::Frame { board, frame } = event else { continue };
-            let has_own = |list: MemberList| list.is_founded && list.members.voters.contains(&own);
-            match frame.split_first() {
-                Some((&MEMBER_LIST, list)) if MemberList::decode(list).is_some_and(has_own) => {
+            match Frame::decode(&frame) {
+                Ok(Some(Frame::MemberList(list)))
+                    if list.is_founded && list.members.voters.contains(&own) =>
+                {
                     members.insert(BoardId(board));
                 }
-                Some((&GOSSIP, rows)) => drop(table.handle_gossip(rows)),
+                Ok(Some(Frame::Gossip(rows))) => drop(table.handle_gossip(&rows)),
                 _ => {}
             }
         }

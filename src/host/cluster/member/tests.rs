@@ -2,8 +2,9 @@ use std::thread::JoinHandle;
 use std::time::Instant as WallInstant;
 
 use super::*;
-use crate::cluster::Folded;
-use crate::cluster::RaftStart;
+use crate::cluster::peer_info::PeerInfo;
+use crate::cluster::repair::Repairs;
+use crate::cluster::{Folded, MemberSettings, MemberStart, RaftStart, ReplicatedInput, membership};
 use crate::host::cluster::key::ClusterKey;
 use crate::state::epoch::{Epoch, TimeStamp};
 use crate::store::{Ballot, Entry, LogEntry, LogFill, StoreCommand, StoreEvent};
@@ -39,30 +40,27 @@ impl Board {
         let (own_disk, own_inbox, own_outputs) =
             (Arc::clone(&disk), Arc::clone(&inbox), Arc::clone(&outputs));
         let emit = move |event| match event {
-            MemberOutput::Replicated(ReplicatedOutput::Store(StoreCommand::Write {
+            Report::Member(MemberOutput::Replicated(ReplicatedOutput::Store(StoreCommand::Write {
                 follows,
                 entries,
                 ballot,
-            })) => {
+            }))) => {
                 let mut disk = own_disk.lock().unwrap();
                 disk.entries.truncate(usize::try_from(follows).unwrap());
                 disk.entries.extend(entries);
                 disk.ballot = ballot.unwrap_or(disk.ballot);
                 let synced = disk.entries.len() as u64;
-                own_inbox.push(Order::Replicated(ReplicatedInput::Store(StoreEvent::Appended {
-                    synced,
-                    log: LogFill::Room,
-                })));
+                own_inbox.input(ReplicatedInput::Store(StoreEvent::Appended { synced, log: LogFill::Room }));
             }
-            event => own_outputs.lock().unwrap().push(event),
+            Report::Member(output) => own_outputs.lock().unwrap().push(output),
+            _ => {}
         };
         let checkpoint_every = Ticks::from_secs(600);
         let start = MemberStart { raft, log: LogFill::Room, checkpoint: None, checkpoint_every };
-        let member = MemberThread::new(
-            links,
-            Arc::clone(&inbox),
+        let member = Member::new(
+            now(),
             start,
-            Settings {
+            MemberSettings {
                 membership: membership::Settings {
                     boards: 3,
                     replace_after: Ticks::from_secs(20),
@@ -71,16 +69,21 @@ impl Board {
                     at_seconds: 0,
                     served: Vec::new(),
                 },
-                set_aside: Vec::new(),
                 repairs: Repairs::default(),
                 failure: None,
                 about: PeerInfo::default(),
-                store: Arc::default(),
+                wall_ms: wall_ms(),
                 sessions: 0,
             },
-            Box::new(emit),
-            Box::new(|_| {}),
         );
+        let wiring = Wiring {
+            inbox: Arc::clone(&inbox),
+            emit: Box::new(emit),
+            replace: Box::new(|_| {}),
+            store: Arc::default(),
+            set_aside: Vec::new(),
+        };
+        let member = MemberThread::new(member, links, wiring);
         let thread = Some(std::thread::spawn(move || member.run()));
         Self { id, port, disk, inbox, outputs, thread }
     }
@@ -91,7 +94,7 @@ impl Board {
 
     fn leads(&self) -> bool {
         self.has_output(|output| matches!(output, MemberOutput::Leads { .. }))
-            && !self.has_output(|output| matches!(output, MemberOutput::Deposed))
+            && !self.has_output(|output| matches!(output, MemberOutput::Restart(_)))
     }
 
     /// Closes the board's sockets and drops its memory, as SIGKILL would.
@@ -125,7 +128,7 @@ impl Board {
             let before = self.committed();
             let (epoch, time) = (Epoch(epoch), TimeStamp::default());
             let frame = LogEntry::Frame { view: 1, epoch, time, sections: Vec::new() };
-            self.inbox.push(Order::Replicated(ReplicatedInput::Node(StoreCommand::Append(vec![frame]))));
+            self.inbox.input(ReplicatedInput::Node(StoreCommand::Append(vec![frame])));
             wait_until("a commit", || before < self.committed());
         }
     }
@@ -167,7 +170,7 @@ fn three_boards_found_a_cluster_and_go_on_without_the_one_that_led() {
     let (mut boards, peers) = three(Default::default());
     wait_until("a leader", || leader(&boards).is_some());
     let first = leader(&boards).unwrap();
-    boards[first].inbox.push(Order::Replicated(ReplicatedInput::Built));
+    boards[first].inbox.input(ReplicatedInput::Built);
     boards[first].append(1..=20);
 
     boards[first].kill();
@@ -176,7 +179,7 @@ fn three_boards_found_a_cluster_and_go_on_without_the_one_that_led() {
     eprintln!("another board led {pause:?} after the death");
     let second = leader(&boards).unwrap();
     assert_eq!(frames(&boards[second]).len(), 20, "what was committed is there");
-    boards[second].inbox.push(Order::Replicated(ReplicatedInput::Built));
+    boards[second].inbox.input(ReplicatedInput::Built);
     boards[second].append(21..=40);
 
     // The first leader comes back and catches up.
@@ -185,7 +188,7 @@ fn three_boards_found_a_cluster_and_go_on_without_the_one_that_led() {
     wait_until("a third copy", || frames(&boards[first]).len() == 40);
 
     // An exiting leader hands over.
-    boards[second].inbox.push(Order::End);
+    boards[second].inbox.input(MemberInput::End);
     boards[second].thread.take().unwrap().join().unwrap();
     wait_until("a third leader", || leader(&boards).is_some());
     let third = leader(&boards).unwrap();
@@ -215,7 +218,7 @@ fn a_board_stops_when_the_others_can_go_on_and_at_once_if_they_stop_too() {
     wait_until("a leader", || leader(&boards).is_some());
     let may_stop = |board: &Board| board.has_output(|output| matches!(output, MemberOutput::MayStop));
     boards[0].kill();
-    boards[1].inbox.push(Order::Leave);
+    boards[1].inbox.input(MemberInput::Leave);
     boards[1].status();
     assert!(!may_stop(&boards[1]), "the third could not go on alone");
 
@@ -223,7 +226,7 @@ fn a_board_stops_when_the_others_can_go_on_and_at_once_if_they_stop_too() {
     boards[0] = Board::start(id, port, &peers, Arc::clone(disk));
     wait_until("its end", || may_stop(&boards[1]));
     boards[0].kill();
-    boards[2].inbox.push(Order::Leave);
+    boards[2].inbox.input(MemberInput::Leave);
     wait_until("the end of the last one", || may_stop(&boards[2]));
     boards.iter_mut().filter(|board| board.thread.is_some()).for_each(Board::kill);
 }

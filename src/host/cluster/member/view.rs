@@ -1,21 +1,44 @@
 //! The cluster's status: which board is active, how current each copy is, and what this board waits for.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
-use super::MemberThread;
-use crate::admin::status::{BoardStatus, ClusterStatus, Comparison};
+use crate::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus};
 use crate::cluster::checkpoint::Checkpoint;
 use crate::cluster::membership::{Newcomer, Stage};
-use crate::cluster::{BoardId, Members};
+use crate::cluster::peer_info::{Fault, PeerInfo, Table};
+use crate::cluster::{BoardId, Member, Members, Membership};
+use crate::host::cluster::links::Links;
 use crate::host::compute::status_of;
 
-impl MemberThread {
-    /// A one-line summary for the log and the service manager.
-    pub(super) fn words(&self) -> String {
+/// Describes a member to the operator, with the names that its links know.
+pub(super) struct View<'m> {
+    pub(super) member: &'m Member,
+    membership: &'m Membership,
+    table: &'m Table,
+    links: &'m Links,
+}
+
+impl<'m> View<'m> {
+    pub(super) fn new(member: &'m Member, links: &'m Links) -> Self {
+        Self { member, membership: member.membership(), table: member.table(), links }
+    }
+
+    /// One line for the log and the service manager.
+    pub(super) fn summary(&self) -> String {
+        self.of_other_number().map_or_else(|| self.state(), |why| format!("no board is active: {why}"))
+    }
+
+    /// Which board is active, and which are away.
+    pub(super) fn state(&self) -> String {
         let member = match self.membership.stage() {
             Stage::Founding(Newcomer { founding, .. }) => {
                 let here = if founding.may_join() { "this board waits" } else { "no board is active" };
-                return format!("{here}: {}{}", founding.waits_for(), told(&self.links.not_reached()));
+                return format!(
+                    "{here}: {}{}",
+                    founding.waits_for(),
+                    unreachable_suffix(&self.links.not_reached())
+                );
             }
             Stage::Member(member) => member.status(),
             Stage::Waiting(waiting) => return format!("this board waits: {}", waiting.why),
@@ -38,10 +61,10 @@ impl MemberThread {
             true => String::new(),
             false => format!("; no such name: {not_found}"),
         };
-        serves + &told(&away) + &not_found + &refused
+        serves + &unreachable_suffix(&away) + &not_found + &refused
     }
 
-    pub(super) fn status(&self) -> ClusterStatus {
+    pub(super) fn status(&self, set_aside: &[PathBuf]) -> ClusterStatus {
         let own = match self.membership.stage() {
             Stage::Founding(Newcomer { founding, .. }) => ClusterStatus {
                 waits: Some(founding.waits_for()),
@@ -68,8 +91,8 @@ impl MemberThread {
                         lacks: now.lacks.get(board).copied(),
                         folded: peer_info.map(|peer_info| peer_info.folded),
                         version: peer_info.map(|peer_info| peer_info.version.clone()),
-                        faults: self.told(*board, |peer_info| &peer_info.faults),
-                        obstacles: self.told(*board, |peer_info| &peer_info.obstacles),
+                        faults: self.faults_of(*board, |peer_info| &peer_info.faults),
+                        obstacles: self.faults_of(*board, |peer_info| &peer_info.obstacles),
                         other_code: self.other_code(*board),
                         compute: peer_info.and_then(|peer_info| peer_info.compute.as_ref()).map(status_of),
                     }
@@ -119,7 +142,7 @@ impl MemberThread {
             }
         };
         // The operator may have removed a directory since the start.
-        let set_aside = self.set_aside.iter().filter(|directory| directory.exists());
+        let set_aside = set_aside.iter().filter(|directory| directory.exists());
         let set_aside: Vec<String> = set_aside.map(|directory| directory.display().to_string()).collect();
         ClusterStatus { links: self.links.status(), set_aside, other_number: self.of_other_number(), ..own }
     }
@@ -128,7 +151,7 @@ impl MemberThread {
         BoardId(self.links.board())
     }
 
-    pub(super) fn is_here(&self, board: BoardId) -> bool {
+    fn is_here(&self, board: BoardId) -> bool {
         self.membership.is_here(board)
     }
 
@@ -159,7 +182,7 @@ impl MemberThread {
         let host = || {
             let host = &self.table.of(board)?.host;
             let others = self.table.others().filter(|(other, _)| *other != board);
-            let mut hosts = others.map(|(_, peer_info)| &peer_info.host).chain([&self.about.host]);
+            let mut hosts = others.map(|(_, peer_info)| &peer_info.host).chain([&self.member.about().host]);
             hosts.all(|other| other != host).then(|| host.clone())
         };
         self.links.name_of(board.0).or_else(host).filter(|name| !name.is_empty())
@@ -179,6 +202,47 @@ impl MemberThread {
         peers
     }
 
+    /// The faults or obstacles that `board` last reported. Empty if it is away, since they may be outdated.
+    fn faults_of(&self, board: BoardId, which: fn(&PeerInfo) -> &Option<Vec<Fault>>) -> Vec<FaultStatus> {
+        let peer_info = self.table.of(board).filter(|_| self.is_here(board));
+        let faults = peer_info.and_then(|peer_info| which(peer_info).as_deref()).unwrap_or_default();
+        faults.iter().cloned().map(|Fault { kind, text }| FaultStatus { kind, text }).collect()
+    }
+
+    /// The gossip of the connected boards.
+    fn connected(&self) -> impl Iterator<Item = (BoardId, &PeerInfo)> {
+        self.table.others().filter(|(board, _)| self.is_here(*board))
+    }
+
+    /// During founding, describes the peers whose `--boards` differs from this board's.
+    fn of_other_number(&self) -> Option<String> {
+        let Stage::Founding(_) = self.membership.stage() else { return None };
+        let own = self.membership.boards() as u64;
+        let differs = |(board, row): (BoardId, &PeerInfo)| {
+            let boards = row.boards.filter(|boards| *boards != own)?;
+            Some(format!("{} with --boards {boards}", self.name_of(board)))
+        };
+        let others: Vec<_> = self.connected().filter_map(differs).collect();
+        (!others.is_empty())
+            .then(|| format!("this board was started with --boards {own}, and {}", others.join(", ")))
+    }
+
+    /// The names of connected boards that run a different module.
+    fn of_other_module(&self) -> Vec<String> {
+        let others = self.connected().filter(|(_, row)| row.module != self.member.about().module);
+        others.map(|(board, _)| self.name_of(board)).collect()
+    }
+
+    /// The code in which a connected board differs from this one.
+    fn other_code(&self, board: BoardId) -> Vec<String> {
+        let other = self.connected().find(|(other, _)| *other == board);
+        other.map(|(_, other)| self.member.about().other_code(other)).unwrap_or_default()
+    }
+
+    pub(super) fn heard_by(&self, board: BoardId) -> Vec<String> {
+        self.member.heard_by(board).map(|other| self.name_of(other)).collect()
+    }
+
     /// Boards whose state belongs to another cluster.
     fn refused(&self) -> Vec<String> {
         self.membership.foreign_peers().iter().map(|board| self.name_of(*board)).collect()
@@ -196,6 +260,6 @@ impl MemberThread {
 
 const REPLACED: &str = "the other boards have replaced this one";
 
-fn told(away: &[String]) -> String {
+fn unreachable_suffix(away: &[String]) -> String {
     if away.is_empty() { String::new() } else { format!("; unreachable: {}", away.join(", ")) }
 }

@@ -1,0 +1,61 @@
+//! What boards send each other over a link. The first byte of a frame is its kind.
+
+use bytes::Bytes;
+
+use super::founding::MemberList;
+use super::message::{MalformedMessage, Message};
+
+#[derive(Clone, Debug)]
+pub enum Frame {
+    MemberList(MemberList),
+    Raft(Message),
+    /// A message between the copiers of two bases.
+    Copy(Bytes),
+    /// The sender asks to join.
+    Join,
+    /// The sender was asked to stop.
+    Leave,
+    /// Rows of the [gossip table](super::peer_info).
+    Gossip(Bytes),
+    /// A message between the schedulers of two boards' helpers.
+    Compute(Bytes),
+}
+
+impl Frame {
+    pub fn encode(&self) -> Bytes {
+        let frame = |kind: u8, rest: &[u8]| [&[kind], rest].concat().into();
+        match self {
+            Self::MemberList(list) => frame(MEMBER_LIST, &list.encode()),
+            Self::Raft(message) => frame(RAFT, &message.encode()),
+            Self::Copy(rest) => frame(COPY, rest),
+            Self::Join => frame(JOIN, &[]),
+            Self::Leave => frame(LEAVE, &[]),
+            Self::Gossip(rest) => frame(GOSSIP, rest),
+            Self::Compute(rest) => frame(COMPUTE, rest),
+        }
+    }
+
+    /// Returns `None` for a frame of a newer version.
+    pub fn decode(bytes: &Bytes) -> Result<Option<Self>, MalformedMessage> {
+        let Some(&kind) = bytes.first() else { return Ok(None) };
+        let rest = bytes.slice(1..);
+        Ok(match kind {
+            MEMBER_LIST => MemberList::decode(&rest).map(Self::MemberList),
+            RAFT => Some(Self::Raft(Message::decode(rest)?)),
+            COPY => Some(Self::Copy(rest)),
+            JOIN => Some(Self::Join),
+            LEAVE => Some(Self::Leave),
+            GOSSIP => Some(Self::Gossip(rest)),
+            COMPUTE => Some(Self::Compute(rest)),
+            _ => None,
+        })
+    }
+}
+
+const MEMBER_LIST: u8 = 0;
+const RAFT: u8 = 1;
+const COPY: u8 = 2;
+const JOIN: u8 = 3;
+const LEAVE: u8 = 4;
+const GOSSIP: u8 = 5;
+const COMPUTE: u8 = 6;

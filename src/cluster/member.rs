@@ -1,0 +1,476 @@
+//! The outermost state machine of a board in a cluster. The host and the simulator both drive it.
+//!
+//! ```text
+//!            ┌ Member ──────────────────────────────────────────────┐
+//!  frames ─▶ │ Membership ⊃ ReplicatedStore ⊃ Raft                  │ ─▶ frames, commands for the store
+//!  node   ─▶ │      ▲ hand over · pass on · repair                  │ ─▶ answers for the node
+//!  probes ─▶ │ Reach, Fitness, Repair, Leaving ◀── gossip table     │ ─▶ leads · restart · may stop
+//!            └──────────────────────────────────────────────────────┘
+//! ```
+//! Once a second it runs a round of gossip, and then decides from the table whether to hand over or to
+//! repair. It also decides when a board may stop, and whether the operator may change the members.
+//!
+//! A message that crashes the process would crash each board in turn. So a new leader learns how often other
+//! boards have crashed on it. Once a leader has served for [`SUSPECTS_LAST`], all boards clear those
+//! suspects, so that an identical later message is not blamed.
+//!
+//! It does not know sockets, files, the boards' names, or what a probe does.
+
+mod faults;
+mod io;
+mod leaving;
+
+use std::collections::{BTreeSet, VecDeque};
+
+use embassy_time::{Duration, Instant};
+
+pub use self::io::{MemberInput, MemberOutput, Notice, Refusal, Restart};
+use self::leaving::Leaving;
+use super::fitness::{Fitness, FitnessOutput, fitter, obstacles_of};
+use super::frame::Frame;
+use super::members::{BoardId, MEMBERS_MAX, Members};
+use super::membership::{self, Membership, MembershipInput, MembershipOutput, Stage};
+use super::peer_info::{Fault, PeerInfo, Table};
+use super::raft::{RaftEvent, RaftInput};
+use super::reach::{Reach, ReachOutput, View};
+use super::repair::{Repair, RepairOutput, RepairView, Repairs};
+use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput};
+use crate::admin::judgement::DEGRADED;
+use crate::admin::judgement::obstacles::DAMAGED;
+use crate::store::StoreStatus;
+
+/// The operator's options, and what earlier processes have recorded.
+pub struct MemberSettings {
+    pub membership: membership::Settings,
+    /// The history from the last [`Restart::Copied`].
+    pub repairs: Repairs,
+    /// The previous process's [`Member::failure`].
+    pub failure: Option<String>,
+    /// The part of this board's gossip that is known at startup.
+    pub about: PeerInfo,
+    /// The number of sessions in the module that need a broker.
+    pub sessions: usize,
+    /// The Unix time.
+    pub wall_ms: u64,
+}
+
+/// Each process has one. After each call, drain [`poll_output`](Self::poll_output). `now` must come from a
+/// monotonic clock.
+pub struct Member {
+    own: BoardId,
+    membership: Membership,
+    about: PeerInfo,
+    table: Table,
+    reach: Reach,
+    fitness: Fitness,
+    repair: Repair,
+    leaving: Leaving,
+    /// When the leader will have served long enough to clear the other boards' suspects.
+    clear_suspects_at: Option<Instant>,
+    /// When this board last knew that another one leads.
+    followed_at: Option<Instant>,
+    /// After [`MemberInput::End`]: how long this board waits for another to take over.
+    ends_at: Option<Instant>,
+    outputs: VecDeque<MemberOutput>,
+}
+
+impl Member {
+    pub fn new(now: Instant, start: MemberStart, settings: MemberSettings) -> Self {
+        let MemberSettings { membership, repairs, failure, about, sessions, wall_ms } = settings;
+        let mut member = Self {
+            own: start.raft.id,
+            table: Table::new(now, start.raft.id, wall_ms, about.clone()),
+            membership: Membership::new(now, start, membership),
+            about,
+            reach: Reach::new(sessions),
+            fitness: Fitness::new(now, failure),
+            repair: Repair::new(repairs),
+            leaving: Leaving::default(),
+            clear_suspects_at: None,
+            followed_at: None,
+            ends_at: None,
+            outputs: VecDeque::new(),
+        };
+        member.drain(now);
+        member
+    }
+
+    pub fn handle_input(&mut self, now: Instant, input: MemberInput) {
+        match input {
+            MemberInput::Received { from, frame } => self.on_frame(now, from, frame),
+            MemberInput::Replicated(input) => self.on_replicated(now, input),
+            MemberInput::Session { session, is_reached } => {
+                self.reach.handle_session(now, session, is_reached)
+            }
+            MemberInput::Probed { asked_ms, sessions } => self.reach.handle_probed(asked_ms, sessions),
+            MemberInput::Unreachable(obstacles) => self.fitness.handle_probed(now, obstacles),
+            MemberInput::Seen(obstacles) => self.fitness.handle_seen(obstacles),
+            MemberInput::Code(code) => self.about.code = Some(code),
+            MemberInput::Load(load) => self.about.compute = Some(load),
+            MemberInput::Copied { wall_ms } => {
+                self.emit(MemberOutput::Restart(Restart::Copied(self.repair.handle_copied(wall_ms))));
+            }
+            MemberInput::Leave => {
+                self.emit(MemberOutput::Broadcast(Frame::Leave));
+                let wait = self.leaving.begin(now, self.own, &self.membership);
+                self.outputs.extend(
+                    wait.map(|wait| MemberOutput::Notice(Notice::WaitsToStop { seconds: wait.as_secs() })),
+                );
+            }
+            MemberInput::End => {
+                self.ends_at = Some(now + HAND_OVER_TIME_MAX);
+                self.pass(now, RaftInput::HandOver.into());
+            }
+        }
+        self.advance(now);
+    }
+
+    pub fn poll_output(&mut self) -> Option<MemberOutput> {
+        self.outputs.pop_front()
+    }
+
+    pub fn poll_timeout(&self) -> Instant {
+        let due = [self.membership.poll_timeout(), self.clear_suspects_at, self.ends_at, self.leaving.due()];
+        due.into_iter().flatten().fold(self.table.poll_timeout(), Instant::min)
+    }
+
+    /// `store` returns the store's latest status, which only a round of gossip needs.
+    pub fn handle_timeout(
+        &mut self,
+        now: Instant,
+        wall_ms: u64,
+        store: impl FnOnce() -> Option<StoreStatus>,
+    ) {
+        if self.membership.poll_timeout().is_some_and(|due| due <= now) {
+            self.membership.handle_timeout(now);
+            self.drain(now);
+        }
+        if self.clear_suspects_at.take_if(|due| *due <= now).is_some() {
+            self.table.clear_suspect();
+            self.about.died_on.clear();
+            // The leader keeps its own suspects in its crash notes until they are consumed.
+            if !self.leads() {
+                self.emit(MemberOutput::SuspectsCleared);
+            }
+        }
+        if self.table.poll_timeout() <= now {
+            self.gossip(now, wall_ms, store().as_ref());
+        }
+        self.advance(now);
+    }
+
+    /// Whether the process may exit, after [`MemberInput::End`].
+    pub fn has_ended(&self, now: Instant) -> bool {
+        self.ends_at.is_some_and(|at| at <= now || !self.leads())
+    }
+
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    pub fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// The part of this board's gossip that the shell has supplied.
+    pub fn about(&self) -> &PeerInfo {
+        &self.about
+    }
+
+    /// How the functions fail on this board, or failed when it last led. Pass it to the next process.
+    pub fn failure(&self) -> Option<&str> {
+        self.fitness.failure()
+    }
+
+    /// The connected boards that have a link to `board`.
+    pub fn heard_by(&self, board: BoardId) -> impl Iterator<Item = BoardId> {
+        let hears = move |(other, row): &(BoardId, &PeerInfo)| {
+            self.membership.is_here(*other) && row.hears.contains(&board)
+        };
+        self.table.others().filter(hears).map(|(other, _)| other)
+    }
+
+    /// The members, if this board may change them.
+    pub fn members_to_change(&self) -> Result<&Members, Refusal> {
+        let member = self.membership.member().ok_or(Refusal::NotMember)?;
+        if self.leads() { Ok(member.members()) } else { Err(Refusal::NotLeader) }
+    }
+
+    /// Admits the boards that ask to join. Returns their number.
+    pub fn add_boards(&mut self, now: Instant) -> Result<usize, Refusal> {
+        let wanted = self.members_to_change()?.with_new(MEMBERS_MAX, &self.membership.joining(), |_| false);
+        self.set_voters(now, wanted.ok_or(Refusal::NoNewBoards)?)
+    }
+
+    /// Returns the number of boards that join or leave.
+    pub fn set_voters(&mut self, now: Instant, wanted: BTreeSet<BoardId>) -> Result<usize, Refusal> {
+        let count = wanted.symmetric_difference(&self.members_to_change()?.voters).count();
+        if wanted.len().is_multiple_of(2) {
+            return Err(Refusal::EvenNumber);
+        }
+        self.pass(now, RaftInput::Members { wanted }.into());
+        Ok(count)
+    }
+
+    /// Continues without the other boards, unless a majority is alive. Returns the number of boards given up.
+    /// `at_seconds` is the Unix time.
+    pub fn recover(&mut self, now: Instant, at_seconds: u32) -> Result<usize, Refusal> {
+        let boards = match self.membership.stage() {
+            Stage::Founding(_) | Stage::LeftBehind { .. } => return Err(Refusal::NotMember),
+            Stage::Waiting(_) => self.membership.boards(),
+            Stage::Member(member) => {
+                let voters = member.members().voters.iter().copied();
+                let (here, mut away): (Vec<_>, Vec<_>) = voters.partition(|it| self.membership.is_here(*it));
+                away.retain(|board| self.heard_by(*board).next().is_some());
+                if !away.is_empty() && member.members().majority() <= here.len() + away.len() {
+                    return Err(Refusal::HeardByOthers { away: away[0] });
+                }
+                member.members().voters.len()
+            }
+        };
+        if !self.membership.recover(now, at_seconds) {
+            return Err(self.membership.leader().map_or(Refusal::MajorityMayRun, |_| Refusal::HasLeader));
+        }
+        self.drain(now);
+        Ok(boards - 1)
+    }
+
+    fn on_frame(&mut self, now: Instant, from: BoardId, frame: Frame) {
+        match frame {
+            Frame::MemberList(member_list) => {
+                self.membership.handle_input(now, MembershipInput::MemberList { from, member_list });
+            }
+            _ if !self.membership.hears(from) => {}
+            Frame::Join => self.membership.handle_input(now, MembershipInput::Join { from }),
+            Frame::Raft(message) => self.pass(now, RaftInput::Message { from, message }.into()),
+            Frame::Gossip(rows) => self.on_gossip(now, from, &rows),
+            Frame::Leave => {
+                self.leaving.handle_leave(from);
+                self.note_fitter(now);
+            }
+            Frame::Copy(_) | Frame::Compute(_) => unreachable!("the shell handles these frames"),
+        }
+        self.drain(now);
+    }
+
+    fn on_replicated(&mut self, now: Instant, input: ReplicatedInput) {
+        match input {
+            ReplicatedInput::Raft(RaftInput::Opened { board }) => {
+                // This sends the member list, which must be the first frame on a link.
+                self.pass(now, input);
+                self.leaving.handle_opened(board);
+                if self.leaving.due().is_some() {
+                    self.emit(MemberOutput::Send { to: board, frame: Frame::Leave });
+                }
+                self.table.handle_opened(board);
+                self.send_gossip();
+            }
+            ReplicatedInput::Raft(RaftInput::Closed { .. }) => {
+                self.pass(now, input);
+                self.note_fitter(now);
+            }
+            ReplicatedInput::Built => {
+                self.reach.handle_built(now);
+                self.fitness.handle_built();
+                self.pass(now, input);
+            }
+            _ => self.pass(now, input),
+        }
+    }
+
+    fn on_gossip(&mut self, now: Instant, from: BoardId, rows: &[u8]) {
+        let before = self.died_on();
+        if let Err(error) = self.table.handle_gossip(rows) {
+            return self.emit(MemberOutput::Notice(Notice::Malformed { from, why: error.to_string() }));
+        }
+        let died_on = self.died_on();
+        if !died_on.is_empty() && died_on != before {
+            self.clear_suspects_soon(now);
+        }
+        self.note_fitter(now);
+    }
+
+    fn gossip(&mut self, now: Instant, wall_ms: u64, store: Option<&StoreStatus>) {
+        let status = self.membership.status();
+        let successor = self.choose_successor(now, status.as_ref());
+        let hears = self.membership.connected().clone();
+        let mut row = PeerInfo { hears, reach: self.reach.peer_info(), ..self.about.clone() };
+        if let Some(status) = &status {
+            row.synced = status.synced.get(&self.own).copied().unwrap_or(0);
+            (row.folded, row.checkpoint) = (status.folded, status.checkpoint);
+            row.faults = faults::of(now, store, status);
+            row.obstacles = Some(self.obstacles(store, &status.members));
+        }
+        let members = status.map(|status| status.members).unwrap_or_default();
+        self.table.handle_timeout(now, row, &members);
+        self.send_gossip();
+        self.note_fitter(now);
+        if let Some((to, why)) = successor {
+            self.emit(MemberOutput::Notice(Notice::HandsOver { to, why }));
+            self.pass(now, RaftInput::HandOverTo { board: to }.into());
+        }
+        self.repair_if_needed(now, wall_ms, &members);
+        if let Some(member) = self.membership.member().filter(|_| self.follows())
+            && let Some(runtime) = member.runtime().read(now)
+        {
+            self.emit(MemberOutput::Runtime { cluster: members.cluster, runtime });
+        }
+    }
+
+    fn send_gossip(&mut self) {
+        while let Some((to, rows)) = self.table.poll_output() {
+            self.emit(MemberOutput::Send { to, frame: Frame::Gossip(rows.into()) });
+        }
+    }
+
+    fn obstacles(&self, store: Option<&StoreStatus>, members: &Members) -> Vec<Fault> {
+        let whole = self.table.checkpoints().whole(members);
+        let differs = whole.is_some_and(|whole| whole.other.contains(&self.own));
+        let found = store.and_then(|store| store.damaged.as_deref());
+        self.fitness.obstacles(found.or(differs.then_some("this board's state differs from the majority's")))
+    }
+
+    /// Advances [`Reach`] and [`Fitness`]. Returns the board to hand over to after this round, and why.
+    fn choose_successor(&mut self, now: Instant, status: Option<&MemberStatus>) -> Option<(BoardId, String)> {
+        let mut successors = self.candidates();
+        successors.retain(|board| status.is_some_and(|status| status.has_all(*board)));
+        let runtime_ms = self.membership.member().map_or(0, |member| member.runtime_ms(now));
+        let (own, leader) = (self.own, self.membership.leader());
+        let view = View { own, leader, runtime_ms, table: &self.table, successors };
+        self.reach.handle_turn(now, &view);
+        self.fitness.handle_turn(now, &view, &mut self.reach);
+        let mut successor = None;
+        while let Some(output) = self.reach.poll_output() {
+            match output {
+                ReachOutput::Probe { asked_ms } => self.emit(MemberOutput::ProbeBrokers { asked_ms }),
+                ReachOutput::HandOver { to } => {
+                    successor = Some((to, "it reaches a broker that this board cannot reach".to_owned()));
+                }
+            }
+        }
+        while let Some(output) = self.fitness.poll_output() {
+            match output {
+                FitnessOutput::Probe { with_brokers } => self.emit(MemberOutput::Probe { with_brokers }),
+                FitnessOutput::HandOver { to } => {
+                    let why = obstacles_of(&self.table, own).first().map_or("", |obstacle| &obstacle.text);
+                    successor = Some((to, format!("this board cannot serve: {why}")));
+                }
+            }
+        }
+        successor
+    }
+
+    /// The boards that could take over once they have caught up.
+    fn candidates(&self) -> BTreeSet<BoardId> {
+        // A degraded board still replicates the log.
+        let keeps_copy = |row: &PeerInfo| row.faults.iter().flatten().all(|fault| fault.kind == DEGRADED);
+        let is_candidate = |board: &BoardId| {
+            self.membership.connected().contains(board)
+                && !self.leaving.includes(*board)
+                && self.table.of(*board).is_some_and(keeps_copy)
+        };
+        let voters = self.membership.member().into_iter().flat_map(|member| &member.members().voters);
+        voters.copied().filter(is_candidate).collect()
+    }
+
+    /// Tells the replicated store to which boards it should pass the leadership if this one is elected.
+    fn note_fitter(&mut self, now: Instant) {
+        self.pass(now, ReplicatedInput::Fitter(fitter(self.own, &self.table, &self.candidates())));
+    }
+
+    fn repair_if_needed(&mut self, now: Instant, wall_ms: u64, members: &Members) {
+        let (own, leader) = (self.own, self.membership.leader());
+        match self.repair.handle_turn(&RepairView { own, leader, members, table: &self.table, wall_ms }) {
+            None => {}
+            Some(RepairOutput::Fold) if self.leads() => {
+                self.emit(MemberOutput::Replicated(ReplicatedOutput::FoldWanted));
+            }
+            Some(RepairOutput::Fold) => self.pass(now, ReplicatedInput::FoldWanted),
+            Some(RepairOutput::Copy { from, is_again }) => {
+                let damage = obstacles_of(&self.table, own).iter().find(|obstacle| obstacle.kind == DAMAGED);
+                let damage = damage.map(|damage| damage.text.clone()).unwrap_or_default();
+                self.emit(MemberOutput::Notice(Notice::Repairs { from, damage, is_again }));
+                self.pass(now, ReplicatedInput::Repair { from });
+            }
+        }
+    }
+
+    fn advance(&mut self, now: Instant) {
+        if self.follows() {
+            self.followed_at = Some(now);
+        }
+        if self.leaving.finish(now, self.own, &self.membership) {
+            self.emit(MemberOutput::MayStop);
+        }
+    }
+
+    fn pass(&mut self, now: Instant, input: ReplicatedInput) {
+        self.membership.handle_input(now, MembershipInput::Member(input));
+        self.drain(now);
+    }
+
+    fn drain(&mut self, now: Instant) {
+        while let Some(output) = self.membership.poll_output() {
+            let output = match output {
+                MembershipOutput::Member(output) => self.translate(now, output),
+                MembershipOutput::MemberList(list) => MemberOutput::Broadcast(Frame::MemberList(list)),
+                MembershipOutput::Join { to } => MemberOutput::Send { to, frame: Frame::Join },
+                MembershipOutput::NotFounded { why } => MemberOutput::Failed { text: why },
+                MembershipOutput::LeftBehind { why } => MemberOutput::Restart(Restart::LeftBehind(why)),
+                MembershipOutput::GivesWay { why } => MemberOutput::Restart(Restart::GivesWay(why)),
+                MembershipOutput::LooksAgain => MemberOutput::Restart(Restart::LooksAgain),
+            };
+            self.emit(output);
+        }
+    }
+
+    fn translate(&mut self, now: Instant, output: ReplicatedOutput) -> MemberOutput {
+        match output {
+            ReplicatedOutput::Raft(RaftEvent::Send { to, message }) => {
+                MemberOutput::Send { to, frame: Frame::Raft(message) }
+            }
+            ReplicatedOutput::Raft(RaftEvent::Follows { .. }) => {
+                self.clear_suspects_soon(now);
+                MemberOutput::Replicated(output)
+            }
+            ReplicatedOutput::Raft(RaftEvent::Copy { from, is_contradicted: true }) => {
+                MemberOutput::Notice(Notice::Contradicted { by: from })
+            }
+            ReplicatedOutput::Leads { up_to, handoff } => {
+                self.clear_suspects_soon(now);
+                let is_takeover = self.followed_at.is_some_and(|at| now < at + TAKEOVER_TIME_MAX);
+                MemberOutput::Leads { up_to, handoff, died_on: self.died_on(), is_takeover }
+            }
+            ReplicatedOutput::Deposed => MemberOutput::Restart(Restart::Deposed),
+            _ => MemberOutput::Replicated(output),
+        }
+    }
+
+    fn clear_suspects_soon(&mut self, now: Instant) {
+        self.clear_suspects_at = self.membership.leader().map(|_| now + SUSPECTS_LAST);
+    }
+
+    /// The messages on which other boards have crashed.
+    fn died_on(&self) -> Vec<(u64, u64, u64)> {
+        self.table.others().flat_map(|(_, row)| row.died_on.iter().copied()).collect()
+    }
+
+    fn leads(&self) -> bool {
+        self.membership.leader() == Some(self.own)
+    }
+
+    fn follows(&self) -> bool {
+        self.membership.leader().is_some_and(|leader| leader != self.own)
+    }
+
+    fn emit(&mut self, output: MemberOutput) {
+        self.outputs.push_back(output);
+    }
+}
+
+/// Covers a new leader's first attempt at a suspect, and a retry some seconds later.
+pub const SUSPECTS_LAST: Duration = Duration::from_secs(30);
+/// A longer time without a leader is an outage, in which a broker may have crashed and restarted unnoticed.
+const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long an exiting leader waits for another board to take over.
+const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(2);

@@ -1,0 +1,70 @@
+//! The faults of its storage that a board gossips, so that `status` on every board shows them.
+
+use embassy_time::{Duration, Instant};
+
+use crate::admin::judgement::{BASE_FULL, DEGRADED, DISK_FULL, DISK_HANGS, READ_ONLY, WRITE_FAILED};
+use crate::cluster::peer_info::Fault;
+use crate::cluster::replicated::MemberStatus;
+use crate::store::{StoreFailure, StoreStatus};
+
+/// The faults that need the operator; `None` if there are none.
+pub(super) fn of(now: Instant, store: Option<&StoreStatus>, member: &MemberStatus) -> Option<Vec<Fault>> {
+    let hangs = member.writes_since.is_some_and(|since| since + HANGS_AFTER <= now);
+    Some(faults_of(store, member.write_blocked.as_deref(), hangs)).filter(|faults| !faults.is_empty())
+}
+
+fn faults_of(store: Option<&StoreStatus>, write_blocked: Option<&str>, hangs: bool) -> Vec<Fault> {
+    let fault = Fault::new;
+    let of_log = store.and_then(|store| store.write_blocked.as_ref());
+    let disk = match (of_log, write_blocked) {
+        (Some((StoreFailure::DiskFull, text)), _) => Some(fault(DISK_FULL, text)),
+        (Some((StoreFailure::ReadOnly, text)), _) => Some(fault(READ_ONLY, text)),
+        (Some((StoreFailure::Other, text)), _) => Some(fault(WRITE_FAILED, text)),
+        // The log is writable, but cannot be folded.
+        (None, Some(text)) => Some(fault(BASE_FULL, text)),
+        (None, None) => hangs.then(|| fault(DISK_HANGS, "")),
+    };
+    let lost = store.and_then(StoreStatus::lost).map(|lost| fault(DEGRADED, &lost));
+    disk.into_iter().chain(lost).collect()
+}
+
+/// A write that takes this long is reported to the operator.
+const HANGS_AFTER: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::epoch::Epoch;
+
+    fn store(write_blocked: Option<StoreFailure>) -> StoreStatus {
+        StoreStatus {
+            bytes_written: 0,
+            syncs: 0,
+            segments: 0,
+            spares: 0,
+            log_bytes: 0,
+            epoch: Epoch(0),
+            folded: Epoch(0),
+            write_blocked: write_blocked.map(|failure| (failure, "log-1: no".repeat(100))),
+            degraded: None,
+            lacks: None,
+            damaged: None,
+        }
+    }
+
+    #[test]
+    fn a_fault_has_one_kind_and_a_short_text() {
+        let kinds = |write_blocked, text, hangs| {
+            let faults = faults_of(Some(&store(write_blocked)), text, hangs);
+            assert!(faults.iter().all(|fault| fault.text.chars().count() <= Fault::TEXT_CHARS_MAX));
+            faults.into_iter().map(|fault| fault.kind).collect::<Vec<_>>()
+        };
+        assert_eq!(kinds(None, None, false), [""; 0]);
+        assert_eq!(kinds(Some(StoreFailure::DiskFull), Some("Full"), true), [DISK_FULL]);
+        assert_eq!(kinds(Some(StoreFailure::ReadOnly), None, false), [READ_ONLY]);
+        assert_eq!(kinds(None, Some("the base is full"), false), [BASE_FULL]);
+        assert_eq!(kinds(None, None, true), [DISK_HANGS]);
+        let damaged = StoreStatus { damaged: Some("a/f/1".to_owned()), ..store(None) };
+        assert_eq!(faults_of(Some(&damaged), None, false)[0].text, "the base is damaged: a/f/1");
+    }
+}

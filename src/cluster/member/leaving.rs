@@ -1,0 +1,64 @@
+//! Delays a requested stop until the other boards can continue without this one.
+//!
+//! Docker Swarm updates one board, sees its new container healthy, and stops the next, although the first may
+//! still lack much of the log. So the next board keeps running until the first has caught up. It does not
+//! wait if the others are stopping too.
+
+use std::collections::BTreeSet;
+
+use embassy_time::{Duration, Instant};
+
+use crate::cluster::members::BoardId;
+use crate::cluster::membership::Membership;
+
+#[derive(Default)]
+pub(super) struct Leaving {
+    /// The deadline of the wait, once a stop has been requested.
+    until: Option<Instant>,
+    /// Other boards that were asked to stop. A board is removed when it reconnects.
+    others: BTreeSet<BoardId>,
+}
+
+impl Leaving {
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.until
+    }
+
+    /// Whether another board was asked to stop.
+    pub(super) fn includes(&self, board: BoardId) -> bool {
+        self.others.contains(&board)
+    }
+
+    pub(super) fn handle_leave(&mut self, board: BoardId) {
+        self.others.insert(board);
+    }
+
+    pub(super) fn handle_opened(&mut self, board: BoardId) {
+        self.others.remove(&board);
+    }
+
+    /// Handles the request to stop. Returns the longest wait, if the board must wait.
+    pub(super) fn begin(&mut self, now: Instant, own: BoardId, membership: &Membership) -> Option<Duration> {
+        self.until = Some(now + WAIT_MAX);
+        (!self.may_leave(own, membership)).then_some(WAIT_MAX)
+    }
+
+    /// Returns true once, when the wait is over.
+    pub(super) fn finish(&mut self, now: Instant, own: BoardId, membership: &Membership) -> bool {
+        let is_over = self.until.is_some_and(|until| until <= now || self.may_leave(own, membership));
+        self.until.take_if(|_| is_over).is_some()
+    }
+
+    fn may_leave(&self, own: BoardId, membership: &Membership) -> bool {
+        let Some(status) = membership.status() else { return true };
+        let (voters, majority) = (status.members.voters.iter().copied(), status.members.majority());
+        let here = voters.clone().filter(|board| membership.is_here(*board)).count();
+        let stay = voters.filter(|board| *board != own && !self.includes(*board));
+        let has_all = |board: &BoardId| membership.is_here(*board) && status.has_all(*board);
+        // Waiting is pointless without a majority.
+        here < majority || stay.clone().count() < majority || majority <= stay.filter(has_all).count()
+    }
+}
+
+/// Shorter than the stop timeouts of the systemd unit and the Swarm stack.
+const WAIT_MAX: Duration = Duration::from_secs(50);
