@@ -1,4 +1,4 @@
-//! Spaces out the calls that keep hanging a program, so that its other functions and ids get most of its time.
+//! Spaces out the calls that keep hanging a program, so that other calls get most of its time.
 //!
 //! An *offender* is an address whose last message hung the program, or any address of a function that has
 //! hung on two messages without answering one in between. Offenders call one at a time. After each further

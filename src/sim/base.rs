@@ -1,7 +1,7 @@
 //! An in-memory base for the store: a sorted map with a mark, changed in atomic transactions.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
 
@@ -46,6 +46,7 @@ struct Content {
     transactions: u64,
     keys_max: usize,
     space: Option<usize>,
+    is_worn: bool,
 }
 
 impl Content {
@@ -97,20 +98,43 @@ impl SimBase {
         Some(key)
     }
 
+    /// Damages a key or a value, or makes a key group read as in `older`. Returns the groups that differ now.
+    pub fn wear(&self, random: &mut fastrand::Rng, older: Option<&Self>) -> BTreeSet<KeyGroup> {
+        let (before, number) = (self.content.borrow().values.clone(), usize::from(random.u16(..)));
+        let Some(key) = before.keys().nth(number % before.len().max(1)) else { return BTreeSet::new() };
+        match (random.u8(0..3), older) {
+            (0, Some(older)) => self.read_as(older, |other| group_in(other) == group_in(key)),
+            (1, _) => self.damage(|other| other == key),
+            _ => drop(self.rot(number)),
+        }
+        let Content { values, is_worn, .. } = &mut *self.content.borrow_mut();
+        let changed = before.keys().chain(values.keys()).filter(|key| before.get(*key) != values.get(*key));
+        let groups: BTreeSet<KeyGroup> = changed.map(|key| group_in(key)).collect();
+        *is_worn |= !groups.is_empty();
+        groups
+    }
+
+    /// Whether [`wear`](Self::wear) has ever changed this base.
+    pub fn is_worn(&self) -> bool {
+        self.content.borrow().is_worn
+    }
+
+    /// Whether an audit would find damage now. A fold may have overwritten a damaged value.
+    pub fn has_damage(&self) -> bool {
+        self.is_worn() && self.copied(&SimDisk::default()).audit(usize::MAX).is_ok_and(|it| !it.is_empty())
+    }
+
     /// Forgets all checks and findings, as a new process has none.
-    #[cfg(test)]
     pub fn reopen(&self) {
         self.checks.replace_with(|old| Checks { is_gullible: old.is_gullible, ..Checks::default() });
     }
 
     /// Plants a mistake: readers trust every key group without a check.
-    #[cfg(test)]
     pub fn skip_checks(&self) {
         self.checks.borrow_mut().is_gullible = true;
     }
 
     /// Makes the matching keys read as they do in `other`, as a stale page does. The sums stay.
-    #[cfg(test)]
     pub fn read_as(&self, other: &Self, is_it: impl Fn(&[u8]) -> bool) {
         let values = &mut self.content.borrow_mut().values;
         values.retain(|key, _| !is_it(key));
@@ -118,7 +142,6 @@ impl SimBase {
     }
 
     /// Flips a bit in the value of each matching key.
-    #[cfg(test)]
     pub fn damage(&self, is_it: impl Fn(&[u8]) -> bool) {
         let mut content = self.content.borrow_mut();
         let found = content.values.iter_mut().filter(|(key, _)| is_it(key));
@@ -128,7 +151,7 @@ impl SimBase {
     /// Checks the audit on a copy: it must pass as it is, and report damage after a key was changed.
     #[must_use]
     pub fn violation(&self) -> Option<String> {
-        let mut copy = self.copied(&SimDisk::default());
+        let mut copy = Some(self.copied(&SimDisk::default())).filter(|_| !self.is_worn())?;
         if let Some(text) = copy.audit(usize::MAX).unwrap_or_default().first() {
             return Some(format!("an audit of the base reports damage without a fault: {text}"));
         }

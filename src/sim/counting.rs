@@ -35,15 +35,24 @@ pub(super) fn counting_renamed(qos_in: u8, qos_out: u8) -> Arc<Application> {
 
 /// The application with remote functions, and the endpoint that serves them.
 pub fn counting_remotely(qos_in: u8, qos_out: u8) -> (Arc<Application>, Endpoint) {
-    let yaml = yaml(qos_in, qos_out) + ENDPOINT;
+    remote(&(yaml(qos_in, qos_out) + ENDPOINT))
+}
+
+/// The application with its functions in a program. `stuck/{id}` leads to a second type of counter.
+pub(super) fn counting_by_program() -> (Arc<Application>, Endpoint) {
+    let stuck = "  topics:\n    - {topic: 'stuck/{id}', qos: 2, format: text, targets: [sim/stuck]}\n";
+    remote(&(yaml(2, 2).replace("  topics:\n", stuck) + PROGRAM))
+}
+
+fn remote(yaml: &str) -> (Arc<Application>, Endpoint) {
     let make = |name: &TypeName| -> Option<Box<dyn StatefulFunction>> {
         match name.as_str() {
-            "sim/counter" => Some(Box::new(Counter::new())),
+            "sim/counter" | "sim/stuck" => Some(Box::new(Counter::new())),
             "sim/mirror" => Some(Box::new(Mirror::new())),
             _ => None,
         }
     };
-    (linked(Module::new(), &yaml), Endpoint::new(make, STATES.to_vec()))
+    (linked(Module::new(), yaml), Endpoint::new(make, STATES.to_vec()))
 }
 
 /// Links one of the simulator's own applications, whose `module.yaml` is known to be valid.
@@ -140,6 +149,7 @@ impl StatefulFunction for Counter {
         match message.get::<String>()?.as_str() {
             FAILS => return Err(FunctionError::new("as asked")),
             CLOSES => return Err(FunctionError::new(endpoint::CLOSES)),
+            endpoint::HANGS => return Err(FunctionError::new(endpoint::HANGS)),
             // `resume_unwind` skips the panic hook, which would print every panic.
             PANICS => std::panic::resume_unwind(Box::new("as asked")),
             FAILS_ONCE if !self.failed.remove(&id) => {
@@ -220,6 +230,16 @@ spec:
     payload_max_bytes: 4096
   batch: {invocations: 5}
   retry: {attempts: 12, backoff: 1ms, backoffMax: 50ms}
+";
+
+const PROGRAM: &str = r"
+---
+kind: io.statefun.endpoints.v2/http
+spec:
+  functions: sim/*
+  program: functions
+  transport: {call: 2s, payload_max_bytes: 4096}
+  batch: {invocations: 5}
 ";
 
 const MESSAGE_IDS: &str = "      messageId: {property: n, scope: {capture: id}, remembered: 64}\n";

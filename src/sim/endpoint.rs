@@ -50,6 +50,7 @@ impl Endpoint {
             Err(text) if text == CLOSES => {
                 CallOutcome::Failed { failure: CallFailure::Broken, text: "closed".to_owned() }
             }
+            Err(text) if text == HANGS => CallOutcome::Failed { failure: CallFailure::TimedOut, text },
             Ok(reply) => answered(200, Some("application/octet-stream"), reply.encode_to_vec()),
             Err(text) => answered(500, Some("text/plain"), text.into_bytes()),
         }
@@ -186,6 +187,9 @@ pub fn answered(status: u16, content_type: Option<&str>, body: Vec<u8>) -> CallO
 
 /// An error with this text closes the connection, as an exception does in Python's own HTTP server.
 pub const CLOSES: &str = "closes the connection";
+
+/// An error with this text stands for a function that never returns.
+pub const HANGS: &str = "hangs";
 
 /// Accepts every function type and egress, because an SDK does not know what the module binds.
 struct Everything;

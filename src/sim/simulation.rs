@@ -28,6 +28,7 @@ mod members;
 mod mistaken;
 mod plants;
 mod posts;
+mod programs;
 mod questions;
 mod restored;
 mod routes;
@@ -35,6 +36,7 @@ pub mod sabotage;
 mod sessions;
 mod trace;
 mod ways;
+mod wear;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -153,6 +155,8 @@ pub struct Counts {
     /// How often a board's base was compared with another's.
     pub comparisons: u64,
     pub disks_lost: u64,
+    pub groups_damaged: u64,
+    pub programs_replaced: u64,
     /// How often a helper got a request.
     pub helper_calls: u64,
     /// Replies that were late, repeated, or of an earlier term.
@@ -312,7 +316,7 @@ impl Simulation {
         self.broker.dropped()
     }
 
-    /// Stops all faults, except that one board of a cluster may stay unable to reach the broker.
+    /// Stops all faults, except that one board of a cluster may stay unable to reach broker or endpoint.
     pub fn heal(&mut self) {
         self.trace.remark(self.now, "from here on nothing fails");
         self.is_healing = true;

@@ -241,6 +241,7 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
     plan.faults.disks_lost_one_in = [0, 0, 5][below(&mut random, 3)];
     plan.faults.ways_cut_one_in = [0, 0, 20][below(&mut random, 3)];
     plan.faults.way_stays_cut = below(&mut random, 3) == 0;
+    plan.faults.endpoint_stays_cut = random.bool();
     plan.faults.broker.trusts_dup = fastrand::Rng::with_seed(seed ^ 0xd0b1e).bool();
     for &trouble in without {
         leave_out(&mut plan, trouble);
@@ -297,7 +298,7 @@ fn leave_out(plan: &mut Plan, trouble: Trouble) {
         Trouble::BrokerRepeat => faults.broker.publishes_after_pubrel = false,
         Trouble::TrustedDup => faults.broker.trusts_dup = false,
         Trouble::SlowFunction => faults.slow_one_in = 0,
-        Trouble::EndpointFailure => faults.endpoint_fails_one_in = 0,
+        Trouble::EndpointFailure => (faults.endpoint_fails_one_in, faults.endpoint_stays_cut) = (0, false),
         Trouble::GarbledSector => faults.garbles_sectors = false,
         Trouble::TinyLimits => {
             plan.limits.memory_bytes = LARGE_BYTES;

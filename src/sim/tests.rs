@@ -1,5 +1,6 @@
 use super::disk::Lie;
 use super::hunt::attempt;
+use super::simulation::Counts;
 use super::simulation::sabotage::Sabotage;
 use super::workload::{Case, Workload};
 use crate::compute::Mode;
@@ -126,6 +127,7 @@ fn without_sabotage_the_same_seeds_pass() {
         Sabotage::CopyBehindFold,
         Sabotage::IdsAgain,
         Sabotage::ServesWithoutBroker,
+        Sabotage::ServesWithoutFunctions,
         Sabotage::TakesLateReply,
     ];
     for (seed, scene) in (0..20).flat_map(|seed| scenes.map(|scene| (seed, scene))) {
@@ -290,6 +292,49 @@ fn no_duration_ends_early_whenever_the_clock_is_synchronised() {
 #[test]
 fn a_late_synchronisation_that_ages_fresh_data_is_found() {
     found(Sabotage::AgesFreshData);
+}
+
+#[test]
+fn a_damaged_base_gives_no_wrong_result_and_costs_a_cluster_nothing() {
+    assert!(0 < sick(1, Workload::Damage, seeds(30)).groups_damaged);
+    let of_cluster = sick(3, Workload::Damage, seeds(12));
+    assert!(0 < of_cluster.groups_damaged && 0 < of_cluster.copies);
+}
+
+#[test]
+fn messages_that_hang_a_program_leave_it_to_the_others() {
+    assert!(0 < sick(1, Workload::Hangs, seeds(20)).programs_replaced);
+    assert!(0 < sick(3, Workload::Hangs, seeds(4)).programs_replaced);
+}
+
+/// Asserts that every seed passes. Returns the counts of the run with the most damage and hangs.
+fn sick(boards: usize, workload: Workload, seeds: std::ops::Range<u64>) -> Counts {
+    let run = |seed| {
+        let passed = attempt(&Case { boards, ..Case::new(workload, seed) }, None);
+        passed.unwrap_or_else(|error| panic!("seed {seed}: {error}")).counts
+    };
+    seeds.map(run).max_by_key(|counts| counts.groups_damaged + counts.programs_replaced).unwrap()
+}
+
+#[test]
+fn a_read_without_a_check_is_found() {
+    found(Sabotage::TrustsBase);
+}
+
+#[test]
+fn damage_that_is_never_repaired_is_found() {
+    found(Sabotage::HidesDamage);
+}
+
+#[test]
+fn a_hang_that_is_not_ended_or_not_blamed_is_found() {
+    found(Sabotage::KeepsHungProgram);
+    found(Sabotage::BlamesNoMessage);
+}
+
+#[test]
+fn a_board_that_serves_without_its_functions_is_found() {
+    found(Sabotage::ServesWithoutFunctions);
 }
 
 #[test]

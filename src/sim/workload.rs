@@ -13,6 +13,8 @@
 //! | admin changes are durable | every acknowledged value is there at the end |
 //! | nothing leaves before its sync | [`watch`](super::watch) compares the wire with the durable log |
 //! | no duration ends early | a timer's result, or the loss of a state, comes after its time |
+//! | damage gives no wrong result | every topic carries 1, 2, 3 …, and ends early only in a damaged group |
+//! | a hanging function stops no other | a third of the harmless records have their result within a second |
 //! | memory is bounded | every worker's account is checked after every event |
 //! | liveness | all checks pass within virtual minutes after the last fault |
 
@@ -27,6 +29,7 @@ use crate::compute::Mode;
 
 mod books;
 mod growth;
+mod sick;
 mod timers;
 mod trees;
 
@@ -42,10 +45,15 @@ pub enum Workload {
     Growth,
     /// Long timers and expiring state, over power cuts and clocks that are synchronised late.
     Timers,
+    /// Counters, while bases are damaged.
+    Damage,
+    /// Counters in a program that hangs on some messages.
+    Hangs,
 }
 
 impl Workload {
-    pub const ALL: [Self; 4] = [Self::Counting, Self::Trees, Self::Growth, Self::Timers];
+    pub const ALL: [Self; 6] =
+        [Self::Counting, Self::Trees, Self::Growth, Self::Timers, Self::Damage, Self::Hangs];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -53,6 +61,8 @@ impl Workload {
             Self::Trees => "trees",
             Self::Growth => "growth",
             Self::Timers => "timers",
+            Self::Damage => "damage",
+            Self::Hangs => "hangs",
         }
     }
 
@@ -64,8 +74,8 @@ impl Workload {
     pub fn records(self) -> u64 {
         match self {
             Self::Counting => 150,
-            Self::Trees | Self::Timers => 40,
-            Self::Growth => 100,
+            Self::Trees | Self::Timers | Self::Hangs => 40,
+            Self::Growth | Self::Damage => 100,
         }
     }
 }
@@ -127,6 +137,8 @@ impl Case {
         let workload = match sabotage {
             Sabotage::OperatesAfterUnknown => Workload::Trees,
             Sabotage::AgesFreshData => Workload::Timers,
+            Sabotage::TrustsBase | Sabotage::HidesDamage => Workload::Damage,
+            Sabotage::KeepsHungProgram | Sabotage::BlamesNoMessage => Workload::Hangs,
             _ => Workload::Counting,
         };
         let compute = if sabotage.is_of_helpers() { Mode::All } else { Mode::Leader };
@@ -145,6 +157,8 @@ impl Case {
             Workload::Trees => trees::run(self, recorder),
             Workload::Growth => growth::run(self, recorder),
             Workload::Timers => timers::run(self, recorder),
+            Workload::Damage => sick::damage(self, recorder),
+            Workload::Hangs => sick::hangs(self, recorder),
         }?;
         Ok(Passed {
             counts: simulation.counts,

@@ -10,6 +10,7 @@ use super::event::{BoardEvent, BoardIndex};
 use super::helpers::Helpers;
 use super::invocations::{Invocations, SimNotes};
 use super::members::{ClusterMachines, Held};
+use super::programs::Program;
 use super::sabotage::{Sabotage, Sabotaged};
 use super::{Event, Pipe, Simulation, below};
 use crate::cluster::MemberInput;
@@ -33,6 +34,9 @@ pub(super) struct SimBoard {
     pub(super) base: SimBase,
     /// A complete copy of another board's base, which the next start adopts.
     pub(super) arrived: Option<SimBase>,
+    /// What the base held at an earlier time.
+    pub(super) older: Option<SimBase>,
+    pub(super) program: Program,
     /// The store, for as long as the process runs.
     pub(super) store: Option<Store<SimDisk, SimBase>>,
     /// The process's cluster state machines; `None` on a single board.
@@ -107,6 +111,8 @@ impl SimBoard {
             base: SimBase::new(&disk),
             disk,
             arrived: None,
+            older: None,
+            program: Program::default(),
             store: None,
             member: None,
             helpers: None,
@@ -177,6 +183,8 @@ impl SimBoard {
     /// Returns false if there was no process.
     fn end_process(&mut self) -> bool {
         (self.running, self.member, self.helpers, self.frozen) = (None, None, None, None);
+        self.program = Program::default();
+        self.base.reopen();
         self.store.take().is_some()
     }
 }
@@ -408,6 +416,7 @@ impl Simulation {
             BoardEvent::Store(command) => return self.handle_store(board, command),
             BoardEvent::Member(input) => return self.handle_member(board, input),
             BoardEvent::Compute(input) => return self.tell_scheduler(board, input),
+            BoardEvent::Program(event) => return self.handle_program(board, event),
             BoardEvent::Lead { up_to, handoff } => {
                 return self.lead(board, up_to, handoff);
             }
@@ -441,6 +450,7 @@ impl Simulation {
             BoardEvent::Store(_)
             | BoardEvent::Member(_)
             | BoardEvent::Compute(_)
+            | BoardEvent::Program(_)
             | BoardEvent::Lead { .. }
             | BoardEvent::Said { .. }
             | BoardEvent::ReadPart { .. }

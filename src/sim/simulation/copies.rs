@@ -72,10 +72,10 @@ impl Simulation {
         }
     }
 
-    /// Checks that all boards have the same digest at each checkpoint.
+    /// Checks that all undamaged boards have the same digest at each checkpoint.
     pub(super) fn compare(&mut self, index: BoardIndex) {
         let board = &mut self.boards[index.0];
-        let Some(cluster_machines) = &mut board.member else { return };
+        let Some(cluster_machines) = board.member.as_mut().filter(|_| !board.base.is_worn()) else { return };
         let now = cluster_machines.checkpoint();
         let Some(said) = now.filter(|_| std::mem::replace(&mut cluster_machines.compared, now) != now) else {
             return;

@@ -21,12 +21,11 @@ pub(super) struct Filling {
 }
 
 impl Simulation {
-    /// Replaces the base with a complete copy, unless the base is newer by now.
-    pub(super) fn settle_copy(&mut self, index: BoardIndex) {
+    /// Replaces the base with a complete copy, unless the base is newer by now. Returns whether it did.
+    pub(super) fn settle_copy(&mut self, index: BoardIndex) -> bool {
         let board = &mut self.boards[index.0];
-        if let Some(copy) = board.arrived.take().filter(|copy| entry_of(&board.base) <= entry_of(copy)) {
-            board.base = copy;
-        }
+        let copy = board.arrived.take().filter(|copy| entry_of(&board.base) <= entry_of(copy));
+        copy.map(|copy| board.base = copy).is_some()
     }
 
     pub(super) fn begin_copy(&mut self, index: BoardIndex, from: BoardId) {

@@ -27,6 +27,7 @@ pub(super) enum BoardEvent {
     /// An input for the member, which sits between node and store in a cluster.
     Member(MemberInput),
     Compute(ComputeInput),
+    Program(ProgramEvent),
     /// The board has become leader, and builds node and workers from the entries up to `up_to`.
     Lead {
         up_to: u64,
@@ -81,6 +82,14 @@ pub(super) enum Said {
         mark: Option<Mark>,
         part: Part,
     },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ProgramEvent {
+    Serves,
+    /// The program runs the messages of this attempt.
+    Runs(u64),
+    TimesOut(u64),
 }
 
 impl BoardEvent {

@@ -34,6 +34,10 @@ pub struct Faults {
     pub endpoint_fails_one_in: u32,
     /// Whether the remote functions turn slow for good at their first full batch, which then times out.
     pub endpoint_turns_slow: bool,
+    /// Whether a message that hangs blocks its whole program, and not only its own call.
+    pub hangs_block_all: bool,
+    /// Whether the board that is active when the faults stop permanently loses its endpoint.
+    pub endpoint_stays_cut: bool,
     /// Whether the wall clock jumps between starts, and the kernel reports it as synchronised at some.
     pub clock_jumps: bool,
     /// Whether the wall clock may be synchronised only some seconds after a start.
@@ -213,6 +217,7 @@ impl Simulation {
         };
         // Some of the failures come after the function has run.
         let outcome = match kind {
+            _ if self.ways.without_endpoint == Some(board) => failed(CallFailure::Unreachable, "no route"),
             _ if is_broken => answered(500, Some("text/plain"), b"no such module".to_vec()),
             0 => failed(CallFailure::Unreachable, "refused"),
             1 => failed(CallFailure::TimedOut, "no answer"),
@@ -368,7 +373,7 @@ impl Simulation {
 const BASE_MADE_ROOM_ONE_IN: u32 = 20;
 /// The longest time for which a broken deployment fails every call, in milliseconds.
 const BROKEN_MS_MAX: u64 = 2_000;
-const CALL_TIME_MS: u64 = 2_000;
+pub(super) const CALL_TIME_MS: u64 = 2_000;
 /// The time per message of a slow function. A full batch of the counting workload has five.
 const SLOW_MESSAGE_MS: u64 = CALL_TIME_MS / 5;
 /// MQTT 5: the server shuts down.

@@ -12,7 +12,7 @@ use embassy_time::{Duration, Instant};
 use super::copying::Filling;
 use super::event::{BoardEvent, BoardIndex, Said};
 use super::sabotage::Sabotage;
-use super::{Pipe, SimBoard, Simulation};
+use super::{Pipe, Simulation};
 use crate::cluster::checkpoint::Checkpoint;
 use crate::cluster::membership::Settings;
 use crate::cluster::peer_info::PeerInfo;
@@ -90,8 +90,11 @@ impl ClusterMachines {
 
 impl Simulation {
     pub(super) fn start_member(&mut self, index: BoardIndex) {
-        self.settle_copy(index);
+        let is_copied = self.settle_copy(index);
         let (mut store, recovered) = self.open_shared(index);
+        if is_copied {
+            let _repaired_again_if_it_fails = store.forget_damage();
+        }
         let brings = (!recovered.is_shared).then_some(recovered.identity);
         let left_behind = brings.and_then(|_| self.bring(index, &mut store, &recovered));
         let cut = cut_contradicted(&mut store);
@@ -162,10 +165,14 @@ impl Simulation {
         let (now, wall_ms) = (self.now, self.wall_ms(index));
         if self.boards[index.0].member.as_ref().is_some_and(|it| it.machine.table().poll_timeout() <= now) {
             self.draw_lost_route(index);
+            self.audit(index);
         }
-        let SimBoard { member: Some(member), store, .. } = &mut self.boards[index.0] else { return };
+        let board = &mut self.boards[index.0];
+        let (Some(member), store) = (&mut board.member, &board.store) else { return };
         if member.poll_timeout() <= now {
-            member.machine.handle_timeout(now, wall_ms, || store.as_ref().map(Store::status));
+            let status =
+                || store.as_ref().filter(|_| self.plan.sabotage != Sabotage::HidesDamage).map(Store::status);
+            member.machine.handle_timeout(now, wall_ms, status);
         }
     }
 

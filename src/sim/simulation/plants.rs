@@ -63,7 +63,10 @@ impl Simulation {
                 list.began_ago_ms = None
             }
             (Sabotage::ServesWithoutBroker, MemberInput::Probed { sessions, .. }) => *sessions = 0,
-            (Sabotage::ServesWithoutBroker, MemberInput::Unreachable(obstacles)) => obstacles.clear(),
+            (
+                Sabotage::ServesWithoutBroker | Sabotage::ServesWithoutFunctions,
+                MemberInput::Unreachable(obstacles),
+            ) => obstacles.clear(),
             _ => {}
         }
         Some(input)

@@ -110,6 +110,9 @@ impl Simulation {
                     self.close_link(link, "closed");
                 }
             }
+            ShellRequest::Call(call) if self.is_program(call.endpoint) => {
+                self.call_program(board, worker, call)
+            }
             ShellRequest::Call(call) => self.call_endpoint(board, worker, &call),
             ShellRequest::Compute { number, request } => self.submit(board, Job { worker, number, request }),
             ShellRequest::Leave(leaving) => self.leave(board, worker, leaving),

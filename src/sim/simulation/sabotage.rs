@@ -71,6 +71,14 @@ pub enum Sabotage {
     AnswersPostsEarly,
     /// A batch that timed out is sent again whole.
     RepeatsSlowBatch,
+    /// A program that hangs is not replaced.
+    KeepsHungProgram,
+    /// A program that hangs is replaced, but the message is not blamed, so it is never quarantined.
+    BlamesNoMessage,
+    /// Reads trust a key group without a check of its sum.
+    TrustsBase,
+    /// A board keeps damage to itself.
+    HidesDamage,
     /// The leader treats an entry as committed when its own disk has it.
     PublishesOwnSync,
     /// A board acknowledges entries before it has started to write them.
@@ -117,6 +125,8 @@ pub enum Sabotage {
     WaitsForEver,
     /// A leader that cannot reach the broker stays leader, although another board can.
     ServesWithoutBroker,
+    /// A leader that cannot reach the remote functions stays leader, although another board can.
+    ServesWithoutFunctions,
     /// A helper's reply to a leader of an earlier term counts for the call with the same number.
     TakesOlderTerm,
     /// A board with another module gets calls, and its replies count.
@@ -129,7 +139,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 60] = [
+    pub const NAMED: [(&'static str, Self); 65] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -149,6 +159,11 @@ impl Sabotage {
         ("ignores-full-log", Self::IgnoresFullLog),
         ("answers-posts-early", Self::AnswersPostsEarly),
         ("repeats-slow-batch", Self::RepeatsSlowBatch),
+        ("keeps-hung-program", Self::KeepsHungProgram),
+        ("blames-no-message", Self::BlamesNoMessage),
+        ("trusts-base", Self::TrustsBase),
+        ("hides-damage", Self::HidesDamage),
+        ("serves-without-functions", Self::ServesWithoutFunctions),
         ("publishes-own-sync", Self::PublishesOwnSync),
         ("says-before-sync", Self::SaysBeforeSync),
         ("commits-as-follower", Self::CommitsAsFollower),
@@ -226,6 +241,8 @@ impl Sabotage {
                 | Self::MistakeWins
                 | Self::WaitsForEver
                 | Self::ServesWithoutBroker
+                | Self::ServesWithoutFunctions
+                | Self::HidesDamage
         ) || self.is_of_helpers()
     }
 

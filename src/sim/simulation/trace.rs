@@ -167,6 +167,10 @@ impl Scratch {
                 self.text(input);
             }
             BoardEvent::Probed { with_brokers } => self.numbers([20, start, (*with_brokers).into()]),
+            BoardEvent::Program(event) => {
+                self.numbers([41, start]);
+                self.text(event);
+            }
             BoardEvent::Thaw => self.numbers([18, start]),
             BoardEvent::Confirmed { question } => self.numbers([17, start, *question]),
             BoardEvent::Tried { asked_ms } => self.numbers([29, start, *asked_ms]),

@@ -1,7 +1,7 @@
-//! The routes from the boards to the broker, and the probes of them.
+//! The routes from the boards to the broker and the endpoint, and the probes of them.
 //!
 //! A board may reach its peers but not the broker, for a while or permanently. Another board must then take
-//! over ([`reach`](crate::cluster::reach)).
+//! over ([`reach`](crate::cluster::reach), [`fitness`](crate::cluster::fitness)).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use embassy_time::{Duration, Instant};
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex};
-use crate::admin::judgement::obstacles::NO_BROKER;
+use crate::admin::judgement::obstacles::{NO_BROKER, NO_FUNCTIONS};
 use crate::cluster::MemberInput;
 use crate::cluster::peer_info::Fault;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
@@ -21,6 +21,8 @@ pub(super) struct Ways {
     cut: BTreeMap<BoardIndex, Instant>,
     /// A session that no board can connect, as if it had a broker of its own that is down.
     pub(super) absent: Option<SessionIndex>,
+    /// The board that cannot reach the remote functions.
+    pub(super) without_endpoint: Option<BoardIndex>,
 }
 
 impl Simulation {
@@ -37,17 +39,21 @@ impl Simulation {
         self.ways.cut.get(&board).is_none_or(|until| *until <= self.now)
     }
 
-    /// Restores all routes. If the plan says so, cuts the active board's route permanently.
+    /// Restores all routes. If the plan says so, cuts routes of the active board permanently.
     pub(super) fn mend_ways(&mut self) {
         self.ways.cut.clear();
-        if self.plan.faults.way_stays_cut
+        let cuts_endpoint = self.plan.faults.endpoint_stays_cut && !self.application.endpoints.is_empty();
+        if (self.plan.faults.way_stays_cut || cuts_endpoint)
             && 1 < self.boards.len()
             // After the loss of a majority, this board may be the only one.
             && self.anew.mistaken.is_none()
             && self.is_whole()
             && let Some(board) = self.serving()
         {
-            self.cut_way(board, Instant::MAX);
+            self.ways.without_endpoint = cuts_endpoint.then_some(board);
+            if self.plan.faults.way_stays_cut {
+                self.cut_way(board, Instant::MAX);
+            }
         }
     }
 
@@ -97,8 +103,9 @@ impl Simulation {
     /// Reports the result of a board's regular probe.
     pub(super) fn note_obstacles(&mut self, index: BoardIndex, with_brokers: bool) {
         let lacks_broker = with_brokers && self.sessions_reached(index) < self.application.sessions.len();
-        let obstacles = lacks_broker.then(|| Fault::new(NO_BROKER, "no route"));
-        self.handle_member(index, MemberInput::Unreachable(obstacles.into_iter().collect()));
+        let lacks = [(NO_BROKER, lacks_broker), (NO_FUNCTIONS, self.ways.without_endpoint == Some(index))];
+        let obstacles = lacks.into_iter().filter(|it| it.1).map(|(kind, _)| Fault::new(kind, "no route"));
+        self.handle_member(index, MemberInput::Unreachable(obstacles.collect()));
     }
 
     fn sessions_reached(&self, index: BoardIndex) -> usize {

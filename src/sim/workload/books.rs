@@ -210,6 +210,9 @@ impl Scenario {
         }
         // This fault hits the board that is active when the other faults stop.
         self.plan.faults.way_stays_cut = sabotage == Sabotage::ServesWithoutBroker;
+        if sabotage == Sabotage::ServesWithoutFunctions {
+            (self.remote, self.plan.faults.endpoint_stays_cut) = (true, true);
+        }
         if sabotage == Sabotage::VoteFreed {
             // Boards crash during elections.
             self.plan.crash_one_in = 100;

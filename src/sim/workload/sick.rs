@@ -1,0 +1,155 @@
+//! Counts while a part is sick but alive: a base is damaged, or a program hangs on some messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use embassy_time::Duration;
+
+use super::books::{PUBLISHER, SUBSCRIBER};
+use super::{Case, settle};
+use crate::mqtt::codec::Publish;
+use crate::mqtt::config::Qos;
+use crate::sim::client::Client;
+use crate::sim::counting::{check_sequences, counting, counting_by_program, mirror_of, mirrored};
+use crate::sim::endpoint::HANGS;
+use crate::sim::simulation::{Recorder, Simulation};
+use crate::value::key_group::KeyGroup;
+
+/// On one board each result is right or withheld, and the groups without damage go on. On several boards
+/// nothing is withheld, and the damaged board repairs itself.
+pub(super) fn damage(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+    let mut plan = case.plan(case.seed ^ 0xca2d);
+    // Frequent folds bring the states into the base.
+    plan.store.log_bytes_max = plan.store.log_bytes_max.min(LOG_BYTES);
+    let mut run = Run::new(Simulation::new(plan, counting(2, 2), clients()), case, recorder)?;
+    let mut damaged = BTreeSet::new();
+    for number in 0..case.records {
+        run.count();
+        match run.random.u8(0..WEAR_ONE_IN) {
+            0 if case.records / 3 < number => damaged.extend(run.simulation.wear()),
+            1 => run.simulation.remember_bases(),
+            _ => {}
+        }
+        run.pass(200);
+    }
+    let is_stopped = |id: &str| case.boards == 1 && damaged.contains(&KeyGroup::of(id));
+    let is_withheld = |id: &str| ["sim/in", "sim/out", id].into_iter().any(is_stopped);
+    run.finish(is_withheld, |simulation| match simulation.told.get("dead-letter") {
+        Some(letters) => Err(format!("damage has made dead letters: {letters:?}")),
+        None if 1 < case.boards && simulation.has_damage() => Err("a base is still damaged".to_owned()),
+        None => Ok(()),
+    })
+}
+
+/// One id, or every id of a function, hangs the program on each message. The others count exactly, and get
+/// a fair share of the program's time.
+pub(super) fn hangs(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {
+    let mut plan = case.plan(case.seed ^ 0x4a25);
+    plan.faults.hangs_block_all = !case.seed.is_multiple_of(3);
+    let (application, endpoint) = counting_by_program();
+    let simulation = Simulation::new(plan, application, clients()).with_endpoint(endpoint);
+    let mut run = Run::new(simulation, case, recorder)?;
+    let is_one_id = case.seed.is_multiple_of(2);
+    for number in 0..case.records {
+        let topic = if is_one_id { "in/stuck".to_owned() } else { format!("stuck/{}", number % IDS) };
+        run.publish(&topic, HANGS);
+        run.count();
+        run.pass(200);
+    }
+    run.simulation.heal();
+    run.simulation.run_until(run.simulation.now() + Duration::from_secs(QUARANTINED_SECONDS));
+    let prompt = (0..SAMPLES).filter(|_| run.is_prompt()).count();
+    if prompt < SAMPLES / 3 {
+        return Err(format!("only {prompt} of {SAMPLES} harmless messages were answered within a second"));
+    }
+    run.finish(
+        |_| false,
+        |simulation| {
+            let letters = simulation.told.get("dead-letter").map_or(&[][..], Vec::as_slice);
+            match letters.iter().find(|text| !text.contains("stuck")) {
+                Some(text) => Err(format!("a harmless message is a dead letter: {text}")),
+                None if is_one_id && letters.is_empty() => Err("no hanging message is given up".to_owned()),
+                None => Ok(()),
+            }
+        },
+    )
+}
+
+struct Run {
+    simulation: Simulation,
+    random: fastrand::Rng,
+    /// The records published for each counter.
+    published: BTreeMap<String, i64>,
+    received: Vec<Publish>,
+}
+
+impl Run {
+    fn new(mut simulation: Simulation, case: &Case, recorder: Option<Recorder>) -> Result<Self, String> {
+        simulation.set_recorder(recorder);
+        if !simulation.run_until_subscribed() {
+            return Err("the ingress never subscribes".to_owned());
+        }
+        let random = fastrand::Rng::with_seed(case.seed ^ 0x51c);
+        Ok(Self { simulation, random, published: BTreeMap::new(), received: Vec::new() })
+    }
+
+    fn publish(&mut self, topic: &str, text: &str) {
+        self.simulation.client(PUBLISHER).publish(topic, text.as_bytes(), Qos::ExactlyOnce, vec![]);
+    }
+
+    /// Publishes a record for a counter. Returns the topic and the count of its result.
+    fn count(&mut self) -> (String, i64) {
+        let id = self.random.u64(0..IDS).to_string();
+        self.publish(&format!("in/{id}"), "counts");
+        (format!("out/{id}"), *self.published.entry(id).and_modify(|count| *count += 1).or_insert(1))
+    }
+
+    fn pass(&mut self, time_ms_max: u64) {
+        let time = Duration::from_millis(self.random.u64(0..time_ms_max));
+        self.simulation.run_until(self.simulation.now() + time);
+    }
+
+    /// Whether a record that is published after a random while has its result within a second.
+    fn is_prompt(&mut self) -> bool {
+        self.pass(2_000);
+        let (topic, count) = self.count();
+        self.simulation.run_until(self.simulation.now() + Duration::from_secs(1));
+        self.received.extend(self.simulation.client(SUBSCRIBER).take_received());
+        self.received.iter().any(|it| it.topic == topic && it.payload == count.to_string())
+    }
+
+    /// Waits until every topic has carried 1, 2, 3 … up to its count. A withheld id's topic may end earlier.
+    fn finish(
+        mut self,
+        is_withheld: impl Fn(&str) -> bool,
+        check: impl Fn(&Simulation) -> Result<(), String>,
+    ) -> Result<Simulation, String> {
+        let mut expected = BTreeMap::new();
+        for (id, &count) in self.published.iter().filter(|(id, _)| !is_withheld(id)) {
+            expected.insert(format!("out/{id}"), count);
+            if !is_withheld(&mirror_of(id)) {
+                expected.insert(format!("mirror/{}", mirror_of(id)), mirrored(count));
+            }
+        }
+        self.simulation.heal();
+        settle(&mut self.simulation, 0, |simulation| {
+            self.received.extend(simulation.client(SUBSCRIBER).take_received());
+            check_sequences(&self.received, &expected).and_then(|()| check(simulation))
+        })?;
+        Ok(self.simulation)
+    }
+}
+
+fn clients() -> Vec<Client> {
+    let mut subscriber = Client::connect("subscriber");
+    subscriber.subscribe("out/#");
+    subscriber.subscribe("mirror/#");
+    vec![Client::connect("publisher"), subscriber]
+}
+
+const IDS: u64 = 8;
+const LOG_BYTES: u64 = 8 * 1024;
+/// After the first third of the records, one in this many is followed by damage.
+const WEAR_ONE_IN: u8 = 20;
+/// After this time every worker has put the hanging messages into quarantine.
+const QUARANTINED_SECONDS: u64 = 120;
+const SAMPLES: usize = 30;
