@@ -21,6 +21,7 @@
 //! Left to other modules: the probes, gossip, the transfer, and the handover of a leader that lacks only its
 //! brokers ([`reach`](super::reach)). docs/protocols/replica.md has the schedules.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 
 use embassy_time::{Duration, Instant};
@@ -133,8 +134,11 @@ impl Fitness {
         }
         let has_trouble = view.leader.is_some_and(|leader| !obstacles_of(view.table, leader).is_empty());
         self.probe(now, has_trouble || is_leader && !self.is_connected);
-        match fitter(view.own, view.table, &view.successors).first().filter(|_| is_leader) {
-            Some(to) => self.depart(now, *to, view, reach),
+        // A board that lacks only a few entries may still need a base, and so never catch up with this one.
+        let furthest = |board: &BoardId| Reverse(view.table.of(*board).map(|row| row.synced));
+        let fitter = fitter(view.own, view.table, &view.successors).into_iter().min_by_key(furthest);
+        match fitter.filter(|_| is_leader) {
+            Some(to) => self.depart(now, to, view, reach),
             None => self.departure = Departure::Stays,
         }
     }

@@ -386,6 +386,10 @@ impl Member {
                 self.emit(MemberOutput::Replicated(ReplicatedOutput::FoldWanted));
             }
             Some(RepairOutput::Fold) => self.pass(now, ReplicatedInput::FoldWanted),
+            Some(RepairOutput::CatchUp { from }) => {
+                let copy = RaftEvent::Copy { from, is_contradicted: false };
+                self.emit(MemberOutput::Replicated(ReplicatedOutput::Raft(copy)));
+            }
             Some(RepairOutput::Copy { from, is_again }) => {
                 let damage = obstacles_of(&self.table, own).iter().find(|obstacle| obstacle.kind == DAMAGED);
                 let damage = damage.map(|damage| damage.text.clone()).unwrap_or_default();
@@ -431,10 +435,15 @@ impl Member {
             }
             ReplicatedOutput::Raft(RaftEvent::Follows { .. }) => {
                 self.clear_suspects_soon(now);
+                self.repair.handle_behind(None);
                 MemberOutput::Replicated(output)
             }
             ReplicatedOutput::Raft(RaftEvent::Copy { from, is_contradicted: true }) => {
                 MemberOutput::Notice(Notice::Contradicted { by: from })
+            }
+            ReplicatedOutput::Raft(RaftEvent::Copy { from, .. }) => {
+                self.repair.handle_behind(Some(from));
+                MemberOutput::Replicated(output)
             }
             ReplicatedOutput::Leads { up_to, handoff } => {
                 self.clear_suspects_soon(now);

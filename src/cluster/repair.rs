@@ -8,6 +8,7 @@
 //! - The source is connected, and knows of no damage. If that changes, the copy begins anew from another.
 //! - The source has folded at least as far as this board, whose log reaches back no further. Sound boards
 //!   fold to make that true, because an idle cluster would never do so.
+//! - A sound board that is too far behind a damaged leader copies the base of a sound board too.
 //! - Repairs never cease, but the pause between them doubles: a failing disk must not keep the others busy.
 //!
 //! Left to other modules: finding damage, gossip, and the copy itself.
@@ -26,6 +27,8 @@ pub struct Repair {
     history: Repairs,
     /// The board whose base this one is copying.
     from: Option<BoardId>,
+    /// The board whose base this one is copying because it is too far behind.
+    catches_up_from: Option<BoardId>,
 }
 
 /// The repairs that this board has had.
@@ -50,18 +53,32 @@ pub struct RepairView<'a> {
 pub enum RepairOutput {
     /// Copy the base of this board. `is_again`: this board's disk has needed a repair before.
     Copy { from: BoardId, is_again: bool },
+    /// Copy the base of this board instead of the damaged one that Raft has asked for.
+    CatchUp { from: BoardId },
     /// Fold all committed entries, so that a damaged board can use this board's base.
     Fold,
 }
 
 impl Repair {
     pub fn new(history: Repairs) -> Self {
-        Self { history, from: None }
+        Self { history, from: None, catches_up_from: None }
+    }
+
+    /// Raft has asked for the base of this board; `None` after a change of the leader.
+    pub fn handle_behind(&mut self, leader: Option<BoardId>) {
+        self.catches_up_from = leader;
     }
 
     /// Advances the protocol. Call it after each round of gossip.
     pub fn handle_turn(&mut self, view: &RepairView<'_>) -> Option<RepairOutput> {
         if !view.is_damaged(view.own) {
+            if let Some(damaged) = self.catches_up_from.filter(|board| view.is_damaged(*board))
+                && let Some(from) =
+                    view.sources().into_iter().find(|it| view.folded(damaged) <= view.folded(*it))
+            {
+                self.catches_up_from = Some(from);
+                return Some(RepairOutput::CatchUp { from });
+            }
             let is_ahead = |board| view.is_damaged(board) && view.folded(view.own) < view.folded(board);
             return view.connected().any(is_ahead).then_some(RepairOutput::Fold);
         }
@@ -195,6 +212,15 @@ mod tests {
     fn a_sound_board_folds_until_a_damaged_one_can_use_its_base() {
         assert_eq!(first(2, [sound(4), sound(9), damaged(5)]), Some(RepairOutput::Fold));
         assert_eq!(first(2, [sound(5), sound(9), damaged(5)]), None);
+    }
+
+    #[test]
+    fn a_board_behind_a_damaged_leader_copies_a_sound_base_that_is_not_older() {
+        let mut repair = Repair::new(Repairs::default());
+        repair.handle_behind(Some(BoardId(2)));
+        let mut with = |third| turn(&mut repair, 2, [sound(1), damaged(5), sound(third)], WALL_MS);
+        let (fold, catch_up) = (RepairOutput::Fold, RepairOutput::CatchUp { from: BoardId(3) });
+        assert_eq!([with(4), with(5), with(5)], [Some(fold), Some(catch_up), Some(fold)]);
     }
 
     #[test]
