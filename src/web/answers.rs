@@ -238,7 +238,7 @@ fn group(group: &DeadLetterGroup, clock: Clock) -> Value {
 fn hint(kind: &str, reason: &str) -> Option<&'static str> {
     let reason = reason.to_lowercase();
     match kind {
-        "not-json" | "not-number" | "not-text" => Some(
+        "not-json" | "not-number" | "not-utf8" => Some(
             "The payload does not match the `format` in module.yaml. Change the format or the device, then send them again.",
         ),
         "topic" | "id" => {
