@@ -3,9 +3,11 @@
 //! | the attempt ended with | verdict |
 //! |---|---|
 //! | 200–299 and content type `application/octet-stream` | reply |
-//! | no connection, no complete response in time, a broken connection | down |
+//! | no connection, no complete response in time | down |
+//! | a broken connection; a program that was replaced | broken; hung |
+//! | an oversized response | too long |
 //! | one of the endpoint's `down_statuses` | down |
-//! | any other status (3xx too), another content type or none, an oversized or non-HTTP response | failed |
+//! | any other status (3xx too), another content type or none, a non-HTTP response | failed |
 //!
 //! *Down* is not the message's fault, so its address waits indefinitely. *Failed* counts against the message.
 //! As in StateFun, the whole content type must match, without a parameter such as `; charset=…` and even if
