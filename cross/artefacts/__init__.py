@@ -3,3 +3,8 @@
 Each architecture has one binary, which all channels share. An artefact depends only on that binary and the
 sources: the clock, the user, the umask and the builder's directories have no influence.
 """
+
+import sys
+
+if sys.version_info < (3, 9):
+    sys.exit("Building FogFun needs Python 3.9 or newer. Python 3.8 can install the wheel of a release")
