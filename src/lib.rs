@@ -75,6 +75,8 @@ pub mod cluster;
 #[doc(hidden)]
 pub mod compute;
 #[doc(hidden)]
+pub mod connector;
+#[doc(hidden)]
 pub mod engine;
 #[doc(hidden)]
 pub mod host;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use smol_str::SmolStr;
 
+pub use crate::connector::format::Format;
+pub use crate::connector::id::{IdPart, IdSource, MessageIdSource, Scope};
 use crate::value::TypeName;
 use crate::value::credentials::{Secret, TlsFiles};
 
@@ -188,55 +190,6 @@ pub enum Retained {
     Taken,
     /// Retained records are acknowledged and counted, but not routed.
     Ignored,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// Uninterpreted bytes. Requires a value type.
-    Raw,
-    /// UTF-8 text; a value of `io.statefun.types/string`.
-    Text,
-    /// Validated UTF-8 JSON.
-    Json,
-    /// A decimal number as text; a value of `io.statefun.types/double`, or of the numeric built-in type that
-    /// `valueType` names.
-    Number,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IdSource {
-    Capture(String),
-    /// Several captures, joined by literal text.
-    Captures(Vec<IdPart>),
-    /// A JSON pointer (RFC 6901) into the payload; a string, number or bool there is the id.
-    JsonPointer(String),
-    /// An MQTT 5 user property.
-    Property(String),
-    /// No id: routers choose the addresses. Valid only if `targets` is empty.
-    None,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IdPart {
-    Text(String),
-    Capture(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MessageIdSource {
-    /// A property or a JSON pointer.
-    pub source: IdSource,
-    pub scope: Scope,
-    /// How many message ids are remembered per scope.
-    pub remembered: u16,
-}
-
-/// The scope within which a message id is unique.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
-    Topic,
-    Capture(String),
-    Ingress,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -135,7 +135,7 @@ impl Inbound {
         }
         let mut window = Window::recover(Direction::In, progress, stored);
         window.journal.deletable = deletable;
-        window.forgotten = forgotten;
+        window.delete(forgotten);
         Self {
             window,
             by_packet,
@@ -459,17 +459,11 @@ impl Inbound {
         if let Some((number, page)) = self.finished.cut(&mut self.window.journal.deletable, delete) {
             frame.put(&Key::Accepted { id, incarnation, number }, |out| encode(&page, out));
         }
-        for (incarnation, number) in self.window.forgotten.drain(..) {
-            frame.delete(&Key::Accepted { id, incarnation, number });
-        }
-        for number in self.window.cut(epoch) {
-            let Some(entry) = self.window.entry(number).filter(|entry| entry.state != State::Done) else {
-                continue;
-            };
+        self.window.cut(epoch, (id, incarnation), frame, |entry| {
             let Accepted { packet_id, hash, .. } = entry.of;
             let value = AcceptedValue { packet_id, hash, earlier: Vec::new() };
-            frame.put(&Key::Accepted { id, incarnation, number }, |out| encode(&value, out));
-        }
+            (entry.state != State::Done).then_some(move |out: &mut Vec<u8>| encode(&value, out))
+        });
     }
 
     pub(super) fn on_committed(&mut self, now: Instant, epoch: Epoch, wire: &mut Wire) {
@@ -513,7 +507,7 @@ impl Inbound {
     pub(super) fn start_over(&mut self, incarnation: u64) {
         self.window.start_over(incarnation);
         let pages = self.finished.start_over();
-        self.window.forgotten.extend(pages.map(|number| (incarnation, number)));
+        self.window.delete(pages.map(|number| (incarnation, number)));
         self.by_packet.clear();
         self.once.clear();
         self.once_order.clear();
@@ -531,7 +525,7 @@ impl Inbound {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.window.memory_bytes()
-            + self.window.len() * MAP_ENTRY_BYTES
+            + self.window.count() * MAP_ENTRY_BYTES
             + self.once.len() * (size_of::<Once>() + MAP_ENTRY_BYTES)
             + self.finished.memory_bytes()
     }

@@ -7,8 +7,8 @@ use embassy_time::Instant;
 use smol_str::SmolStr;
 
 use super::config::Qos;
-pub use super::message_id::MessageId;
 pub use super::place::Place;
+pub use crate::connector::MessageId;
 use crate::state::epoch::Epoch;
 use crate::value::credentials::Secret;
 use crate::value::payload::Payload;

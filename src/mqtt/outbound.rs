@@ -23,12 +23,12 @@ use super::config::Qos;
 use super::inbound::PACKET_ID_NOT_FOUND;
 use super::io::{OutboxRecord, SessionOutput};
 use super::progress::Mark;
-use super::queue::shrink;
 use super::reason::broker_says;
 use super::subscriptions::REQUEST_PACKET_ID;
 use super::values::{RecoveredSession, encode_outbox};
 use super::window::{RELEASED_BEFORE_START, State, Window};
 use super::wire::Wire;
+use crate::connector::queue::shrink;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::{Direction, Key};
@@ -113,7 +113,7 @@ impl Outbound {
         }
         let mut window = Window::recover(Direction::Out, progress, stored);
         window.journal.deletable = deletable;
-        window.forgotten = forgotten;
+        window.delete(forgotten);
         let mut outbound = Self {
             cursor: window.first(),
             window,
@@ -405,14 +405,9 @@ impl Outbound {
         for number in self.window.journal.deletable.drain(..).chain(refused) {
             frame.delete(&Key::Outbox { id, incarnation, number });
         }
-        for (incarnation, number) in self.window.forgotten.drain(..) {
-            frame.delete(&Key::Outbox { id, incarnation, number });
-        }
-        for number in self.window.cut(epoch) {
-            if let Some(record) = self.window.entry(number).and_then(|entry| entry.of.record.as_ref()) {
-                frame.put(&Key::Outbox { id, incarnation, number }, |out| encode_outbox(record, out));
-            }
-        }
+        self.window.cut(epoch, (id, incarnation), frame, |entry| {
+            entry.of.record.as_ref().map(|record| |out: &mut Vec<u8>| encode_outbox(record, out))
+        });
     }
 
     pub(super) fn on_committed(&mut self, now: Instant, epoch: Epoch, wire: &mut Wire) {
@@ -450,7 +445,7 @@ impl Outbound {
     /// Returns their count.
     pub(super) fn start_over(&mut self, incarnation: u64) -> usize {
         let refused = self.refused.drain(..).filter(|(_, cut)| cut.is_none());
-        self.window.forgotten.extend(refused.map(|(number, _)| (incarnation, number)));
+        self.window.delete(refused.map(|(number, _)| (incarnation, number)));
         let again = self.window.start_over(incarnation).into_iter().filter_map(|entry| entry.of.record);
         self.cursor = 0;
         self.doubted.clear();
@@ -465,7 +460,7 @@ impl Outbound {
     }
 
     pub(super) fn entries(&self) -> usize {
-        self.window.len() + self.instant.len()
+        self.window.count() + self.instant.len()
     }
 
     pub(super) fn in_flight(&self) -> u64 {

@@ -32,7 +32,6 @@ pub use super::io::{
     SessionOutput,
 };
 use super::outbound::{Outbound, Peer};
-use super::queue::shrink;
 use super::reason::broker_says;
 use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
 use super::subscriptions::Subscriptions;
@@ -41,6 +40,7 @@ pub use super::values::{Abandoned, RecoveredSession, outdated};
 use super::wire::Wire;
 use crate::admin::SessionStatus;
 use crate::backoff::Decorrelated;
+use crate::connector::queue::shrink;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::{Direction, Key};

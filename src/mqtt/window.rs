@@ -1,54 +1,37 @@
 //! The numbered handshakes of one direction of a session, and the commits and syncs that they wait for.
 //!
 //! ```text
-//! number      first ……………… committed ……………… cut ……………… next
-//!             in flight       in a frame       in the working epoch
-//!
 //! handshake   Open ──▶ Released ──▶ Done
 //!               └────▶ Refused ──────┘ (out only)
 //! ```
-//! A record that needs no stored entry is *passed*: only its commit is tracked.
+//! A window is a [`Ledger`] of handshakes, and dereferences to it.
 //!
 //! [`Inbound`](super::inbound) and [`Outbound`](super::outbound) interpret the packets. These invariants hold
 //! for both:
-//! - Numbers have no gaps and are never reused within an incarnation.
 //! - The broker learns of a release only after the session entry that records it is durable.
 //! - Finished entries leave from the front. A stored entry is deleted only after the session entry that marks
 //!   it as done.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
+use std::ops::{Deref, DerefMut};
 
 use embassy_time::{Duration, Instant};
 
 use super::progress::{Mark, Progress};
-use super::queue::{grow, shrink};
 use super::wire::Wire;
-use crate::state::epoch::Epoch;
+use crate::connector::ledger::Ledger;
 use crate::state::key::{Direction, Key};
 
 /// The unfinished handshakes of one direction and incarnation.
 #[derive(Debug)]
 pub(super) struct Window<T> {
     pub(super) journal: Journal,
-    /// Index `i` holds entry number `first + i`.
-    entries: VecDeque<Entry<T>>,
-    first: u64,
-    /// Entries below this number have been written to frames.
-    cut: u64,
-    /// Entries below this number are durable.
-    committed: u64,
-    /// The number of passed records. `passed_cut` is its value at the last cut.
-    passed: u64,
-    passed_cut: u64,
-    cuts: VecDeque<Cut>,
+    ledger: Ledger<Entry<T>>,
     /// Answers that wait for a sync, as (session entry, handshake) numbers. The first is [`UNRECORDED`] until
     /// the session entry is emitted.
     owed: VecDeque<(u64, u64)>,
     /// Entries released in this batch, whose session entry has not been emitted yet.
     releasing: Vec<u64>,
-    /// Entries of older incarnations that the next frame deletes.
-    pub(super) forgotten: Vec<(u64, u64)>,
 }
 
 /// One handshake: its state, and the data that its direction keeps for it.
@@ -68,39 +51,14 @@ pub(super) enum State {
     Done,
 }
 
-#[derive(Debug)]
-struct Cut {
-    epoch: Epoch,
-    entries: u64,
-    passed: u64,
-}
-
-/// What a commit has made durable.
-#[derive(Debug)]
-pub(super) struct Committed {
-    pub(super) entries: Range<u64>,
-    /// The total number of passed records up to this commit.
-    pub(super) passed: u64,
-}
-
 impl<T: Default> Window<T> {
     /// Recovers a window. `stored` has all stored entries that `progress` does not mark as done.
     pub(super) fn recover(direction: Direction, progress: Progress, mut stored: BTreeMap<u64, T>) -> Self {
         let end = stored.last_key_value().map_or(0, |(number, _)| number + 1).max(progress.end());
-        let mut window = Self {
-            entries: VecDeque::new(),
-            first: progress.first(),
-            cut: end,
-            committed: end,
-            passed: 0,
-            passed_cut: 0,
-            cuts: VecDeque::new(),
-            owed: VecDeque::new(),
-            releasing: Vec::new(),
-            forgotten: Vec::new(),
-            journal: Journal::new(direction, progress),
-        };
-        for number in window.first..end {
+        let ledger = Ledger::new(direction, progress.first());
+        let journal = Journal::new(direction, progress);
+        let mut window = Self { journal, ledger, owed: VecDeque::new(), releasing: Vec::new() };
+        for number in window.first()..end {
             let state = match (stored.contains_key(&number), window.journal.progress.mark(number)) {
                 (true, Mark::Released) => State::Released { record: RELEASED_BEFORE_START },
                 (true, Mark::Open) => State::Open,
@@ -111,8 +69,7 @@ impl<T: Default> Window<T> {
                 window.journal.progress.advance(number, Mark::Done);
             }
             let of = stored.remove(&number).unwrap_or_default();
-            grow(&mut window.entries);
-            window.entries.push_back(Entry { state, of });
+            window.ledger.push_recovered(Entry { state, of });
             window.close_up();
         }
         window
@@ -120,15 +77,7 @@ impl<T: Default> Window<T> {
 
     /// Adds a record to the working epoch, and returns its number.
     pub(super) fn push(&mut self, of: T) -> u64 {
-        grow(&mut self.entries);
-        self.entries.push_back(Entry { state: State::Open, of });
-        self.next() - 1
-    }
-
-    /// Adds a record without an entry to the working epoch. Returns the number of earlier such records.
-    pub(super) fn pass(&mut self) -> u64 {
-        self.passed += 1;
-        self.passed - 1
+        self.ledger.push(Entry { state: State::Open, of })
     }
 
     /// Marks `number` as released. The answer to the broker waits for the sync, which is due by `sync_by`.
@@ -190,102 +139,32 @@ impl<T: Default> Window<T> {
     }
 
     fn close_up(&mut self) {
-        while self.entries.pop_front_if(|entry| entry.state == State::Done).is_some() {
-            self.first += 1;
-        }
-        shrink(&mut self.entries);
-        self.cut = self.cut.max(self.first);
-    }
-
-    /// Returns whether the working epoch has records of this direction.
-    pub(super) fn is_dirty(&self) -> bool {
-        self.cut < self.next() || self.passed_cut < self.passed
-    }
-
-    /// Returns whether any record waits for a cut or a commit.
-    pub(super) fn is_committing(&self) -> bool {
-        self.is_dirty() || !self.cuts.is_empty()
-    }
-
-    /// Ends the working epoch, and returns the entries that it added.
-    pub(super) fn cut(&mut self, epoch: Epoch) -> Range<u64> {
-        let new = self.cut..self.next();
-        (self.cut, self.passed_cut) = (new.end, self.passed);
-        self.cuts.push_back(Cut { epoch, entries: self.cut, passed: self.passed });
-        new
-    }
-
-    /// Removes the oldest pending cut up to the committed `epoch`, and returns what it made durable.
-    pub(super) fn pop_committed(&mut self, epoch: Epoch) -> Option<Committed> {
-        let cut = self.cuts.pop_front_if(|cut| cut.epoch <= epoch)?;
-        let from = self.committed.max(self.first);
-        self.committed = self.committed.max(cut.entries);
-        Some(Committed { entries: from..cut.entries, passed: cut.passed })
+        self.ledger.remove_while(|entry| entry.state == State::Done);
     }
 
     /// Restarts the numbering after the broker has lost the session, and schedules the stored entries for
     /// deletion. Returns the entries of the old window, in order.
     pub(super) fn start_over(&mut self, incarnation: u64) -> VecDeque<Entry<T>> {
-        let entries = std::mem::take(&mut self.entries);
         let is_stored = |entry: &Entry<T>| matches!(entry.state, State::Open | State::Released { .. });
-        let stored = (self.first..self.cut).zip(&entries).filter(|(_, entry)| is_stored(entry));
-        let numbers = stored.map(|(number, _)| number).chain(self.journal.start_over());
-        self.forgotten.extend(numbers.map(|number| (incarnation, number)));
-        (self.first, self.cut, self.committed) = (0, 0, 0);
-        for cut in &mut self.cuts {
-            cut.entries = 0;
-        }
+        let entries = self.ledger.start_over(incarnation, is_stored);
+        self.ledger.delete(self.journal.start_over().into_iter().map(|number| (incarnation, number)));
         self.owed.clear();
         self.releasing.clear();
         entries
     }
+}
 
-    /// The number of the first unfinished entry.
-    pub(super) fn first(&self) -> u64 {
-        self.first
+impl<T> Deref for Window<T> {
+    type Target = Ledger<Entry<T>>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.ledger
     }
+}
 
-    /// The number of the next record.
-    pub(super) fn next(&self) -> u64 {
-        self.first + self.entries.len() as u64
-    }
-
-    /// Entries below this number are durable.
-    pub(super) fn committed(&self) -> u64 {
-        self.committed
-    }
-
-    /// Returns whether the entry's epoch has been cut.
-    pub(super) fn is_cut(&self, number: u64) -> bool {
-        number < self.cut
-    }
-
-    pub(super) fn passed(&self) -> u64 {
-        self.passed
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.entries.len()
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.entries.len() * size_of::<Entry<T>>()
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Entry<T>)> {
-        (self.first..).zip(&self.entries)
-    }
-
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Entry<T>> {
-        self.entries.iter_mut()
-    }
-
-    pub(super) fn entry(&self, number: u64) -> Option<&Entry<T>> {
-        self.entries.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
-    }
-
-    pub(super) fn entry_mut(&mut self, number: u64) -> Option<&mut Entry<T>> {
-        self.entries.get_mut(usize::try_from(number.checked_sub(self.first)?).ok()?)
+impl<T> DerefMut for Window<T> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.ledger
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 
+use crate::connector::id::RepeatKey;
 use crate::function::FunctionError;
 use crate::function::panic_text;
 use crate::function::router::Downstream;
@@ -98,9 +99,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Ok(());
         }
         let ingress = &self.sessions[at].config.name;
-        let Decoded { record, message_id } =
+        let Decoded { record, repeat_key } =
             record_of(subscription, ingress, publish).map_err(|error| Reason::new(error.kind(), error))?;
-        if let (Some((scope, id)), Some(source)) = (message_id, &subscription.message_id) {
+        if let Some(RepeatKey { scope, id, remembered }) = repeat_key {
             let seen = Key::Seen { id: ingress.as_str(), scope: &scope }.to_vec();
             let group = self.sessions[at].group;
             let is_behind_others = via == Via::Broker && 0 < self.sessions[at].backlog.records;
@@ -108,7 +109,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.hold_record(at, publish);
                 return Ok(());
             }
-            let was_seen = self.was_seen(now, &seen, &id, usize::from(source.remembered));
+            let was_seen = self.was_seen(now, &seen, &id, usize::from(remembered));
             if was_seen.is_err() && !self.is_sound(group) {
                 self.hold_record(at, publish);
                 return Ok(());

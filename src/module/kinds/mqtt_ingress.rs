@@ -3,6 +3,7 @@
 use smol_str::SmolStr;
 
 use super::{id_template, mqtt};
+use crate::connector::format::{JSON_TYPENAME, RECORD_TYPENAME};
 use crate::limits::{INGRESS_TOPICS_MAX, MESSAGE_IDS_REMEMBERED_MAX};
 use crate::module::declared::Declared;
 use crate::module::error::{Place, Report};
@@ -13,7 +14,6 @@ use crate::mqtt::config::{
     Format, IdSource, MessageIdSource, Protocol, Retained, Role, Scope, SessionConfig, Subscription,
     TopicPattern,
 };
-use crate::mqtt::format::{JSON_TYPENAME, RECORD_TYPENAME};
 use crate::value::{TypeName, Value as _};
 
 pub(super) fn read(spec: &Node, report: &mut Report) -> Option<Declared<SessionConfig>> {

@@ -13,12 +13,9 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-use crate::mqtt::config::Format;
+use crate::connector::format::{Format, RECORD_TYPENAME};
 use crate::mqtt::session::ReceivedPublish;
 use crate::value::TypedValue;
-
-/// The `valueType` that gives functions a record's topic and properties along with its payload.
-pub const RECORD_TYPENAME: &str = "fogfun.types/record";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -1,11 +1,8 @@
 //! Converts a value sent to an egress into a PUBLISH: topic, payload, QoS, retain flag and properties.
 
-use std::fmt::Write as _;
+use smol_str::SmolStr;
 
-use itoa::Buffer;
-use serde::de::IgnoredAny;
-use smol_str::{SmolStr, SmolStrBuilder};
-
+use crate::connector::format::UnfitValue;
 use crate::limits::{TOPIC_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::mqtt::config::{EgressConfig, Format};
 use crate::mqtt::io::{CORRELATION_DATA, RESPONSE_TOPIC};
@@ -14,7 +11,7 @@ use crate::mqtt::session::{MessageId, OutboxRecord};
 use crate::mqtt::topic::{TopicError, check_topic_name, refused_character};
 use crate::value::payload::Payload;
 use crate::value::protobuf::{Reader, WireError};
-use crate::value::{Address, Builtin, TypedValue};
+use crate::value::{Address, TypedValue};
 
 /// Encodes a value that a function sent to an egress. On an error the value becomes a dead letter.
 ///
@@ -53,7 +50,7 @@ pub fn outbox_of(
                 ..outbox(config, named(&record.topic)?, record.payload.into())
             }
         }
-        _ => outbox(config, templated(config, caller)?, payload_of(config.format, value)?),
+        _ => outbox(config, templated(config, caller)?, config.format.encode(value)?),
     };
     if TOPIC_BYTES_MAX < record.text_bytes_max() {
         return Err(EncodeError::PropertyTooLong { bytes: record.text_bytes_max() });
@@ -99,14 +96,8 @@ pub enum EncodeError {
     Encoded,
     #[error("not an MQTT record: {0}")]
     MqttRecord(#[from] MqttRecordError),
-    #[error("the bytes are not a valid {typename}")]
-    NotOfItsType { typename: String },
-    #[error("the value of type {typename} is not UTF-8 text")]
-    NotUtf8 { typename: String },
-    #[error("the value of type {typename} is not JSON: {cause}")]
-    NotJson { typename: String, cause: String },
-    #[error("a value of type {typename} is not a finite number")]
-    NotNumber { typename: String },
+    #[error(transparent)]
+    Value(#[from] UnfitValue),
     #[error("the property `{name}` has U+{code:04X}, a character that brokers refuse")]
     Character { name: String, code: u32 },
     #[error("the name or value of a property has {bytes} bytes; MQTT allows {TOPIC_BYTES_MAX}")]
@@ -165,52 +156,6 @@ fn named(topic: &str) -> Result<SmolStr, EncodeError> {
 fn templated(config: &EgressConfig, caller: Option<&Address>) -> Result<SmolStr, EncodeError> {
     let template = config.topic.as_ref().ok_or(EncodeError::NoTopic)?;
     Ok(template.fill(caller)?)
-}
-
-fn payload_of(format: Format, value: &TypedValue) -> Result<Payload, EncodeError> {
-    let Some(payload) = &value.value else {
-        return Ok(Payload::EMPTY);
-    };
-    if format == Format::Raw {
-        return Ok(payload.clone());
-    }
-    let typename = || value.typename.to_string();
-    match Builtin::decode(&value.typename, payload) {
-        Some(Err(_)) => Err(EncodeError::NotOfItsType { typename: typename() }),
-        Some(Ok(builtin)) => {
-            text_of(format, builtin).ok_or_else(|| EncodeError::NotNumber { typename: typename() })
-        }
-        None => match format {
-            Format::Number => Err(EncodeError::NotNumber { typename: typename() }),
-            Format::Text if std::str::from_utf8(payload).is_err() => {
-                Err(EncodeError::NotUtf8 { typename: typename() })
-            }
-            Format::Json => match serde_json::from_slice::<IgnoredAny>(payload) {
-                Ok(_) => Ok(payload.clone()),
-                Err(error) => Err(EncodeError::NotJson { typename: typename(), cause: error.to_string() }),
-            },
-            Format::Text | Format::Raw => Ok(payload.clone()),
-        },
-    }
-}
-
-/// Formats a built-in value. Returns `None` if the format cannot represent it, such as infinity in JSON or a
-/// bool as a number.
-fn text_of(format: Format, value: Builtin<'_>) -> Option<Payload> {
-    let numeric = !matches!(value, Builtin::Bool(_) | Builtin::Text(_));
-    match (format, value) {
-        (Format::Number, _) if !numeric || !value.is_finite() => None,
-        (Format::Json, _) if !value.is_finite() => None,
-        (Format::Json, Builtin::Text(text)) => serde_json::to_vec(text).ok().map(Payload::from),
-        (_, Builtin::Text(text)) => Some(Payload::copy_from(text.as_bytes())),
-        (_, Builtin::Int(number)) => Some(Payload::copy_from(Buffer::new().format(number).as_bytes())),
-        (_, Builtin::Long(number)) => Some(Payload::copy_from(Buffer::new().format(number).as_bytes())),
-        _ => {
-            let mut text = SmolStrBuilder::new();
-            write!(text, "{value}").ok()?;
-            Some(Payload::copy_from(text.as_str().as_bytes()))
-        }
-    }
 }
 
 /// The type name of StateFun's record for Kafka egresses.

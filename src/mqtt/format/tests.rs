@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
+use crate::connector::format::*;
 use crate::limits::{ID_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::mqtt::config::*;
 use crate::mqtt::record::MqttRecord;
@@ -171,7 +172,8 @@ fn a_message_id_is_unique_within_its_scope() {
             message_id: Some(MessageIdSource { source, scope, remembered: 1 }),
             ..subscription(Format::Raw, Some("a/b"))
         };
-        decoded(&subscription, b"{}").map(|decoded| decoded.message_id.unwrap())
+        decoded(&subscription, b"{}")
+            .map(|decoded| decoded.repeat_key.map(|key| (key.scope, key.id)).unwrap())
     };
     let property = || IdSource::Property("n".into());
     assert_eq!(message_id(Scope::Ingress, property()), Ok((b"".to_vec(), b"5".to_vec())));
@@ -444,9 +446,9 @@ fn an_id_may_have_several_captures() {
 
 #[test]
 fn json_with_a_number_that_a_sensor_does_not_have_is_read() {
-    let value = value(Format::Json, Some(super::JSON_TYPENAME), b"{\"t\": nan, \"h\": 4}").unwrap();
+    let value = value(Format::Json, Some(JSON_TYPENAME), b"{\"t\": nan, \"h\": 4}").unwrap();
     assert_eq!(value.bytes(), b"{\"t\": null, \"h\": 4}");
-    assert!(self::value(Format::Json, Some(super::JSON_TYPENAME), b"{\"t\": nan").is_err());
+    assert!(self::value(Format::Json, Some(JSON_TYPENAME), b"{\"t\": nan").is_err());
 }
 
 #[test]

@@ -1,0 +1,227 @@
+//! Conversions between a payload and a typed value.
+//!
+//! | format | payload in → value | value → payload out |
+//! |---|---|---|
+//! | `raw` | the bytes | the bytes |
+//! | `text` | UTF-8 → `string`, or the bytes under a custom type | a built-in as text; else UTF-8 bytes |
+//! | `number` | a decimal number → `double`, `int`, `long` or `float` | a numeric built-in as text |
+//! | `json` | the bytes, which must be JSON | a built-in as JSON; else JSON bytes |
+//!
+//! - A byte order mark before JSON is removed, and `nan` in a device's JSON is replaced by `null`.
+//! - An absent value leaves as an empty payload in every format.
+//! - A conversion never guesses.
+
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use itoa::Buffer;
+use serde::de::IgnoredAny;
+use smol_str::{SmolStr, SmolStrBuilder};
+
+use crate::limits::VALUE_BYTES_MAX;
+use crate::value::payload::Payload;
+use crate::value::text::without_bom;
+use crate::value::{Builtin, TypedValue, Value};
+
+mod mended;
+
+/// The default type name of a JSON value.
+pub const JSON_TYPENAME: &str = "fogfun.types/json";
+/// The `valueType` that gives functions a record's topic and properties along with its payload.
+pub const RECORD_TYPENAME: &str = "fogfun.types/record";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Uninterpreted bytes. Requires a value type.
+    Raw,
+    /// UTF-8 text; a value of `io.statefun.types/string`.
+    Text,
+    /// Validated UTF-8 JSON.
+    Json,
+    /// A decimal number as text; a value of `io.statefun.types/double`, or of the numeric built-in type that
+    /// `valueType` names.
+    Number,
+}
+
+impl Format {
+    /// Checks the size of a payload that has arrived, and its syntax if it is JSON. Returns a corrected
+    /// payload if it needs one.
+    #[inline]
+    pub fn check(self, payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
+        let (bytes, bytes_max) = (payload.len(), VALUE_BYTES_MAX);
+        if bytes_max < bytes {
+            return Err(DecodeError::TooLong { what: "the payload", bytes, bytes_max });
+        }
+        if self == Self::Json { check_json(payload, value_type) } else { Ok(None) }
+    }
+
+    /// Makes the value of a payload that has passed [`check`](Self::check).
+    #[inline]
+    pub fn decode(self, payload: &Bytes, value_type: Option<SmolStr>) -> Result<TypedValue, DecodeError> {
+        let text = || std::str::from_utf8(payload).map_err(|_| DecodeError::NotUtf8);
+        match (self, value_type) {
+            (Self::Raw | Self::Json, name) => Ok(TypedValue::new(name.unwrap_or_default(), payload.clone())),
+            (Self::Text, Some(name)) if name != String::TYPENAME => {
+                text().map(|_| TypedValue::new(name, payload.clone()))
+            }
+            (Self::Text, _) => Ok(text()?.into()),
+            (Self::Number, name) => number(text()?.trim_ascii(), name.as_deref().unwrap_or(f64::TYPENAME)),
+        }
+    }
+
+    /// Makes the payload for a value that leaves.
+    #[inline]
+    pub fn encode(self, value: &TypedValue) -> Result<Payload, UnfitValue> {
+        let Some(payload) = &value.value else {
+            return Ok(Payload::EMPTY);
+        };
+        if self == Self::Raw {
+            return Ok(payload.clone());
+        }
+        let typename = || value.typename.to_string();
+        match Builtin::decode(&value.typename, payload) {
+            Some(Err(_)) => Err(UnfitValue::NotOfItsType { typename: typename() }),
+            Some(Ok(builtin)) => {
+                text_of(self, builtin).ok_or_else(|| UnfitValue::NotNumber { typename: typename() })
+            }
+            None => match self {
+                Self::Number => Err(UnfitValue::NotNumber { typename: typename() }),
+                Self::Text if std::str::from_utf8(payload).is_err() => {
+                    Err(UnfitValue::NotUtf8 { typename: typename() })
+                }
+                Self::Json => match serde_json::from_slice::<IgnoredAny>(payload) {
+                    Ok(_) => Ok(payload.clone()),
+                    Err(error) => Err(UnfitValue::NotJson { typename: typename(), cause: error.to_string() }),
+                },
+                Self::Text | Self::Raw => Ok(payload.clone()),
+            },
+        }
+    }
+}
+
+fn check_json(payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
+    let read = |json: &[u8]| serde_json::from_slice::<IgnoredAny>(json).map_err(not_json);
+    let json = without_bom(payload);
+    let Err(error) = read(json) else {
+        return Ok((json.len() < payload.len()).then(|| Bytes::copy_from_slice(json)));
+    };
+    // A function that names its own type may not expect `null`, so it gets only what the device wrote.
+    if value_type.is_some_and(|name| ![JSON_TYPENAME, RECORD_TYPENAME].contains(&name)) {
+        return Err(error);
+    }
+    Ok(Some(mended::mended(json).filter(|mended| read(mended).is_ok()).ok_or(error)?.into()))
+}
+
+/// Parses a decimal number. Rejects `inf` and `nan`, which Rust would accept but which are not readings.
+fn number(text: &str, typename: &str) -> Result<TypedValue, DecodeError> {
+    let not_number = || DecodeError::NotNumber { text: beginning(text) };
+    if !text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte)) {
+        return Err(not_number());
+    }
+    let real: f64 = text.parse().map_err(|_| not_number())?;
+    let out_of = |typename| DecodeError::NumberRange { text: beginning(text), typename };
+    match typename {
+        i32::TYPENAME => text.parse::<i32>().map(Into::into).map_err(|_| out_of(i32::TYPENAME)),
+        i64::TYPENAME => text.parse::<i64>().map(Into::into).map_err(|_| out_of(i64::TYPENAME)),
+        f32::TYPENAME => match text.parse::<f32>() {
+            Ok(value) if value.is_finite() => Ok(value.into()),
+            _ => Err(out_of(f32::TYPENAME)),
+        },
+        _ if real.is_finite() => Ok(real.into()),
+        _ => Err(out_of(f64::TYPENAME)),
+    }
+}
+
+/// Formats a built-in value. Returns `None` if the format cannot represent it, such as infinity in JSON or a
+/// bool as a number.
+fn text_of(format: Format, value: Builtin<'_>) -> Option<Payload> {
+    let numeric = !matches!(value, Builtin::Bool(_) | Builtin::Text(_));
+    match (format, value) {
+        (Format::Number, _) if !numeric || !value.is_finite() => None,
+        (Format::Json, _) if !value.is_finite() => None,
+        (Format::Json, Builtin::Text(text)) => serde_json::to_vec(text).ok().map(Payload::from),
+        (_, Builtin::Text(text)) => Some(Payload::copy_from(text.as_bytes())),
+        (_, Builtin::Int(number)) => Some(Payload::copy_from(Buffer::new().format(number).as_bytes())),
+        (_, Builtin::Long(number)) => Some(Payload::copy_from(Buffer::new().format(number).as_bytes())),
+        _ => {
+            let mut text = SmolStrBuilder::new();
+            write!(text, "{value}").ok()?;
+            Some(Payload::copy_from(text.as_str().as_bytes()))
+        }
+    }
+}
+
+/// A record does not match its ingress's settings. The error is the sender's; no state has changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DecodeError {
+    #[error("the topic `{topic}` does not match `{pattern}`")]
+    Topic { topic: String, pattern: String },
+    #[error("{what} has {bytes} bytes; the limit is {bytes_max}")]
+    TooLong { what: &'static str, bytes: usize, bytes_max: usize },
+    #[error("the payload is not UTF-8")]
+    NotUtf8,
+    #[error("the payload is not JSON: {cause}")]
+    NotJson { cause: String },
+    #[error("the JSON is nested too deeply: a `jsonPointer` can read payloads of at most 127 levels")]
+    JsonTooDeep,
+    #[error("`{text}` is not a decimal number")]
+    NotNumber { text: String },
+    #[error("`{text}` does not fit {typename}")]
+    NumberRange { text: String, typename: &'static str },
+    #[error("there is nothing at the JSON pointer `{pointer}`")]
+    PointerMissing { pointer: String },
+    #[error("the value at the JSON pointer `{pointer}` is not a string, bool or 64-bit integer")]
+    PointerNotId { pointer: String },
+    #[error("there is no user property `{name}`")]
+    PropertyMissing { name: String },
+    /// The pattern lacks the capture. Loading module.yaml rejects this, so only a hand-built configuration
+    /// can cause it.
+    #[error("the topic has no capture `{name}`")]
+    CaptureMissing { name: String },
+}
+
+impl DecodeError {
+    /// A short name for the kind of error.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Topic { .. } => "topic",
+            Self::TooLong { .. } => "too-long",
+            Self::NotUtf8 => "not-utf8",
+            Self::NotJson { .. } | Self::JsonTooDeep => "not-json",
+            Self::NotNumber { .. } | Self::NumberRange { .. } => "not-number",
+            Self::PointerMissing { .. }
+            | Self::PointerNotId { .. }
+            | Self::PropertyMissing { .. }
+            | Self::CaptureMissing { .. } => "id",
+        }
+    }
+}
+
+/// A format cannot represent a value. The error is the sending function's; no state has changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum UnfitValue {
+    #[error("the bytes are not a valid {typename}")]
+    NotOfItsType { typename: String },
+    #[error("the value of type {typename} is not UTF-8 text")]
+    NotUtf8 { typename: String },
+    #[error("the value of type {typename} is not JSON: {cause}")]
+    NotJson { typename: String, cause: String },
+    #[error("a value of type {typename} is not a finite number")]
+    NotNumber { typename: String },
+}
+
+pub(super) fn not_json(error: serde_json::Error) -> DecodeError {
+    // serde_json distinguishes this case only by its text.
+    match error.to_string() {
+        cause if cause.starts_with("recursion limit") => DecodeError::JsonTooDeep,
+        cause => DecodeError::NotJson { cause },
+    }
+}
+
+/// Truncates `text` for an error message.
+fn beginning(text: &str) -> String {
+    text.chars().take(BEGINNING_CHARACTERS).collect()
+}
+
+const BEGINNING_CHARACTERS: usize = 40;

@@ -1,0 +1,138 @@
+//! Finds the ids in a record: that of its target, and the message id by which a repeat is recognised.
+//!
+//! A JSON number is an id only if it is a 64-bit integer: two other numbers could yield the same text.
+
+use smol_str::{SmolStr, ToSmolStr};
+
+use super::format::{DecodeError, not_json};
+use crate::limits::{ID_BYTES_MAX, MESSAGE_ID_BYTES_MAX, SCOPE_BYTES_MAX};
+use crate::value::text::without_bom;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IdSource {
+    Capture(String),
+    /// Several captures, joined by literal text.
+    Captures(Vec<IdPart>),
+    /// A JSON pointer (RFC 6901) into the payload; a string, number or bool there is the id.
+    JsonPointer(String),
+    /// A property of the record, such as an MQTT 5 user property.
+    Property(String),
+    /// No id: routers choose the addresses. Valid only if `targets` is empty.
+    None,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IdPart {
+    Text(String),
+    Capture(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageIdSource {
+    /// A property or a JSON pointer.
+    pub source: IdSource,
+    pub scope: Scope,
+    /// How many message ids are remembered per scope.
+    pub remembered: u16,
+}
+
+/// The scope within which a message id is unique.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    Topic,
+    Capture(String),
+    Ingress,
+}
+
+/// The id by which a repeat of a record is recognised.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RepeatKey {
+    /// The id is unique within this scope.
+    pub scope: Vec<u8>,
+    pub id: Vec<u8>,
+    /// How many ids the scope remembers.
+    pub remembered: u16,
+}
+
+/// The parts of a record that may hold an id.
+pub trait Fields {
+    fn topic(&self) -> &str;
+    fn capture(&self, name: &str) -> Result<&str, DecodeError>;
+    fn property(&self, name: &str) -> Option<&str>;
+    fn payload(&self) -> &[u8];
+}
+
+/// Reads ids from one record. The payload is parsed once, and only if a JSON pointer needs it.
+pub struct IdReader<'a, F> {
+    record: &'a F,
+    json: Option<serde_json::Value>,
+}
+
+impl<'a, F: Fields> IdReader<'a, F> {
+    pub fn new(record: &'a F) -> Self {
+        Self { record, json: None }
+    }
+
+    pub fn id(&mut self, source: &IdSource) -> Result<Option<SmolStr>, DecodeError> {
+        match source {
+            IdSource::None => Ok(None),
+            source => bounded("the id", self.find(source)?, ID_BYTES_MAX).map(Some),
+        }
+    }
+
+    pub fn repeat_key(&mut self, source: &MessageIdSource) -> Result<RepeatKey, DecodeError> {
+        let scope = match &source.scope {
+            Scope::Ingress => "",
+            Scope::Topic => self.record.topic(),
+            Scope::Capture(name) => self.record.capture(name)?,
+        };
+        let scope = bounded("the scope of the message id", scope, SCOPE_BYTES_MAX)?.into();
+        let id = bounded("the message id", self.find(&source.source)?, MESSAGE_ID_BYTES_MAX)?;
+        Ok(RepeatKey { scope, id: id.as_bytes().to_vec(), remembered: source.remembered })
+    }
+
+    fn find(&mut self, source: &IdSource) -> Result<SmolStr, DecodeError> {
+        match source {
+            IdSource::Capture(name) => self.record.capture(name).map(SmolStr::from),
+            IdSource::Captures(parts) => {
+                let mut id = String::new();
+                for part in parts {
+                    id.push_str(match part {
+                        IdPart::Text(text) => text,
+                        IdPart::Capture(name) => self.record.capture(name)?,
+                    });
+                }
+                Ok(id.into())
+            }
+            IdSource::JsonPointer(pointer) => self.pointed(pointer),
+            IdSource::Property(name) => {
+                let missing = || DecodeError::PropertyMissing { name: name.clone() };
+                self.record.property(name).map(SmolStr::from).ok_or_else(missing)
+            }
+            IdSource::None => Ok(SmolStr::default()),
+        }
+    }
+
+    fn pointed(&mut self, pointer: &str) -> Result<SmolStr, DecodeError> {
+        if self.json.is_none() {
+            self.json = Some(serde_json::from_slice(without_bom(self.record.payload())).map_err(not_json)?);
+        }
+        match self.json.as_ref().and_then(|json| json.pointer(pointer)) {
+            None => Err(DecodeError::PointerMissing { pointer: pointer.to_owned() }),
+            Some(serde_json::Value::String(text)) => Ok(text.into()),
+            Some(serde_json::Value::Bool(truth)) => Ok(truth.to_smolstr()),
+            Some(serde_json::Value::Number(number)) if number.is_i64() || number.is_u64() => {
+                Ok(number.to_smolstr())
+            }
+            Some(_) => Err(DecodeError::PointerNotId { pointer: pointer.to_owned() }),
+        }
+    }
+}
+
+fn bounded<T: AsRef<str>>(what: &'static str, text: T, bytes_max: usize) -> Result<T, DecodeError> {
+    let bytes = text.as_ref().len();
+    if bytes_max < bytes {
+        return Err(DecodeError::TooLong { what, bytes, bytes_max });
+    }
+    Ok(text)
+}

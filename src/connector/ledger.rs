@@ -1,0 +1,197 @@
+//! A durable queue of numbered records: the outbox of an egress, or what an ingress has yet to acknowledge.
+//!
+//! ```text
+//! number      first ……………… committed ……………… cut ……………… next
+//!             may be sent     in a frame       in the working epoch
+//! ```
+//! The frame of the epoch that pushes an entry stores it, under a key of kind `Outbox` or `Accepted`. A
+//! record that needs no stored entry is *passed*: only its commit is tracked.
+//!
+//! - Numbers have no gaps and are never reused within an incarnation. A connector whose peer cannot lose a
+//!   session has only incarnation 0.
+//! - Entries leave from the front. The connector decides when their stored copies are deleted.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use super::queue::{grow, shrink};
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::{Direction, Key};
+
+#[derive(Debug)]
+pub struct Ledger<T> {
+    direction: Direction,
+    /// Index `i` holds entry number `first + i`.
+    entries: VecDeque<T>,
+    first: u64,
+    /// Entries below this number have been written to frames.
+    cut: u64,
+    /// Entries below this number are durable.
+    committed: u64,
+    /// The number of passed records. `passed_cut` is its value at the last cut.
+    passed: u64,
+    passed_cut: u64,
+    cuts: VecDeque<Cut>,
+    /// Incarnation and number of each stored entry that the next frame deletes.
+    deleted: Vec<(u64, u64)>,
+}
+
+#[derive(Debug)]
+struct Cut {
+    epoch: Epoch,
+    entries: u64,
+    passed: u64,
+}
+
+/// What a commit has made durable.
+#[derive(Debug)]
+pub struct Committed {
+    pub entries: Range<u64>,
+    /// The total number of passed records up to this commit.
+    pub passed: u64,
+}
+
+impl<T> Ledger<T> {
+    /// Creates an empty ledger whose next entry gets the number `first`.
+    pub fn new(direction: Direction, first: u64) -> Self {
+        let (entries, cuts, deleted) = Default::default();
+        let (cut, committed) = (first, first);
+        Self { direction, entries, first, cut, committed, passed: 0, passed_cut: 0, cuts, deleted }
+    }
+
+    /// Adds a record to the working epoch, and returns its number.
+    pub fn push(&mut self, entry: T) -> u64 {
+        grow(&mut self.entries);
+        self.entries.push_back(entry);
+        self.next() - 1
+    }
+
+    /// Adds an entry that a start has found in the store.
+    pub fn push_recovered(&mut self, entry: T) {
+        self.cut = self.push(entry) + 1;
+        self.committed = self.cut;
+    }
+
+    /// Adds a record without an entry to the working epoch. Returns the number of earlier such records.
+    pub fn pass(&mut self) -> u64 {
+        self.passed += 1;
+        self.passed - 1
+    }
+
+    /// Removes finished entries from the front. Their stored copies stay until [`delete`](Self::delete).
+    pub fn remove_while(&mut self, is_finished: impl Fn(&T) -> bool) {
+        while self.entries.pop_front_if(|entry| is_finished(entry)).is_some() {
+            self.first += 1;
+        }
+        shrink(&mut self.entries);
+        self.cut = self.cut.max(self.first);
+    }
+
+    /// Has the next frame delete these stored entries, each given as incarnation and number.
+    pub fn delete(&mut self, entries: impl IntoIterator<Item = (u64, u64)>) {
+        self.deleted.extend(entries);
+    }
+
+    /// Ends the working epoch of the connector `id`, and writes its deletes and new entries into `frame`.
+    /// `encoder` returns what writes an entry's value, or `None` if the entry needs no stored copy any more.
+    pub fn cut<'a, E: FnOnce(&mut Vec<u8>)>(
+        &'a mut self,
+        epoch: Epoch,
+        (id, incarnation): (&str, u64),
+        frame: &mut FrameBuilder,
+        encoder: impl Fn(&'a T) -> Option<E>,
+    ) {
+        let direction = self.direction;
+        let key = |incarnation, number| match direction {
+            Direction::In => Key::Accepted { id, incarnation, number },
+            Direction::Out => Key::Outbox { id, incarnation, number },
+        };
+        self.deleted.drain(..).for_each(|(incarnation, number)| frame.delete(&key(incarnation, number)));
+        let new = self.cut..self.next();
+        (self.cut, self.passed_cut) = (new.end, self.passed);
+        self.cuts.push_back(Cut { epoch, entries: self.cut, passed: self.passed });
+        let ledger: &'a Self = self;
+        for number in new {
+            if let Some(encode) = ledger.entry(number).and_then(&encoder) {
+                frame.put(&key(incarnation, number), encode);
+            }
+        }
+    }
+
+    /// Removes the oldest pending cut up to the committed `epoch`, and returns what it made durable.
+    pub fn pop_committed(&mut self, epoch: Epoch) -> Option<Committed> {
+        let cut = self.cuts.pop_front_if(|cut| cut.epoch <= epoch)?;
+        let from = self.committed.max(self.first);
+        self.committed = self.committed.max(cut.entries);
+        Some(Committed { entries: from..cut.entries, passed: cut.passed })
+    }
+
+    /// Restarts the numbering, and deletes the stored entries of this incarnation. Returns all entries.
+    pub fn start_over(&mut self, incarnation: u64, is_stored: impl Fn(&T) -> bool) -> VecDeque<T> {
+        let entries = std::mem::take(&mut self.entries);
+        let stored = (self.first..self.cut).zip(&entries).filter(|(_, entry)| is_stored(entry));
+        self.delete(stored.map(|(number, _)| (incarnation, number)));
+        (self.first, self.cut, self.committed) = (0, 0, 0);
+        self.cuts.iter_mut().for_each(|cut| cut.entries = 0);
+        entries
+    }
+
+    /// Returns whether the working epoch has records.
+    pub fn is_dirty(&self) -> bool {
+        self.cut < self.next() || self.passed_cut < self.passed
+    }
+
+    /// Returns whether any record waits for a cut or a commit.
+    pub fn is_committing(&self) -> bool {
+        self.is_dirty() || !self.cuts.is_empty()
+    }
+
+    /// The number of the first unfinished entry.
+    pub fn first(&self) -> u64 {
+        self.first
+    }
+
+    /// The number of the next record.
+    pub fn next(&self) -> u64 {
+        self.first + self.entries.len() as u64
+    }
+
+    /// Entries below this number are durable.
+    pub fn committed(&self) -> u64 {
+        self.committed
+    }
+
+    /// Returns whether the entry's epoch has been cut.
+    pub fn is_cut(&self, number: u64) -> bool {
+        number < self.cut
+    }
+
+    pub fn passed(&self) -> u64 {
+        self.passed
+    }
+
+    pub fn count(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.entries.len() * size_of::<T>()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
+        (self.first..).zip(&self.entries)
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.entries.iter_mut()
+    }
+
+    pub fn entry(&self, number: u64) -> Option<&T> {
+        self.entries.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
+    }
+
+    pub fn entry_mut(&mut self, number: u64) -> Option<&mut T> {
+        self.entries.get_mut(usize::try_from(number.checked_sub(self.first)?).ok()?)
+    }
+}
