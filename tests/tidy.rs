@@ -42,6 +42,10 @@ const OF_THE_SHELL: [(&str, &str); 17] = [
     ("async move", "`handle_input`, `poll_output`, `poll_timeout`"),
 ];
 
+/// What only connectors may name, in lower case.
+const OF_PROTOCOLS: [&str; 8] =
+    ["mqtt", "http", "qos", "retained", "home assistant", "home_assistant", "broker", "$fogfun"];
+
 /// The longest chain of re-exports that is followed.
 const RE_EXPORTS_MAX: usize = 4;
 
@@ -108,6 +112,18 @@ fn only_the_shell_names_the_operating_system() {
                 wrong.push(format!("{}: `{word}` belongs to the shell; use {instead}", path.display()));
             }
         }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Comments count too: a rule that needs a protocol to explain it belongs to that protocol's connector.
+#[test]
+fn the_worker_names_no_protocol() {
+    let mut wrong = Vec::new();
+    for (path, _) in sources().filter(|(path, _)| module_of(path) == "worker") {
+        let text = read(&root().join("src").join(&path)).to_lowercase();
+        let found = OF_PROTOCOLS.iter().filter(|word| text.contains(**word));
+        wrong.extend(found.map(|word| format!("{}: `{word}` belongs to a connector", path.display())));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
@@ -288,7 +304,8 @@ fn the_trip_of_a_record_leads_through_functions_that_exist() {
 #[test]
 fn every_kind_of_event_is_among_the_alarms() {
     let page = read(&root().join("docs/operating/alarms.md"));
-    let of_machines = |path: &Path| ["worker", "mqtt", "engine"].contains(&module_of(path).as_str());
+    let of_machines =
+        |path: &Path| ["worker", "connector", "mqtt", "engine"].contains(&module_of(path).as_str());
     let mut kinds = BTreeSet::new();
     for (_, code) in sources().filter(|(path, _)| of_machines(path)) {
         kinds.extend(kinds_in(&code));

@@ -19,6 +19,7 @@ use bytes::{Bytes, BytesMut};
 use embassy_time::{Duration, Instant};
 
 use fogfun::Module;
+use fogfun::connector::io::SocketRequest;
 use fogfun::engine::node::NodeInput;
 use fogfun::engine::start::{Blueprint, Replay};
 use fogfun::engine::{Delivery, Engine};
@@ -235,12 +236,12 @@ impl Bed {
 
     fn run_request(&mut self, worker: WorkerIndex, shell_request: ShellRequest) {
         match shell_request {
-            ShellRequest::Connect { session, connection } => {
+            ShellRequest::Socket { session, request: SocketRequest::Connect { connection } } => {
                 self.connections[session.0] = Some(connection);
                 let input = SessionInput::Connected { connection };
                 self.tell(worker, WorkerInput::Session { session, input });
             }
-            ShellRequest::Transmit { session, bytes, .. } => {
+            ShellRequest::Socket { session, request: SocketRequest::Transmit { bytes, .. } } => {
                 answer(&bytes, &mut self.answers[session.0], &mut self.counts);
             }
             ShellRequest::Call(call) => self.calls.push((worker, call)),

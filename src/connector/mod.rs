@@ -1,9 +1,204 @@
-//! What all kinds of ingress and egress share.
+//! The seam between a worker and its ingresses and egresses, and what all kinds of them share.
+//!
+//! A *connector* is the state machine of one ingress or egress. It knows a protocol, and no function.
+//! The worker knows functions, and no protocol:
+//!
+//! ```text
+//!  shell ── bytes, parcels ──▶ ┌───────────┐ ── Port: records in, dead letters ──▶ ┌────────┐
+//!                              │ connector │                                       │ worker │
+//!  shell ◀─ sockets, parcels ─ └───────────┘ ◀─ values out, cut, commit, intake ── └────────┘
+//! ```
+//! | part | is | written by |
+//! |---|---|---|
+//! | [`ConnectorConfig`] | the settings of one document of `module.yaml` | each kind |
+//! | [`Connector`] | the state machine that they open | each kind |
+//! | [`Port`] | targets, routers, repeats, dead letters and the backlog | the worker |
+//! | [`format`](mod@format), [`id`], [`ledger`] | payload formats, ids in records, the outbox | this module |
+//!
+//! Invariant: a connector sends and acknowledges nothing of an epoch before that is committed.
+//!
+//! docs/CONTRIBUTING.md has the steps for a new kind, docs/decisions/0018-one-seam-for-connectors.md the
+//! reasons.
 
 pub mod format;
 pub mod id;
+pub mod io;
 pub mod ledger;
 mod message_id;
+mod port;
 pub(crate) mod queue;
 
+use std::any::Any;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use embassy_time::Instant;
+
+use crate::admin::SessionStatus;
+use crate::remote::config::Served;
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::Direction;
+use crate::state::value::Envelope;
+use crate::value::TypeName;
+use io::{Parcel, SessionInput, SessionStart};
+
 pub use message_id::MessageId;
+pub use port::*;
+
+/// The settings of one ingress or egress.
+pub trait ConnectorConfig: Any + Debug + Send + Sync {
+    /// The `id` in `module.yaml`.
+    fn name(&self) -> &TypeName;
+
+    /// `In` for an ingress, `Out` for an egress.
+    fn direction(&self) -> Direction;
+
+    /// Creates the connector, on the thread of its worker.
+    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector>;
+
+    fn residence(&self) -> Residence {
+        Residence::Owner
+    }
+
+    /// The list under the key `targets`, in order. The start checks that they are bound.
+    fn targets(&self) -> Vec<Served> {
+        Vec::new()
+    }
+
+    /// The name under which `status` counts the records. Connectors with the same name share the counts.
+    fn flow_name(&self) -> &str {
+        self.name().as_str()
+    }
+
+    /// The configured pattern that matches a record's topic. Dead letters are grouped by it.
+    fn pattern_of(&self, _topic: &str) -> Option<&str> {
+        None
+    }
+}
+
+/// The workers on which a connector runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Residence {
+    /// The worker that owns the key group of the connector's name. That group stores the connector's keys,
+    /// message ids, backlog and dead letters.
+    Owner,
+    /// Every worker, so that a record reaches its target without a channel. The connector stores nothing: an
+    /// ingress can only [`offer`](Port::offer) records, and an egress can only [`promise`](Port::promise).
+    EveryWorker,
+}
+
+/// What a connector starts with.
+pub struct Opening<'a> {
+    pub stored: Stored,
+    pub start: SessionStart,
+    /// A number that is unique to the data directory.
+    pub identity: u64,
+    /// Seeds the connector's jitter.
+    pub seed: u64,
+    /// The settings of all connectors of the module.
+    pub module: &'a [Arc<dyn ConnectorConfig>],
+}
+
+/// A connector's keys of kind `Session`, `Progress`, `Outbox` and `Accepted` with their values, in key order.
+pub type Stored = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// The state machine of one ingress or egress. It has no socket or clock.
+///
+/// After opening it and after each input, the worker calls [`flush`](Self::flush) and then reads
+/// [`condition`](Self::condition). After [`send`](Self::send) it does so at the end of its turn. Every method
+/// has a default, so a kind implements only those that it needs.
+#[expect(unused_variables, reason = "the names document the parameters")]
+pub trait Connector {
+    fn handle_input(&mut self, now: Instant, input: SessionInput) {}
+
+    /// Handles a parcel from the kind's server in the shell.
+    fn handle_parcel(&mut self, parcel: &Parcel, port: &mut dyn Port) {}
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        None
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {}
+
+    /// Passes all pending outputs to the worker.
+    fn flush(&mut self, now: Instant, port: &mut dyn Port) {}
+
+    /// Formats a function's value, and adds it to the outbox in the working epoch.
+    fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+        Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()))
+    }
+
+    /// Accepts a record again that this ingress has given to [`Port::accept`] undecoded.
+    fn accept_again(&mut self, undecoded: &Envelope, port: &mut dyn Port) {}
+
+    /// Writes the changes since the last cut into the frame of `epoch`.
+    fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {}
+
+    fn condition(&self) -> Condition {
+        Condition::default()
+    }
+
+    /// Whether the peer may still resend old records. The worker keeps their message ids meanwhile.
+    fn expects_repeats(&self, now: Instant) -> bool {
+        false
+    }
+
+    /// The entry under `sessions` in `status`, for a connector that has a session with a broker.
+    fn status(&self) -> Option<SessionStatus> {
+        None
+    }
+}
+
+/// A value for an egress.
+pub struct Outgoing<'a> {
+    /// The value, and the function that sent it.
+    pub envelope: &'a Envelope,
+    /// The id by which a consumer detects repeats. It never changes.
+    pub message_id: MessageId,
+    /// If false, a record that must not be lost gets [`SendError::NoRoom`].
+    pub has_room: bool,
+}
+
+#[derive(Debug)]
+pub enum SendError {
+    /// The value waits in the egress's backlog, and is sent again when the outbox has room.
+    NoRoom,
+    /// The egress cannot send the value, for this reason. It becomes a dead letter.
+    Unfit(String),
+}
+
+/// Why an ingress refuses a function's value.
+pub const NOT_AN_EGRESS: &str = "an ingress takes no records from functions";
+
+/// What the worker needs to know of a connector. The default is that of one without state.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Condition {
+    pub bytes: MemoryUse,
+    /// Whether the working epoch has changes of the connector, and so needs a commit.
+    pub is_dirty: bool,
+    /// Whether the peer is out of reach. Values beyond the outbox's share of memory then enter the backlog.
+    pub is_away: bool,
+    /// Whether a stopping node must still wait for the connector.
+    pub delays_stop: bool,
+}
+
+/// What a connector holds in memory, in bytes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct MemoryUse {
+    pub all: usize,
+    /// The part of `all` that is records waiting for the intake.
+    pub held: usize,
+    /// The part of `all` that is records waiting for the peer.
+    pub outbox: usize,
+}
+
+/// What becomes of a stored session that `module.yaml` no longer names.
+pub struct Retired {
+    /// The number of records in its outbox. While there are any, the session stays as it is.
+    pub unsent: u64,
+    /// The value for its `Session` key, if that must change now.
+    pub marked: Option<Vec<u8>>,
+    /// What the shell must end at the peers, and the value for the `Session` key afterwards.
+    pub farewell: Option<(Parcel, Vec<u8>)>,
+}

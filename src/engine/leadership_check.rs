@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::mqtt::session::{ConnectionNumber, SessionInput};
+use crate::connector::io::{ConnectionNumber, SessionInput};
 use crate::worker::io::SessionIndex;
 
 /// The queue of held actions. `T` is an action that the shell runs once leadership is confirmed.

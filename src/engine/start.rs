@@ -13,8 +13,8 @@ use embassy_time::{Duration, Instant};
 
 use super::node::{Node, NodeConfig};
 use crate::compute::Mode;
+use crate::connector::io::SessionStart;
 use crate::module::Application;
-use crate::mqtt::session::SessionStart;
 use crate::state::frame;
 use crate::state::key::group_of;
 use crate::store::{BaseError, BaseRead, LogFill, Recovered};

@@ -7,14 +7,14 @@ use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminAnswer, AdminRequest};
 use crate::cluster::MemberOutput;
 use crate::compute::message::Outcome;
+use crate::connector::io::{ConnectionNumber, Parcel, SessionInput};
 use crate::engine::Delivery;
 use crate::host::process::inbox::Inbox;
-use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::remote::call::{CallNumber, CallOutcome};
 use crate::store::StoreEvent;
 use crate::value::TypedValue;
-use crate::worker::Leaving;
-use crate::worker::io::{Broadcast, OperationNumber, SessionIndex, TakenRecord, WorkerIndex, WorkerInput};
+use crate::value::key_group::KeyGroup;
+use crate::worker::io::{Broadcast, Leaving, OperationNumber, SessionIndex, WorkerIndex, WorkerInput};
 
 #[derive(Debug)]
 pub enum Event {
@@ -56,13 +56,14 @@ pub enum Event {
         worker: WorkerIndex,
         leaving: Box<Leaving>,
     },
-    /// A record arrived whose client waits for the commit, as an HTTP client does.
-    Take {
-        /// Identifies the request in the worker's reply.
-        request: u64,
-        record: TakenRecord,
+    /// A server's parcel for the connector `session`, on the worker that owns `group`. That is the key group
+    /// of the connector's name, or of the record's id if the connector runs on every worker.
+    Parcel {
+        session: SessionIndex,
+        group: KeyGroup,
+        parcel: Parcel,
     },
-    /// An HTTP client has received its response. Sent only while the node is stopping.
+    /// A server has finished with a client. Sent only while the node is stopping.
     Served,
     /// An input for every worker.
     Broadcast(Broadcast),

@@ -77,8 +77,6 @@ impl Targets {
     }
 }
 
-/// The function type of clients that wait for a reply over HTTP: each is an address, too.
-pub const HTTP_TYPE: TypeName = TypeName::from_static("fogfun/http");
 pub const PLAYGROUND_INGRESS: TypeName = TypeName::from_static("io.statefun.playground/ingress");
 pub const PLAYGROUND_EGRESS: TypeName = TypeName::from_static("io.statefun.playground/egress");
 

@@ -12,6 +12,7 @@ use hyper::body::{Body, Frame, SizeHint};
 
 pub(crate) mod client;
 pub mod config;
+pub mod connector;
 pub(crate) mod server;
 
 /// A request's or an answer's body, in one piece.

@@ -1,5 +1,6 @@
 //! The functions and routers that an application binds in Rust, checked against its `module.yaml` at startup.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
@@ -9,13 +10,16 @@ use super::error::{LoadErrors, Place, Report, help_or};
 use super::kinds::Specification;
 use super::{RESERVED_NAMESPACE, suggest};
 use crate::compute::helper::Provider;
+use crate::connector::{ConnectorConfig, REPLY_TYPE, Retired, Stored};
 use crate::function::router::Router;
 use crate::function::{AsyncOperation, Directory, StatefulFunction};
-use crate::http::config::{HTTP_TYPE, HttpRole, Targets};
+use crate::http::config::{HttpRole, Targets};
 use crate::http::server::request::Functions;
 use crate::mqtt::config::Role;
+use crate::mqtt::connector::CurrentSessions;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::Served;
+use crate::state::key::Direction;
 use crate::value::TypeName;
 
 /// The Rust part of an application: functions, routers and operations. Its `module.yaml` declares the
@@ -123,7 +127,7 @@ pub struct Application {
     functions: BTreeMap<TypeName, Bound>,
     namespaces: BTreeMap<String, Bound>,
     routers: BTreeMap<TypeName, Vec<RouterProvider>>,
-    /// Each egress with its session. They are few, so a scan is faster than a map.
+    /// Each egress with its index. They are few, so a scan is faster than a map.
     egresses: Vec<(TypeName, usize)>,
     pub operations: BTreeMap<TypeName, Arc<dyn AsyncOperation>>,
 }
@@ -166,11 +170,7 @@ impl Application {
         application.bind_operations(module.operations, &mut report);
         application.check_ingresses(&mut report);
         application.check_targets(&mut report);
-        for (index, session) in application.specification.sessions.iter().enumerate() {
-            if matches!(session.role, Role::Egress(_)) {
-                application.egresses.push((session.name.clone(), index));
-            }
-        }
+        application.egresses = application.connectors_of(Direction::Out);
         report.finish(application)
     }
 
@@ -210,17 +210,20 @@ impl Application {
         providers.iter().map(|provider| provider()).collect()
     }
 
-    /// The index of an egress's session; `None` if there is no such egress.
+    /// The index of an egress; `None` if there is no such egress.
     pub fn egress(&self, egress: &TypeName) -> Option<usize> {
         self.egresses.iter().find(|(name, _)| name == egress).map(|(_, session)| *session)
     }
 
-    /// The index in [`http`](Self::http) of an egress that clients fetch over HTTP, if there is one of this
-    /// name.
-    pub fn http_egress(&self, egress: &TypeName) -> Option<usize> {
-        self.http.iter().position(|config| {
-            config.name == *egress && matches!(config.role, HttpRole::PlaygroundEgress { .. })
-        })
+    /// The ingresses and egresses whose settings have this type, each with its index.
+    pub fn of_kind<T: ConnectorConfig>(&self) -> Vec<(usize, Arc<T>)> {
+        let all = self.connectors().into_iter().map(|config| config as Arc<dyn Any + Send + Sync>);
+        all.enumerate().filter_map(|(index, config)| Some((index, config.downcast().ok()?))).collect()
+    }
+
+    /// Decides how to end a stored session that the module no longer names. Only MQTT stores sessions.
+    pub fn retire(&self, name: &str, stored: Stored, identity: u64) -> Retired {
+        CurrentSessions::of(&self.connectors(), identity).retire(name, stored)
     }
 
     /// Returns the individually bound function types, embedded or remote, sorted by name.
@@ -301,10 +304,10 @@ impl Application {
             let Some(name) = bound_name("a router of", text, report) else {
                 continue;
             };
-            let ingresses = self.ingresses();
+            let ingresses = self.connectors_of(Direction::In);
+            let ingresses: Vec<&str> = ingresses.iter().map(|(name, _)| name.as_str()).collect();
             if !ingresses.contains(&text) {
-                let message =
-                    format!("the application binds a router of `{text}`, which is not an MQTT ingress");
+                let message = format!("the application binds a router of `{text}`, which is not an ingress");
                 let help = help_or(text, &ingresses, "add a document of kind `fogfun.mqtt.v1/ingress`");
                 report.add(Place::NOWHERE, message, help);
                 continue;
@@ -314,7 +317,7 @@ impl Application {
     }
 
     fn check_ingresses(&self, report: &mut Report) {
-        if !self.has_ingress() {
+        if self.connectors_of(Direction::In).is_empty() {
             let help =
                 "add a document of kind `fogfun.mqtt.v1/ingress` or `fogfun.http.v1/ingress`".to_owned();
             report.add(Place::NOWHERE, "the module has no ingress, so it cannot receive records", help);
@@ -388,12 +391,11 @@ impl Application {
         help_or(target.as_str(), &bound, NO_FUNCTIONS)
     }
 
-    fn ingresses(&self) -> Vec<&str> {
-        self.sessions
-            .iter()
-            .filter(|session| matches!(session.role, Role::Ingress { .. }))
-            .map(|session| session.name.as_str())
-            .collect()
+    /// The name and index of each ingress, or of each egress.
+    fn connectors_of(&self, direction: Direction) -> Vec<(TypeName, usize)> {
+        let all = self.connectors().into_iter().enumerate();
+        let wanted = all.filter(|(_, config)| config.direction() == direction);
+        wanted.map(|(index, config)| (config.name().clone(), index)).collect()
     }
 }
 
@@ -416,11 +418,11 @@ impl Provider for Application {
 impl Directory for Application {
     fn binds_function(&self, function_type: &TypeName) -> bool {
         // An HTTP reply is always accepted. It is dropped later if its client has stopped waiting.
-        *function_type == HTTP_TYPE || self.bound(function_type).is_some()
+        *function_type == REPLY_TYPE || self.bound(function_type).is_some()
     }
 
     fn has_egress(&self, egress: &TypeName) -> bool {
-        self.egress(egress).is_some() || self.http_egress(egress).is_some()
+        self.egress(egress).is_some()
     }
 
     fn has_operation(&self, operation: &TypeName) -> bool {

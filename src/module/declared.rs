@@ -14,8 +14,7 @@ use super::yaml::{Node, Value};
 use crate::value::credentials::Secret;
 
 /// The settings of one document, with their source. Dereferences to the settings.
-#[derive(Clone)]
-pub struct Declared<T> {
+pub struct Declared<T: ?Sized> {
     /// The settings without their source.
     pub config: Arc<T>,
     /// The document's `spec:` node.
@@ -27,7 +26,9 @@ impl<T> Declared<T> {
     pub(super) fn new(config: T, spec: &Node, files: Vec<NamedFile>) -> Self {
         Self { config: Arc::new(config), spec: spec.clone(), files }
     }
+}
 
+impl<T: ?Sized> Declared<T> {
     /// Returns the value that the document sets explicitly at `path`, which is `key` or `key/key`.
     pub(super) fn said(&self, path: &str) -> Option<&Node> {
         let said = path.split('/').try_fold(&self.spec, |node, key| node.find(key))?;
@@ -46,7 +47,13 @@ impl<T> Declared<T> {
     }
 }
 
-impl<T> Deref for Declared<T> {
+impl<T: ?Sized> Clone for Declared<T> {
+    fn clone(&self) -> Self {
+        Self { config: Arc::clone(&self.config), spec: self.spec.clone(), files: self.files.clone() }
+    }
+}
+
+impl<T: ?Sized> Deref for Declared<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -55,7 +62,7 @@ impl<T> Deref for Declared<T> {
 }
 
 /// Omits the document, which may contain secrets.
-impl<T: fmt::Debug> fmt::Debug for Declared<T> {
+impl<T: fmt::Debug + ?Sized> fmt::Debug for Declared<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.config.fmt(f)
     }

@@ -11,7 +11,7 @@ mod described;
 mod inbound;
 mod outbound;
 
-pub use inbound::{Decoded, record_of};
+pub use inbound::record_of;
 pub use outbound::{EncodeError, KAFKA_PRODUCER_RECORD, outbox_of};
 
 #[cfg(doc)]

@@ -1,4 +1,4 @@
-//! The inputs and outputs of a session.
+//! The outputs of a session and the records that pass through it. Its inputs are those of every connector.
 
 use std::sync::Arc;
 
@@ -9,41 +9,8 @@ use smol_str::SmolStr;
 use super::config::Qos;
 pub use super::place::Place;
 pub use crate::connector::MessageId;
-use crate::state::epoch::Epoch;
-use crate::value::credentials::Secret;
+pub use crate::connector::io::{ConnectionNumber, Intake, SessionInput, SessionStart};
 use crate::value::payload::Payload;
-
-/// Identifies a connection. Each attempt gets a new number, so late events of an old one can be ignored.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct ConnectionNumber(pub u64);
-
-#[derive(Debug)]
-pub enum SessionInput {
-    /// The shell opened a socket (and finished TLS) for the last [`SessionOutput::Connect`].
-    Connected { connection: ConnectionNumber },
-    /// Bytes arrived. They need not be whole packets.
-    Received { connection: ConnectionNumber, bytes: Bytes },
-    /// The socket is closed, or could not be opened.
-    Disconnected { connection: ConnectionNumber, cause: String },
-    /// The epoch is committed. The session may acknowledge its input and publish its output.
-    Committed { epoch: Epoch },
-    /// Session entries are durable up to this [`SessionOutput::SessionEntry`].
-    Synced { record: u64 },
-    /// A record for this egress, as part of the working epoch.
-    Send(OutboxRecord),
-    /// The worker opens or closes the ingress.
-    Intake(Intake),
-    /// Another session of this node at the same broker gives way to another node. A new session does the
-    /// same.
-    GiveWay { until: Instant },
-    /// The current content of the password file, for the next CONNECT.
-    Password(Secret),
-    /// Answers [`SessionOutput::Leave`]: the former sessions have been ended.
-    Left,
-    /// Stop accepting records. Disconnect cleanly once all committed records are acknowledged, or at
-    /// `deadline`.
-    Stop { deadline: Instant },
-}
 
 #[derive(Debug)]
 pub enum SessionOutput {
@@ -108,17 +75,6 @@ impl OutboxRecord {
         let properties = self.properties.iter().map(|(name, value)| name.len().max(value.len()));
         properties.max().unwrap_or(0).max(self.topic.len())
     }
-}
-
-/// Whether the session accepts incoming PUBLISHes. It always handles all other packets.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Intake {
-    /// PUBLISHes are accepted.
-    Open,
-    /// PUBLISHes wait for the next commit.
-    Paused,
-    /// PUBLISHes wait until memory is free. Those with QoS 0 are dropped beyond a bound.
-    Closed,
 }
 
 /// A received record.

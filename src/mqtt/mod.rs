@@ -1,12 +1,13 @@
 //! MQTT sessions, which receive and publish records. FogFun keeps their state itself, not in a client
 //! library.
 //!
-//! [`session`] is the state machine, without socket or clock; [`codec`] reads and writes packets. The packet
-//! id of an outgoing record is computed from its entry number, so no mapping is stored.
-//! docs/protocols/mqtt-session.md describes the protocol.
+//! [`connector`] joins a session to its worker. [`session`] is the state machine, without socket or clock;
+//! [`codec`] reads and writes packets. The packet id of an outgoing record is computed from its entry number,
+//! so no mapping is stored. docs/protocols/mqtt-session.md describes the protocol.
 
 pub mod codec;
 pub mod config;
+pub mod connector;
 pub mod farewell;
 mod finished;
 pub mod format;

@@ -29,7 +29,7 @@ use super::config::{Protocol, Qos, Role, SessionConfig, ticks};
 use super::inbound::{Inbound, Verdict};
 pub use super::io::{
     ConnectionNumber, Intake, MessageId, OutboxRecord, Place, ReceivedPublish, SessionEvent, SessionInput,
-    SessionOutput,
+    SessionOutput, SessionStart,
 };
 use super::outbound::{Outbound, Peer};
 use super::reason::broker_says;
@@ -54,23 +54,6 @@ mod renewal;
 use intake::Held;
 use link::peer_of;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SessionStart {
-    /// The store contains everything that the session has told the broker.
-    Resume,
-    /// Like [`Resume`](Self::Resume), on a board that the cluster has chosen. The previous user of the client
-    /// id is about to stop, so the session never gives way.
-    TakeOver,
-    /// The store has lost state that brokers have seen. An egress starts clean and accepted ids are
-    /// forgotten, so repeats are possible. A session entry records this before the first frame; otherwise a
-    /// crash after that frame would hide the loss.
-    Clean,
-    /// The board continues without the rest of its cluster. The other boards may still be active with the
-    /// same client ids, so the session changes nothing at the broker until it has seen that no other client
-    /// takes the id back. With `is_clean` it then proceeds as for [`Clean`](Self::Clean).
-    Alone { is_clean: bool },
-}
-
 /// One MQTT session.
 ///
 /// A session has no socket or clock. Its owner executes its outputs and passes `now`, which must never go
@@ -85,7 +68,7 @@ pub enum SessionStart {
 ///
 /// | query | may change after |
 /// |---|---|
-/// | [`poll_output`](Self::poll_output), until `None` | any event except [`SessionInput::Send`] |
+/// | [`poll_output`](Self::poll_output), until `None` | any event |
 /// | [`is_dirty`](Self::is_dirty) | a received, sent or refused record; `cut` resets it |
 /// | [`wants_bytes`](Self::wants_bytes) | `Received`, `Intake`, the end of a connection |
 /// | [`poll_timeout`](Self::poll_timeout) | any event |
@@ -265,11 +248,7 @@ impl Session {
             }
             SessionInput::Committed { epoch } => self.on_committed(now, epoch),
             SessionInput::Synced { record } => self.on_synced(now, record),
-            SessionInput::Send(record) => {
-                // Nothing leaves before the commit, so there is nothing to settle.
-                self.outbound.push(record);
-                return;
-            }
+            SessionInput::Notice(_) => return,
             SessionInput::Intake(intake) => self.on_intake(now, intake),
             SessionInput::GiveWay { until } => self.on_give_way(now, until),
             SessionInput::Password(password) => self.password = Some(password),
@@ -286,6 +265,11 @@ impl Session {
             }
         }
         self.settle(now);
+    }
+
+    /// Adds a record to the working epoch. It is published once that is committed.
+    pub fn send(&mut self, record: OutboxRecord) {
+        self.outbound.push(record);
     }
 
     pub fn poll_output(&mut self) -> Option<SessionOutput> {

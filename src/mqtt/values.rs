@@ -10,6 +10,7 @@ use super::config::Qos;
 use super::io::{MessageId, OutboxRecord};
 use super::place::Place;
 use super::progress::{Mark, Progress};
+use crate::connector::Stored;
 use crate::state::key::{Direction, Key};
 use crate::state::value::encode;
 
@@ -152,6 +153,17 @@ pub struct RecoveredSession {
 }
 
 impl RecoveredSession {
+    /// Decodes stored entries. Each is freed as it is decoded, which avoids a second copy of all of them.
+    pub fn of(stored: Stored) -> Self {
+        let mut recovered = Self::default();
+        for (key, value) in stored {
+            if let Some(key) = Key::decode(&key) {
+                recovered.take(&key, Some(&value));
+            }
+        }
+        recovered
+    }
+
     /// Returns the number of outbox records that are not yet delivered to the broker.
     pub fn waiting(&self) -> usize {
         let is_done = |incarnation: u64, number: u64| {

@@ -262,4 +262,7 @@ spec:
   id: sim/out
   address: mqtt://broker
   qos: QOS_OUT
+---
+kind: fogfun.http.v1/ingress
+spec: {id: sim/posts, port: 8090}
 ";

@@ -11,7 +11,7 @@ use crate::admin::{
     AdminReply, AdminRequest, AdminValue, CallEntry, DeadLetterEntry, DeadLetterGroup, IdCalls, IdEntry,
     StateEntry, Status, TimerEntry,
 };
-use crate::http::config::HTTP_TYPE;
+use crate::connector::REPLY_TYPE;
 use crate::http::server::request::Refusal;
 
 pub(crate) fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Result<Value, Refusal> {
@@ -183,7 +183,7 @@ fn from(caller: Option<&str>, topic: Option<&str>, is_timer: bool) -> Value {
         let (end, _) = caller.match_indices('/').nth(1)?;
         Some((caller.get(..end)?, caller.get(end + 1..)?))
     });
-    match (address.filter(|(function_type, _)| *function_type != HTTP_TYPE.as_str()), topic) {
+    match (address.filter(|(function_type, _)| *function_type != REPLY_TYPE.as_str()), topic) {
         (Some((function_type, id)), _) if is_timer => {
             json!({ "type": function_type, "id": id, "timer": true })
         }

@@ -143,8 +143,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut counters: Vec<(String, u64)> =
             self.counters.iter().map(|(&kind, &count)| (kind.to_owned(), count)).collect();
         counters.push(("invocations".to_owned(), self.invocations));
-        let sessions = self.config.application.sessions.iter();
-        let sessions: Vec<&str> = sessions.map(|session| session.name.as_str()).collect();
         Ok(WorkerStatus {
             worker: self.config.index.0,
             error: None,
@@ -158,7 +156,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             messages_unsent: self.channels.iter().map(|channel| channel.unsent_count() as u64).sum(),
             messages_delayed: self.delayed.count() as u64,
             messages_unbound: unbound.into_iter().collect(),
-            records_without_session: self.records_without_session.clone()?,
+            records_without_session: self.connectors.orphans()?,
             dead_letters: self.dead_letters.count(),
             dead_letter_piles: self.dead_letter_piles(),
             addresses_retrying: retrying,
@@ -171,9 +169,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             intake_closed: self.intake_status(),
             stopped: self.stopped_status(),
             functions: functions.into_values().collect(),
-            flows: self.flows.status(&sessions, &self.functions.names()),
+            flows: self.flows.status(&self.connectors.flow_names(), &self.functions.names()),
             next_timers: self.next_timers()?,
-            sessions: self.sessions.iter().map(super::OwnedSession::status).collect(),
+            sessions: self.connectors.status(),
             counters,
         })
     }
@@ -296,7 +294,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             };
             let Some(target) = target else { continue };
             let is_record = *target.function_type() == SESSION_TYPE;
-            if is_record && let Err(text) = self.check_record_can_go(&target, &dead.letter) {
+            if is_record && let Err(text) = self.check_retry(&target, &dead.letter) {
                 error.get_or_insert(text);
                 continue;
             }

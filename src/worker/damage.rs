@@ -19,13 +19,13 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 
 use crate::admin::{AdminReply, AdminRequest, Stopped};
+use crate::state::key::Key;
 use crate::store::audit::Visit;
 use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
 
 use super::instances::{InstanceIndex, Status};
-use super::io::SessionIndex;
-use super::{GroupSet, Notes, Worker, owned_at};
+use super::{GroupSet, Notes, Worker};
 
 #[derive(Default, Debug)]
 pub(super) struct Trust {
@@ -119,19 +119,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return None;
         }
         let waiting = self.instances.iter().filter(|(_, instance)| self.is_damaged(instance.group));
-        let backlogs = self.sessions.iter().filter(|owned| self.is_damaged(owned.group));
-        let messages = waiting.map(|(_, instance)| instance.mailbox.count());
-        let messages = messages.chain(backlogs.map(|owned| owned.backlog.records)).sum();
-        let all = self.config.application.sessions.iter().enumerate();
-        let closed = all.filter(|(index, session)| {
-            let group = KeyGroup::of(session.name.as_str());
-            self.owns(group) && owned_at(&self.sessions, SessionIndex(*index)).is_none()
-        });
-        Some(Stopped {
-            groups,
-            messages,
-            sessions: closed.map(|(_, session)| session.name.to_string()).collect(),
-        })
+        let messages: u64 = waiting.map(|(_, instance)| instance.mailbox.count()).sum();
+        let messages = messages + self.connectors.backlog_records(|group| self.is_damaged(group));
+        Some(Stopped { groups, messages, sessions: self.connectors.unopened(|group| self.owns(group)) })
     }
 }
 
@@ -153,6 +143,28 @@ impl<B: BaseRead> BaseRead for Peek<'_, B> {
     fn seek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
         self.0.peek(from, visit)
     }
+}
+
+/// Peeks at every key with a prefix. `visit` returns `None` for an entry that it cannot decode.
+pub(super) fn scan<B: BaseRead>(
+    base: &B,
+    prefix: &[u8],
+    mut visit: impl FnMut(Key<'_>, &[u8]) -> Option<()>,
+) -> Result<(), BaseError> {
+    let mut damage = Ok(());
+    base.peek(prefix, &mut |bytes, value| {
+        if !bytes.starts_with(prefix) {
+            return ControlFlow::Break(());
+        }
+        match Key::decode(bytes).and_then(|key| visit(key, value)) {
+            Some(()) => ControlFlow::Continue(()),
+            None => {
+                damage = Err(BaseError::Damaged { key: bytes.escape_ascii().to_string() });
+                ControlFlow::Break(())
+            }
+        }
+    })?;
+    damage
 }
 
 /// Turns the failure of a read in a damaged group into `None`. The base has recorded the damage.

@@ -20,6 +20,7 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 
 use crate::admin::DeadLetterSummary;
+pub(crate) use crate::connector::Reason;
 use crate::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_MAX};
 use crate::module::WhenFull;
 use crate::state::key::{Key, Kind, group_of, kind_prefix};
@@ -178,19 +179,6 @@ impl fmt::Display for GroupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.of)?;
         if self.kind.is_empty() { Ok(()) } else { write!(f, ", {}", self.kind) }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct Reason {
-    /// The category, in one word. docs/operating/alarms.md lists them.
-    pub(crate) kind: &'static str,
-    pub(crate) text: String,
-}
-
-impl Reason {
-    pub(crate) fn new(kind: &'static str, text: impl ToString) -> Self {
-        Self { kind, text: text.to_string() }
     }
 }
 

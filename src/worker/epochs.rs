@@ -13,7 +13,8 @@
 
 use embassy_time::Instant;
 
-use crate::mqtt::session::SessionInput;
+use crate::connector::REPLY_TYPE;
+use crate::connector::io::SessionInput;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
@@ -22,9 +23,9 @@ use crate::store::BaseRead;
 use crate::value::message::Message;
 
 use super::channel::{credit_of, split};
-use super::io::WorkerOutput;
+use super::io::{ShellRequest, WorkerOutput};
 use super::mailbox::Waiting;
-use super::{GroupSet, HTTP_TYPE, Notes, SESSION_TYPE, Worker};
+use super::{GroupSet, Notes, SESSION_TYPE, Worker};
 
 #[derive(Default, Debug)]
 pub(crate) struct Epochs {
@@ -64,8 +65,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let before = in_flight.epoch;
             self.handle_committed(now, before);
         }
-        // Pending session outputs belong to this epoch.
-        self.drain_sessions(now);
+        // Pending outputs of connectors belong to this epoch.
+        self.flush_connectors(now);
         self.freeze(epoch);
         self.notes.cut();
         self.epochs.working = epoch.next();
@@ -96,9 +97,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn take_from_channel(&mut self, now: Instant, channel: usize, message: Message) {
         self.mark_dirty(now);
         let late = self.channels[channel].awaits_barrier();
-        if *message.target.function_type() == HTTP_TYPE {
-            self.reply_over_http(&message.target, message.argument);
-            return;
+        if *message.target.function_type() == REPLY_TYPE {
+            return self.deliver(now, message.target.key_group(), message);
         }
         let group = message.target.key_group();
         let arrival = self.next_arrival(group);
@@ -108,7 +108,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.put_late(&message, arrival);
                 message.target.clone()
             });
-            let is_in_backlog = self.deliver_to_session(now, message, Some(arrival));
+            let is_in_backlog = self.deliver_to_connector(now, message, Some(arrival));
             if let Some(session) = stored.filter(|_| !is_in_backlog) {
                 self.delete_late(&session, arrival);
             }
@@ -123,7 +123,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// The epoch is durable: sessions may publish and acknowledge, answers may go out.
+    /// The epoch is durable: connectors may send and acknowledge, answers may go out.
     pub(crate) fn handle_committed(&mut self, now: Instant, epoch: Epoch) {
         if self.epochs.in_flight.as_ref().is_none_or(|in_flight| in_flight.epoch != epoch) {
             return; // A barrier of the next epoch told us before the node did.
@@ -137,12 +137,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.notes.committed();
         self.operations.committed(epoch);
         self.begin_operations();
-        self.keep_promises(epoch);
-        for at in 0..self.sessions.len() {
-            self.sessions[at].session.handle_input(now, SessionInput::Committed { epoch });
-            self.drain_session(now, at);
+        while let Some(request) = self.promises.pop(epoch) {
+            self.shell_request(request);
         }
+        self.notify_connectors(now, || SessionInput::Committed { epoch });
         self.look_for_expired(now);
+    }
+
+    /// Emits a request as soon as everything that has happened so far is committed.
+    pub(crate) fn promise(&mut self, request: ShellRequest) {
+        match (&self.activity.first_effect, &self.epochs.in_flight) {
+            (Some(_), _) => self.promises.push(self.epochs.working, request),
+            (None, Some(in_flight)) => self.promises.push(in_flight.epoch, request),
+            (None, None) => self.shell_request(request),
+        }
     }
 
     fn freeze(&mut self, epoch: Epoch) {
@@ -163,10 +171,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.delayed.cut(epoch, &mut frame, |group| used.insert(group));
         self.operations.cut(epoch, &mut frame, |group| used.insert(group));
         self.overlay.cut(&mut frame);
-        for owned in &mut self.sessions {
-            owned.session.cut(epoch, &mut frame);
-            owned.tell_bytes(&mut self.account.sessions);
-        }
+        self.connectors.cut(epoch, &mut frame);
         self.epochs.in_flight = Some(InFlight { epoch, frame, arrivals_used: used, is_complete: false });
     }
 

@@ -1,7 +1,6 @@
 //! Message counts per route since the start: ingress to function, function to function, function to egress.
 //!
-//! Senders and receivers are indices, so counting is one increment. All HTTP ports share the index that
-//! follows those of the sessions.
+//! Senders and receivers are indices, so counting is one increment.
 
 use crate::admin::FlowStatus;
 
@@ -33,20 +32,20 @@ impl Flows {
         add(&mut place(&mut self.from_functions, from.0).to_egresses, egress);
     }
 
-    /// `sessions` and `functions` map indices to names.
-    pub(crate) fn status(&self, sessions: &[&str], functions: &[&str]) -> Vec<FlowStatus> {
-        let session = |at: usize| sessions.get(at).copied().unwrap_or("http");
+    /// `connectors` and `functions` map indices to names.
+    pub(crate) fn status(&self, connectors: &[&str], functions: &[&str]) -> Vec<FlowStatus> {
+        let connector = |at: usize| connectors.get(at).copied().unwrap_or_default();
         let function = |at: usize| functions.get(at).copied().unwrap_or_default();
         let mut flows = Vec::new();
         let from_ingresses = self.from_ingresses.iter().enumerate();
         let from_functions = self.from_functions.iter().enumerate();
-        let rows = from_ingresses.map(|(at, row)| (format!("in:{}", session(at)), row));
+        let rows = from_ingresses.map(|(at, row)| (format!("in:{}", connector(at)), row));
         let rows = rows.chain(from_functions.map(|(at, row)| (format!("fn:{}", function(at)), row)));
         for (from, Row { to_functions, to_egresses }) in rows {
             let to_functions = to_functions.iter().enumerate();
             let to_egresses = to_egresses.iter().enumerate();
             let ways = to_functions.map(|(at, count)| (format!("fn:{}", function(at)), *count));
-            let ways = ways.chain(to_egresses.map(|(at, count)| (format!("out:{}", session(at)), *count)));
+            let ways = ways.chain(to_egresses.map(|(at, count)| (format!("out:{}", connector(at)), *count)));
             let taken = ways.filter(|(_, count)| 0 < *count);
             flows.extend(taken.map(|(to, count)| FlowStatus { from: from.clone(), to, count }));
         }

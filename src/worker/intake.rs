@@ -1,90 +1,48 @@
-//! Backpressure: a full memory account, log or dead-letter group closes the intake of all sessions and of
-//! HTTP.
+//! Backpressure: a full memory account, log or dead-letter group closes the intake of all connectors.
 
 use embassy_time::{Duration, Instant};
 
-use crate::admin::IntakeClosed;
-use crate::admin::judgement::intake::{CLOSED_TOLD_AFTER_MS, words};
-use crate::module::WhenFull;
-use crate::store::BaseRead;
+use crate::admin::judgement::intake::CLOSED_TOLD_AFTER_MS;
 
-use super::channel::Channel;
-use super::{Notes, Worker};
-
-/// The intake is closed.
-#[derive(Debug)]
-pub(crate) struct Closed {
-    since: Instant,
-    /// Whether the closure was logged. Short ones are not: storage or functions are only slightly behind.
-    is_logged: bool,
+/// Whether the intake is closed, and since when.
+#[derive(Default, Debug)]
+pub(super) struct IntakeGate {
+    closed_since: Option<Instant>,
+    /// When to log the closure. A short one is not logged: storage or functions are only slightly behind.
+    log_at: Option<Instant>,
 }
 
-impl Closed {
-    /// When to log the closure, unless it was logged already.
-    pub(super) fn log_at(&self) -> Option<Instant> {
-        (!self.is_logged).then(|| self.since + Duration::from_millis(CLOSED_TOLD_AFTER_MS))
-    }
+pub(super) enum IntakeChange {
+    Closed,
+    /// The intake has been closed for long enough to be logged. Reported once per closure.
+    StaysClosed,
+    Opened,
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Opens and closes the intake.
-    pub(super) fn balance_intake(&mut self, now: Instant) {
-        let is_full =
-            self.is_full_for_intake() || self.waits_for_dead_letters() || self.account.is_storage_full();
-        match &self.account.intake_closed {
-            None if is_full => {
-                self.account.intake_closed = Some(Closed { since: now, is_logged: false });
-                self.count("intake-closed");
+impl IntakeGate {
+    /// Closes the intake if the worker is full, and otherwise opens it.
+    #[inline]
+    pub(super) fn update(&mut self, now: Instant, is_full: bool) -> Option<IntakeChange> {
+        match (self.closed_since, is_full) {
+            (None, false) => None,
+            (None, true) => {
+                let log_at = Some(now + Duration::from_millis(CLOSED_TOLD_AFTER_MS));
+                *self = Self { closed_since: Some(now), log_at };
+                Some(IntakeChange::Closed)
             }
-            Some(_) if !is_full => {
-                self.account.intake_closed = None;
-                self.count("intake-opened");
+            (Some(_), true) => self.log_at.take_if(|at| *at <= now).map(|_| IntakeChange::StaysClosed),
+            (Some(_), false) => {
+                *self = Self::default();
+                Some(IntakeChange::Opened)
             }
-            Some(closed) if closed.log_at().is_some_and(|at| at <= now) => {
-                self.account.intake_closed = Some(Closed { since: closed.since, is_logged: true });
-                let (text, advice) = words(self.why_closed());
-                self.event("nothing-comes-in", format!("{text}. {advice}"));
-            }
-            None | Some(_) => {}
         }
     }
 
-    pub(crate) fn intake_status(&self) -> Option<IntakeClosed> {
-        let closed = self.account.intake_closed.as_ref()?;
-        Some(IntakeClosed { why: self.why_closed().to_owned(), since_ms: closed.since.as_millis() })
+    pub(super) fn closed_since(&self) -> Option<Instant> {
+        self.closed_since
     }
 
-    fn waits_for_dead_letters(&self) -> bool {
-        self.config.application.when_full == WhenFull::Wait && self.dead_letters.is_any_full()
-    }
-
-    /// The cause of the closure in one word, which [`words`] explains.
-    fn why_closed(&self) -> &'static str {
-        if self.account.is_log_full {
-            return "log";
-        }
-        if self.account.is_backlog_full {
-            return "backlog";
-        }
-        if self.waits_for_dead_letters() {
-            return "dead-letters";
-        }
-        if self.has_most_messages() {
-            return "messages";
-        }
-        let held = self.instances.held();
-        let unsent: usize = self.channels.iter().map(Channel::memory_bytes).sum();
-        let states = self.instances.memory_bytes() - held.envelope_bytes;
-        // Until they are folded, the records of a backlog are most of the overlay.
-        let overlay = self.overlay.memory_bytes();
-        let backlogs = if self.has_backlog() { overlay } else { 0 };
-        let calls = self.remote.memory_bytes() + self.offload.memory_bytes();
-        let holders = [
-            ("records", self.account.sessions.all + backlogs),
-            ("messages", held.envelope_bytes + unsent + calls + self.operations.memory_bytes()),
-            ("states", states + self.logged.memory_bytes() + overlay - backlogs),
-            ("timers", self.delayed.memory_bytes()),
-        ];
-        holders.into_iter().max_by_key(|(_, bytes)| *bytes).map_or("states", |(why, _)| why)
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.log_at
     }
 }

@@ -16,7 +16,7 @@ use crate::state::epoch::Epoch;
 use crate::state::key::Key;
 use crate::state::value::Envelope;
 use crate::store::{BaseError, BaseRead};
-use crate::value::message::{EgressRecord, Message};
+use crate::value::message::EgressRecord;
 use crate::value::{Address, TypedValue};
 
 use super::channel::{credit_of, join, split};
@@ -24,12 +24,12 @@ use super::dead_letters::Reason;
 use super::delayed::{Delayed, Place};
 use super::functions::{Bound, FunctionIndex, RemoteIndex};
 use super::instances::{Instance, InstanceIndex, Status};
-use super::io::{SessionIndex, ShellRequest};
+use super::io::SessionIndex;
 use super::mailbox::Waiting;
 use super::operations::Operation;
 use super::states::{Deletes, StateView};
 use super::tokens::DUE_MS_MAX;
-use super::{Behind, Notes, Sent, Suspect, UNCLEAN_ENDS_MAX, Worker, owned_at};
+use super::{Behind, Notes, Sent, Suspect, UNCLEAN_ENDS_MAX, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
@@ -273,23 +273,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         for EgressRecord { egress, value } in effects.egress.drain(..) {
-            // A session's address is its egress's name, whose length was checked when the module was read.
-            let session = self.config.application.egress(&egress);
-            if let Some(from) = function {
-                self.flows.went_out(from, session.unwrap_or(self.session_addresses.len()));
-            }
-            let Some(session) = session else {
-                // The context accepts only MQTT and HTTP egresses.
-                debug_assert!(self.config.application.http_egress(&egress).is_some());
-                self.promise(ShellRequest::Fetchable { value });
-                continue;
+            let Some(egress) = self.config.application.egress(&egress).map(SessionIndex) else {
+                unreachable!("a context accepts only the module's egresses")
             };
-            let caller = sender.clone();
-            if let Some(owned) = owned_at(&self.sessions, SessionIndex(session)) {
-                self.egress(now, owned, caller, value);
-            } else if let Some(target) = self.session_addresses[session].clone() {
-                self.send(now, group, Message { target, caller, argument: value, headers: None });
+            if let Some(from) = function {
+                self.flows.went_out(from, self.connectors.flow_of(egress));
             }
+            self.egress(now, egress, group, sender.clone(), value);
         }
         if let Some(function) = function {
             let counts = self.functions.counts(function);

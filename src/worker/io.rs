@@ -3,17 +3,17 @@
 use embassy_time::{Duration, Instant};
 use smol_str::SmolStr;
 
-use super::Leaving;
 use crate::admin::{AdminReply, AdminRequest};
 use crate::compute::message::Outcome;
-use crate::mqtt::session::{ConnectionNumber, SessionInput};
+use crate::connector::io::{Notice, Parcel, SessionInput, SocketRequest};
 use crate::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use crate::state::epoch::Epoch;
 pub use crate::value::key_group::WorkerIndex;
-use crate::value::message::{Headers, Message};
-use crate::value::{Address, TypeName, TypedValue};
+use crate::value::message::Message;
+use crate::value::{TypeName, TypedValue};
 
-/// The index of a session among the module's sessions.
+/// The index of an ingress or egress among
+/// [all connectors](crate::module::Specification::connectors).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SessionIndex(pub usize);
 
@@ -37,10 +37,10 @@ pub enum WorkerInput {
     Called { call: CallNumber, outcome: CallOutcome },
     /// Answers [`ShellRequest::Compute`].
     Computed { number: u64, outcome: Outcome },
-    /// Answers [`ShellRequest::Leave`], once brokers have ended the sessions.
+    /// Answers [`ShellRequest::Leave`], once the peers have ended the sessions.
     Left(Box<Leaving>),
-    /// A record whose client waits for the commit. Answered once by [`ShellRequest::Taken`].
-    Take { request: u64, record: TakenRecord },
+    /// A parcel for a connector, from its kind's server.
+    Parcel { session: SessionIndex, parcel: Parcel },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
@@ -57,13 +57,12 @@ pub enum Broadcast {
     /// Whether the log is full. While it is, workers accept and invoke nothing.
     LogFull(bool),
     /// Another client keeps taking over this session's connection. All equally new sessions
-    /// [at its broker](crate::module::Application::sessions_beside) stay disconnected until this time.
+    /// [at its peer](crate::module::Application::sessions_beside) stay disconnected until this time.
     GiveWay(SessionIndex, Instant),
     /// The board was off for this long before the start, and runtime time does not include that.
     Downtime(Duration),
-    /// The metrics broker refuses topics that begin with `$`, so the node's status moves from `$fogfun/…` to
-    /// `fogfun/…`.
-    PlainMetrics,
+    /// News for every connector.
+    Notice(Notice),
     /// This endpoint has just started to serve, so addresses that are backing off may retry at once.
     Serving(EndpointIndex),
     /// Stop accepting records and finish the running work by this deadline. Answered by
@@ -99,56 +98,61 @@ pub enum WorkerOutput {
 /// I/O that the shell performs for a worker.
 #[derive(Debug)]
 pub enum ShellRequest {
-    /// Open a socket for a session.
-    Connect { session: SessionIndex, connection: ConnectionNumber },
-    /// Write bytes to a session's socket.
-    Transmit { session: SessionIndex, connection: ConnectionNumber, bytes: bytes::Bytes },
-    /// Resume or pause reading a session's sockets. A 3.1.1 broker sends more than a closed ingress can hold.
-    Read { session: SessionIndex, is_wanted: bool },
-    /// Whether a session reaches its broker. If it does not, another board may.
-    Reached { session: SessionIndex, is_reached: bool },
-    /// Close a session's socket once what was transmitted is written.
-    Close { session: SessionIndex, connection: ConnectionNumber },
+    Socket {
+        session: SessionIndex,
+        request: SocketRequest,
+    },
+    /// A connector's parcel for its kind's server. What it tells is committed.
+    Parcel {
+        session: SessionIndex,
+        parcel: Parcel,
+    },
     /// End sessions that the module no longer names. Answered by [`WorkerInput::Left`] on success.
     Leave(Box<Leaving>),
     /// Call a remote function. Answered once by [`WorkerInput::Called`].
     Call(Call),
     /// Have a helper on some board invoke a function. Answered once by [`WorkerInput::Computed`].
-    Compute { number: u64, request: Vec<u8> },
-    /// Answers [`WorkerInput::Take`], once the outcome is committed.
-    Taken { request: u64, taken: Taken },
-    /// A function's committed reply for the HTTP client that waits under the id `waiter`.
-    Replied { waiter: SmolStr, value: TypedValue },
-    /// A committed record for the playground's egress.
-    Fetchable { value: TypedValue },
+    Compute {
+        number: u64,
+        request: Vec<u8>,
+    },
+    /// A function's committed reply for the client that waits under the id `waiter`.
+    Replied {
+        waiter: SmolStr,
+        value: TypedValue,
+    },
     /// Begin an operation; answered once by [`WorkerInput::Operated`].
-    Operate { number: OperationNumber, operation: TypeName, request: TypedValue },
+    Operate {
+        number: OperationNumber,
+        operation: TypeName,
+        request: TypedValue,
+    },
     /// Answers [`WorkerInput::Admin`].
-    Admin { request: u64, reply: AdminReply },
+    Admin {
+        request: u64,
+        reply: AdminReply,
+    },
     /// An event to count under `kind`, a short kebab-case name, and possibly to log.
-    Event { kind: &'static str, text: String },
+    Event {
+        kind: &'static str,
+        text: String,
+    },
 }
 
-/// A record whose client waits until it is committed, as over HTTP.
-#[derive(Debug, Clone, PartialEq)]
-pub struct TakenRecord {
-    pub target: Address,
-    pub value: TypedValue,
-    pub headers: Option<Headers>,
-    /// The idempotency key, and how many such keys the target remembers.
-    pub idempotency: Option<(Vec<u8>, u16)>,
-    /// The address for the function's reply, of type [`HTTP_TYPE`](super::HTTP_TYPE).
-    pub reply_to: Option<Address>,
+/// Sessions to end at their peers. The shell returns this value when it has ended them.
+#[derive(Debug)]
+pub struct Leaving {
+    /// The sessions, as their kind describes them.
+    pub formers: Parcel,
+    pub(super) of: LeftBy,
 }
 
-/// The outcome for a [`TakenRecord`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Taken {
-    Accepted,
-    /// The target has already seen this idempotency key.
-    Repeated,
-    /// The record was refused for this reason. A retry may succeed.
-    Refused(String),
+#[derive(Debug)]
+pub(super) enum LeftBy {
+    /// A connector of the module, which has moved to another peer.
+    Session(SessionIndex),
+    /// A session that the module no longer names. This entry records that it has ended.
+    Unnamed { key: Vec<u8>, value: Vec<u8> },
 }
 
 /// An item on a channel between two workers.

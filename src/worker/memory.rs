@@ -5,22 +5,24 @@
 
 use embassy_time::{Duration, Instant};
 
-use crate::mqtt::session::{Intake, SessionInput};
+use crate::admin::IntakeClosed;
+use crate::admin::judgement::intake::words;
+use crate::connector::MemoryUse;
+use crate::connector::io::{Intake, SessionInput};
+use crate::module::WhenFull;
 use crate::state::epoch::Epoch;
 use crate::store::BaseRead;
 
 use super::channel::Channel;
 use super::instances::{InstanceIndex, Status};
-use super::intake::Closed;
+use super::intake::{IntakeChange, IntakeGate};
 use super::io::WorkerOutput;
-use super::sessions::{OwnedSession, SessionBytes};
 use super::{Logged, Notes, Worker, WorkerLimits};
 
 /// The bound of a worker's memory, and the backpressure that is in force.
 #[derive(Default, Debug)]
 pub(crate) struct Account {
     limit: usize,
-    pub(crate) sessions: SessionBytes,
     /// Bytes that the working epoch made dirty.
     epoch_bytes: usize,
     messages_max: u64,
@@ -33,9 +35,8 @@ pub(crate) struct Account {
     pub(crate) is_fold_failing: bool,
     /// A session's backlog has reached its bound.
     pub(super) is_backlog_full: bool,
-    /// `None` while the intake is open.
-    pub(super) intake_closed: Option<Closed>,
-    /// The working epoch has reached its size bound, which pauses MQTT intake and channel credit until the
+    intake: IntakeGate,
+    /// The working epoch has reached its size bound, which pauses the intake and channel credit until the
     /// cut. Invocations continue, since a message consumed before the cut need not be stored.
     is_epoch_full: bool,
 }
@@ -64,10 +65,10 @@ impl Account {
     }
 
     pub(crate) fn is_intake_open(&self) -> bool {
-        self.intake_closed.is_none()
+        self.intake.closed_since().is_none()
     }
 
-    /// The intake state for sessions. A full epoch does not pause HTTP, where few records wait at a time.
+    /// The state of the intake, as connectors see it.
     fn intake(&self) -> Intake {
         match (self.is_intake_open(), self.is_epoch_full) {
             (true, false) => Intake::Open,
@@ -100,7 +101,7 @@ impl Account {
         self.share(OUTBOXES_PERCENT)
     }
 
-    /// Bytes by which a backlog may grow while its broker is connected.
+    /// Bytes by which a backlog may grow while its peer is connected.
     pub(super) fn backlog_growth_bytes(&self) -> usize {
         self.share(INTAKE_OPENS_PERCENT)
     }
@@ -138,19 +139,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             + self.overlay.memory_bytes()
             + self.dead_letters.memory_bytes()
             + self.logged.memory_bytes()
-            + self.account.sessions.all
+            + self.connectors.bytes().all
     }
 
-    /// Memory in use, excluding PUBLISHes that wait for the intake. The Receive Maximum bounds those, and
+    /// Memory in use, excluding records that wait for the intake. Their connectors bound those, and
     /// accepting them takes no further memory.
     pub fn memory_bytes(&self) -> usize {
-        self.memory_used() - self.account.sessions.held
+        self.memory_used() - self.connectors.bytes().held
     }
 
     /// Checks each component's byte count, in debug builds only.
     pub(crate) fn assert_sums(&self) {
         self.instances.assert_sum();
-        self.sessions.iter().for_each(OwnedSession::assert_bytes);
+        self.connectors.assert_sum();
         self.channels.iter().for_each(Channel::assert_sum);
         self.delayed.assert_sum();
         self.operations.assert_sum();
@@ -174,8 +175,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn has_room(&self) -> bool {
         let has_unsent = self.channels.iter().any(|channel| 0 < channel.unsent_count());
         let is_full_of_outbox = || {
-            let backlogs = if self.has_backlog() { self.overlay.memory_bytes() } else { 0 };
-            self.account.share(MESSAGES_PERCENT) < self.account.sessions.outbox + backlogs
+            let backlogs = if self.connectors.has_backlog() { self.overlay.memory_bytes() } else { 0 };
+            self.account.share(MESSAGES_PERCENT) < self.connectors.bytes().outbox + backlogs
         };
         let fits = !self.is_above(CREDIT_PERCENT) || has_unsent && !is_full_of_outbox();
         fits && !self.is_full_of_messages() && !self.account.is_epoch_full && !self.account.is_backlog_full
@@ -244,12 +245,62 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.account.is_epoch_full = is_full;
         let intake = self.account.intake();
         if intake != before {
-            for at in 0..self.sessions.len() {
-                self.sessions[at].session.handle_input(now, SessionInput::Intake(intake));
-                self.drain_session(now, at);
-            }
+            self.notify_connectors(now, || SessionInput::Intake(intake));
         }
         self.wake_memory_waiters();
+    }
+
+    fn balance_intake(&mut self, now: Instant) {
+        let is_full =
+            self.is_full_for_intake() || self.waits_for_dead_letters() || self.account.is_storage_full();
+        match self.account.intake.update(now, is_full) {
+            Some(IntakeChange::Closed) => self.count("intake-closed"),
+            Some(IntakeChange::Opened) => self.count("intake-opened"),
+            Some(IntakeChange::StaysClosed) => {
+                let (text, advice) = words(self.why_closed());
+                self.event("nothing-comes-in", format!("{text}. {advice}"));
+            }
+            None => {}
+        }
+    }
+
+    pub(crate) fn intake_status(&self) -> Option<IntakeClosed> {
+        let since = self.account.intake.closed_since()?;
+        Some(IntakeClosed { why: self.why_closed().to_owned(), since_ms: since.as_millis() })
+    }
+
+    fn waits_for_dead_letters(&self) -> bool {
+        self.config.application.when_full == WhenFull::Wait && self.dead_letters.is_any_full()
+    }
+
+    /// The cause of the closure in one word, which [`words`] explains.
+    fn why_closed(&self) -> &'static str {
+        if self.account.is_log_full {
+            return "log";
+        }
+        if self.account.is_backlog_full {
+            return "backlog";
+        }
+        if self.waits_for_dead_letters() {
+            return "dead-letters";
+        }
+        if self.has_most_messages() {
+            return "messages";
+        }
+        let held = self.instances.held();
+        let unsent: usize = self.channels.iter().map(Channel::memory_bytes).sum();
+        let states = self.instances.memory_bytes() - held.envelope_bytes;
+        // Until they are folded, the records of a backlog are most of the overlay.
+        let overlay = self.overlay.memory_bytes();
+        let backlogs = if self.connectors.has_backlog() { overlay } else { 0 };
+        let calls = self.remote.memory_bytes() + self.offload.memory_bytes();
+        let holders = [
+            ("records", self.connectors.bytes().all + backlogs),
+            ("messages", held.envelope_bytes + unsent + calls + self.operations.memory_bytes()),
+            ("states", states + self.logged.memory_bytes() + overlay - backlogs),
+            ("timers", self.delayed.memory_bytes()),
+        ];
+        holders.into_iter().max_by_key(|(_, bytes)| *bytes).map_or("states", |(why, _)| why)
     }
 
     fn would_fold_help(&mut self, now: Instant) -> bool {
@@ -270,17 +321,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// When to call [`balance_memory`](Self::balance_memory) even if no input arrives.
     pub(crate) fn poll_memory_timeout(&self) -> Option<Instant> {
-        let closed = self.account.intake_closed.as_ref()?;
+        self.account.intake.closed_since()?;
         let may_fold = !self.account.is_fold_wanted && self.epochs.folded < self.epochs.committed;
         let fold = self.account.next_fold.as_ref().filter(|_| may_fold).map(|next| next.at);
-        closed.log_at().into_iter().chain(fold).min()
+        self.account.intake.poll_timeout().into_iter().chain(fold).min()
     }
 
     /// Whether memory use or the number of waiting messages requires a closed intake.
-    pub(super) fn is_full_for_intake(&self) -> bool {
+    fn is_full_for_intake(&self) -> bool {
         let percent =
             if self.account.is_intake_open() { INTAKE_CLOSES_PERCENT } else { INTAKE_OPENS_PERCENT };
-        let SessionBytes { all, held, .. } = self.account.sessions;
+        let MemoryUse { all, held, .. } = self.connectors.bytes();
         let copies = SESSION_COPIES * (all - held).saturating_sub(self.account.share(SESSIONS_PERCENT));
         self.account.share(percent) < self.memory_bytes() + copies || self.has_most_messages()
     }
@@ -413,14 +464,14 @@ const EVICT_ABOVE_PERCENT: usize = 30;
 const CLEAR_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Eviction stops at this share, unless the first address that waits for memory needs more.
 const EVICT_DOWN_TO_PERCENT: usize = 20;
-/// Beyond this share, records for an absent broker wait on storage. Chosen: on a Raspberry Pi it holds some
-/// thousand small records, which is more than a broker's window.
+/// Beyond this share, records for an absent peer wait on storage. Chosen: on a Raspberry Pi it holds some
+/// thousand small records, which is more than a peer's window.
 const OUTBOXES_PERCENT: usize = 10;
 /// Sessions' entries cannot be spilled, and exist this many more times outside the account: in the store's
 /// unfolded changes, and while a fold or a start merges those. Beyond [`SESSIONS_PERCENT`] the intake counts
 /// these copies too.
 const SESSION_COPIES: usize = 2;
-/// With this share, results for a slow broker close the intake at 47 % of the account.
+/// With this share, results for a slow peer close the intake at 47 % of the account.
 const SESSIONS_PERCENT: usize = 38;
 /// The largest share that a clear may take. It must fit after an eviction, or its address would wait forever.
 const CLEAR_PERCENT: usize = 50;

@@ -1,9 +1,9 @@
-//! One thread's share of the work: its key groups, their functions and sessions, and its part of each epoch.
+//! One thread's share of the work: its key groups, their functions and connectors, its part of each epoch.
 //!
 //! A pure state machine. The shell passes it inputs, calls [`run`](Worker::run), and drains its outputs:
 //!
 //! ```text
-//! session ─ route ─┬─ mailbox(address) ─ invoke ─ effects ─┬─ states
+//! ingress ─ route ─┬─ mailbox(address) ─ invoke ─ effects ─┬─ states
 //!                  │        ▲                              ├─ messages → a local mailbox, or a channel
 //!    channel ──────┴────────┴──────────────────────────────┤
 //!                                                          ├─ delayed messages
@@ -21,13 +21,14 @@
 //! - No worker blocks on another within an epoch: a message that does not fit a channel stays with its
 //!   sender.
 //!
+//! The worker knows no protocol: each ingress and egress is a [`Connector`](crate::connector::Connector).
+//!
 //! Sources: Chandy and Lamport, "Distributed Snapshots" (1985); Flink StateFun's feedback loop.
 
 mod admin;
-mod announced;
-mod backlog;
 mod calls;
 mod channel;
+mod connectors;
 mod damage;
 mod dead_letters;
 mod delayed;
@@ -35,9 +36,7 @@ mod downtime;
 mod epochs;
 mod expiry;
 mod flows;
-mod former;
 mod functions;
-mod http;
 mod instances;
 mod intake;
 mod invoke;
@@ -49,12 +48,9 @@ mod offload;
 mod operations;
 mod overlay;
 mod promises;
-mod records_in;
-mod records_out;
 mod recovery;
 mod remembered;
 mod remote;
-mod sessions;
 mod states;
 mod table;
 #[cfg(test)]
@@ -69,10 +65,11 @@ use embassy_time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::compute::Mode;
+use crate::connector::io::{SessionInput, SessionStart};
+use crate::connector::{REPLIES_COUNTER, REPLY_TYPE};
 use crate::function::effects::Effects;
 use crate::limits::{DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_MAX, KEY_GROUPS};
 use crate::module::{Application, BoardProfile};
-use crate::mqtt::session::{SessionInput, SessionStart};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
@@ -83,6 +80,7 @@ use crate::value::{Address, TypeName};
 
 use calls::Calls;
 use channel::{Channel, Unsent, split};
+use connectors::Connectors;
 use damage::Trust;
 use dead_letters::DeadLetters;
 use delayed::DelayedMessages;
@@ -91,7 +89,7 @@ use expiry::Expiry;
 use flows::Flows;
 use functions::{FunctionIndex, Functions};
 use instances::{Instance, InstanceIndex, Instances, Status};
-use io::{Activity, Broadcast, ChannelItem, SessionIndex, ShellRequest, WorkerInput, WorkerOutput};
+use io::{Activity, Broadcast, ChannelItem, ShellRequest, WorkerInput, WorkerOutput};
 use logged::{Behind, Logged};
 use mailbox::Waiting;
 use memory::Account;
@@ -102,12 +100,8 @@ use overlay::Overlay;
 use promises::Promises;
 use recovery::Replayed;
 use remote::Remote;
-use sessions::OwnedSession;
 
-pub use crate::http::config::HTTP_TYPE;
-pub use former::Leaving;
-
-/// The function type of sessions. Each session has an address, so that workers can send it messages.
+/// The function type of connectors. Each has an address, so that workers can send it messages.
 pub const SESSION_TYPE: TypeName = TypeName::from_static("fogfun/session");
 
 #[derive(Clone)]
@@ -158,8 +152,7 @@ pub struct WorkerLimits {
     /// closes the intake, then suspends addresses.
     pub memory_bytes: usize,
     /// Bytes that an epoch may write. At this bound the epoch is cut. If another epoch is still in flight,
-    /// invocations pause until it is committed. MQTT intake pauses until the cut; HTTP records are still
-    /// accepted.
+    /// invocations pause until it is committed. The intake pauses until the cut.
     pub epoch_bytes: usize,
     /// Bytes of one invocation's effects. An invocation that exceeds them fails.
     pub effects_bytes_max: usize,
@@ -174,7 +167,7 @@ pub struct WorkerLimits {
     pub dead_letters_max: usize,
     /// Bytes of keys and values in one dead-letter group, with the policy of `dead_letters_max`.
     pub dead_letter_bytes_max: usize,
-    /// Bytes of storage for records that wait for a broker, divided among all egresses. A worker with
+    /// Bytes of storage for records that wait for a peer, divided among all egresses. A worker with
     /// a full backlog accepts and invokes nothing.
     pub backlog_bytes_max: u64,
     /// Failed invocations after which a message becomes a dead letter.
@@ -271,11 +264,7 @@ pub struct Worker<B, N> {
     logged: Logged,
     expiry: Expiry,
     downtime: Option<Box<downtime::Downtime>>,
-    sessions: Vec<OwnedSession>,
-    /// Sessions that have received input since their outputs were last drained.
-    stirred: Vec<usize>,
-    /// The address of each session, in the module's order.
-    session_addresses: Vec<Option<Address>>,
+    connectors: Connectors,
     functions: Functions,
     remote: Remote,
     offload: Offload,
@@ -291,11 +280,7 @@ pub struct Worker<B, N> {
     flows: Flows,
     calls: Calls,
     random: fastrand::Rng,
-    identity: u64,
-    ids: u64,
     is_at_rest: bool,
-    /// The stored records of egresses that have no session in this process, or why they cannot be counted.
-    records_without_session: Result<u64, String>,
     stop: Option<Instant>,
     is_stopped: bool,
     replayed: Replayed,
@@ -304,7 +289,7 @@ pub struct Worker<B, N> {
 /// Where a message went.
 struct Sent {
     is_here: bool,
-    /// The target's function. `None` for a session or an HTTP client.
+    /// The target's function. `None` for a connector or a waiting client.
     to: Option<FunctionIndex>,
 }
 
@@ -331,12 +316,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub fn new(config: WorkerConfig, base: B, notes: N) -> Self {
         let others = config.placement.workers().filter(|&other| other != config.index);
         let channels = others.map(|peer| Channel::new(peer, config.limits.channel_bytes)).collect();
-        let sessions = config.application.sessions.iter();
-        let session_addresses = sessions.map(|session| session_address(&session.name)).collect();
         Self {
             epochs: Epochs::after(REPLAYED),
-            identity: 0,
-            ids: 0,
             frame: FrameBuilder::default(),
             touched: Vec::new(),
             arrivals: vec![0; usize::from(KEY_GROUPS)],
@@ -355,9 +336,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             logged: Logged::default(),
             expiry: Expiry::default(),
             downtime: None,
-            sessions: Vec::new(),
-            stirred: Vec::new(),
-            session_addresses,
+            connectors: Connectors::new(&config.application.connectors()),
             functions: Functions::default(),
             remote: Remote::default(),
             offload: Offload::default(),
@@ -373,7 +352,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             calls: Calls::default(),
             random: fastrand::Rng::with_seed(config.seed),
             is_at_rest: false,
-            records_without_session: Ok(0),
             stop: None,
             is_stopped: false,
             replayed: Replayed::default(),
@@ -399,7 +377,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             WorkerInput::Broadcast(Broadcast::NotFolded) => self.account.is_fold_failing = true,
             WorkerInput::Broadcast(Broadcast::GiveWay(session, until)) => self.give_way(now, session, until),
             WorkerInput::Broadcast(Broadcast::Downtime(time)) => self.handle_downtime(now, time),
-            WorkerInput::Broadcast(Broadcast::PlainMetrics) => self.move_availability(),
+            WorkerInput::Broadcast(Broadcast::Notice(notice)) => {
+                self.notify_connectors(now, || SessionInput::Notice(notice))
+            }
             WorkerInput::Broadcast(Broadcast::Serving(endpoint)) => self.ask_again(now, endpoint),
             WorkerInput::Broadcast(Broadcast::Stop(deadline)) => self.handle_stop(now, deadline),
             WorkerInput::Synced { session, record } => {
@@ -408,8 +388,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             WorkerInput::Session { session, input } => self.handle_session(now, session, input),
             WorkerInput::Called { call, outcome } => self.handle_called(now, call, &outcome),
             WorkerInput::Computed { number, outcome } => self.handle_computed(number, outcome),
-            WorkerInput::Left(leaving) => self.handle_left(now, *leaving),
-            WorkerInput::Take { request, record } => self.handle_take(now, request, record),
+            WorkerInput::Left(leaving) => self.handle_left(now, leaving.of),
+            WorkerInput::Parcel { session, parcel } => {
+                self.drive(now, session, |connector, port| connector.handle_parcel(&parcel, port));
+            }
             WorkerInput::Operated { number, result } => self.handle_operated(now, number, result),
             WorkerInput::Admin { request, question } => self.handle_admin(now, request, question),
         }
@@ -441,11 +423,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let delayed = self.delayed.first_due_ms().filter(|_| !self.is_at_rest).map(Instant::from_millis);
         let delayed = delayed.max(self.delayed_held).filter(|at| *at != Instant::MAX);
         let retry = self.retries.first().map(|&(at, _)| at);
-        let sessions = self.sessions.iter().filter_map(|owned| owned.session.poll_timeout()).min();
+        let connectors = self.connectors.poll_timeout();
         let remote = self.remote.poll_timeout();
         let memory = self.poll_memory_timeout();
         let expiry = self.expiry.poll_timeout().into_iter().chain(self.poll_downtime_timeout()).min();
-        [delayed, retry, sessions, remote, memory, expiry, self.stop.filter(|_| !self.is_stopped)]
+        [delayed, retry, connectors, remote, memory, expiry, self.stop.filter(|_| !self.is_stopped)]
             .into_iter()
             .flatten()
             .min()
@@ -461,13 +443,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.expiry.poll_timeout().is_some_and(|due| due <= now) {
             self.look_for_expired(now);
         }
-        for at in 0..self.sessions.len() {
-            if self.sessions[at].session.poll_timeout().is_some_and(|due| due <= now) {
-                self.sessions[at].session.handle_timeout(now);
-                self.drain_session(now, at);
-            }
-        }
+        self.handle_connector_timeouts(now);
         self.settle(now);
+    }
+
+    /// The bytes of all backlogs of this worker.
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.connectors.backlog_bytes()
     }
 
     pub fn working_epoch(&self) -> Epoch {
@@ -491,7 +473,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let group = message.target.key_group();
         let owner = self.config.placement.owner(group);
         let target = message.target.function_type();
-        let to = (*target != SESSION_TYPE && *target != HTTP_TYPE).then(|| self.functions.place(target));
+        let to = (*target != SESSION_TYPE && *target != REPLY_TYPE).then(|| self.functions.place(target));
         if owner == self.config.index {
             self.deliver(now, group, message);
             return Sent { is_here: true, to };
@@ -509,15 +491,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Sent { is_here: false, to }
     }
 
-    /// Puts a message into its mailbox, or passes it to its session. `group` is the target's key group.
+    /// Puts a message into its mailbox, or passes it to its connector. `group` is the target's key group.
     fn deliver(&mut self, now: Instant, group: KeyGroup, message: Message) {
         self.mark_dirty(now);
-        if *message.target.function_type() == HTTP_TYPE {
-            self.reply_over_http(&message.target, message.argument);
+        if *message.target.function_type() == REPLY_TYPE {
+            self.count(REPLIES_COUNTER);
+            self.promise(ShellRequest::Replied {
+                waiter: message.target.id().into(),
+                value: message.argument,
+            });
             return;
         }
         if *message.target.function_type() == SESSION_TYPE {
-            self.deliver_to_session(now, message, None);
+            self.deliver_to_connector(now, message, None);
             return;
         }
         let arrival = self.next_arrival(group);
@@ -597,10 +583,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     fn handle_stop(&mut self, now: Instant, deadline: Instant) {
         self.stop = Some(deadline);
-        for at in 0..self.sessions.len() {
-            self.sessions[at].session.handle_input(now, SessionInput::Stop { deadline });
-            self.drain_session(now, at);
-        }
+        self.notify_connectors(now, || SessionInput::Stop { deadline });
     }
 
     fn mark_dirty(&mut self, now: Instant) {
@@ -626,7 +609,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.delayed_held == Some(Instant::MAX) {
             self.fire_delayed(now);
         }
-        self.drain_sessions(now);
+        self.flush_connectors(now);
         self.advance_backlogs(now);
         self.balance_memory(now);
         let has_room = !self.channels.is_empty() && self.has_room();
@@ -654,7 +637,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn check_stopped(&mut self, now: Instant) {
         let Some(deadline) = self.stop else { return };
         // Messages that a full log or backlog blocks are already durable.
-        let is_quiet = self.sessions.iter().all(|owned| owned.is_stopped)
+        let is_quiet = self.connectors.are_stopped()
             && (self.run_queue.is_empty() || self.account.is_storage_full())
             && self.activity.first_effect.is_none()
             && self.epochs.in_flight.is_none();
@@ -669,13 +652,3 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// Stands for the unknown epoch that wrote a recovered entry. The first fold after a start covers all of
 /// them.
 const REPLAYED: Epoch = Epoch(1);
-
-/// The address of the session with this name, which determines the worker that owns it.
-fn session_address(name: &TypeName) -> Option<Address> {
-    Address::new(SESSION_TYPE, name.as_str()).ok()
-}
-
-/// The index of a session in a worker's list. `None` if another worker owns it.
-fn owned_at(sessions: &[OwnedSession], session: SessionIndex) -> Option<usize> {
-    sessions.iter().position(|owned| owned.index == session)
-}

@@ -1,4 +1,4 @@
-//! The dead letters, backlogs, message ids and announcements that were written since the last fold.
+//! The dead letters, backlogs and remembered data that were written since the last fold.
 //!
 //! Reads look here first, then in the base. States, mailboxes and timers have their own structures in memory.
 

@@ -1,45 +1,26 @@
-//! Shell requests that wait for a commit: HTTP and admin answers, replies, and fetchable records.
-//!
-//! Each waits for the epoch whose data it reveals. MQTT records and acknowledgements wait for the same commit
-//! in their session.
+//! Shell requests that wait for a commit: admin answers, replies, and the parcels of connectors.
 
 use std::collections::VecDeque;
 
-use crate::state::epoch::Epoch;
-use crate::store::BaseRead;
-
 use super::io::ShellRequest;
-use super::{Notes, Worker};
+use crate::state::epoch::Epoch;
 
-/// Requests that wait for a commit, in epoch order.
+/// Requests in epoch order, each with the epoch whose data it reveals.
 #[derive(Default)]
-pub(crate) struct Promises(VecDeque<(Epoch, ShellRequest)>);
+pub(super) struct Promises(VecDeque<(Epoch, ShellRequest)>);
 
 impl Promises {
+    pub(super) fn push(&mut self, awaited: Epoch, request: ShellRequest) {
+        self.0.push_back((awaited, request));
+    }
+
+    /// Returns the next request that may leave now that `committed` is durable.
+    pub(super) fn pop(&mut self, committed: Epoch) -> Option<ShellRequest> {
+        self.0.pop_front_if(|(awaited, _)| *awaited <= committed).map(|(_, request)| request)
+    }
+
     /// Whether an admin answer waits, which cuts the epoch at once. Other requests wait for the regular cut.
-    pub(crate) fn are_urgent(&self) -> bool {
-        self.0.iter().any(|(_, shell_request)| matches!(shell_request, ShellRequest::Admin { .. }))
-    }
-}
-
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Emits a request as soon as everything that has happened so far is committed.
-    pub(crate) fn promise(&mut self, shell_request: ShellRequest) {
-        let awaited = match (&self.activity.first_effect, &self.epochs.in_flight) {
-            (Some(_), _) => self.epochs.working,
-            (None, Some(in_flight)) => in_flight.epoch,
-            (None, None) => self.epochs.committed,
-        };
-        if awaited <= self.epochs.committed {
-            self.shell_request(shell_request);
-        } else {
-            self.promises.0.push_back((awaited, shell_request));
-        }
-    }
-
-    pub(crate) fn keep_promises(&mut self, epoch: Epoch) {
-        while let Some((_, shell_request)) = self.promises.0.pop_front_if(|(awaited, _)| *awaited <= epoch) {
-            self.shell_request(shell_request);
-        }
+    pub(super) fn are_urgent(&self) -> bool {
+        self.0.iter().any(|(_, request)| matches!(request, ShellRequest::Admin { .. }))
     }
 }

@@ -6,30 +6,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
-use std::sync::Arc;
 
 use embassy_time::Instant;
 
 use crate::function::OperationOutcome;
-use crate::mqtt::config::SessionConfig;
-use crate::mqtt::session::{MessageId, RecoveredSession, Session, SessionStart};
-use crate::state::key::{Key, Kind, address_of, group_of, id_prefix, kind_prefix};
+use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
 use crate::state::value::{Envelope, decode_counter, decode_envelope, decode_operation, decode_unsent};
 use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 use crate::value::message::Message;
 
-use super::announced::Announced;
 use super::channel::join;
-use super::damage::{Peek, unless_damaged};
+use super::connectors::StoredSessions;
+use super::damage::{Peek, scan, unless_damaged};
 use super::epochs::Epochs;
 use super::instances::Status;
-use super::io::{SessionIndex, ShellRequest};
 use super::mailbox::Waiting;
 use super::operations::{self, Operation};
-use super::sessions::{OwnedSession, SessionBytes};
-use super::{Notes, REPLAYED, SESSION_TYPE, Worker, WorkerStart, session_address};
+use super::{Notes, REPLAYED, SESSION_TYPE, Worker, WorkerStart};
 
 /// Replayed log records that still have to be merged with the base.
 ///
@@ -42,8 +37,7 @@ pub(crate) struct Replayed {
     /// For each key group, a key range in which the base is known to have no delayed message. There may be a
     /// million of them, too many for `in_base`.
     without_delayed: BTreeMap<KeyGroup, Range<Vec<u8>>>,
-    /// The newest value of each session key.
-    pub(super) sessions: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    pub(super) sessions: StoredSessions,
     counters: BTreeMap<KeyGroup, u64>,
     /// The newest value of each unsent message and operation.
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
@@ -52,8 +46,6 @@ pub(crate) struct Replayed {
     operations: BTreeMap<operations::Place, Operation>,
     /// The highest consumed arrival number of each address. Messages are consumed in order.
     consumed: BTreeMap<Address, u64>,
-    /// The sessions that may have a backlog.
-    pub(super) backlogs: BTreeSet<Address>,
 }
 
 /// The messages of one address that only the base holds.
@@ -75,14 +67,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let replayed = &mut self.replayed;
         match key {
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {
-                replace(&mut replayed.sessions, bytes.to_vec(), value.map(<[u8]>::to_vec), hides);
+                replayed.sessions.replay(bytes, value, hides);
             }
             Key::Counter { group } => {
                 let next = value.and_then(decode_counter).ok_or_else(damaged)?;
                 replayed.counters.insert(group, next);
             }
             Key::Mailbox { id, function_type, .. } if function_type == SESSION_TYPE.as_str() => {
-                replayed.backlogs.insert(address_of(function_type, id).ok_or_else(damaged)?);
+                replayed.sessions.note_backlog(address_of(function_type, id).ok_or_else(damaged)?);
                 if value.is_some() || hides {
                     self.overlay.replay(bytes, value, REPLAYED);
                 } else {
@@ -114,7 +106,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.logged.shrink();
         // The replayed log may hold entries that expire, so the first fold starts another sweep.
         self.expiry.note_written(1);
-        (self.identity, self.ids) = (start.identity, start.ids);
         self.account.is_log_full = start.is_log_full;
         if start.is_log_full && start.sessions.is_some() {
             self.delete_all_expired(now);
@@ -134,13 +125,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         match start.sessions {
             Some(sessions) => {
-                self.open_sessions(now, sessions)?;
+                self.open_connectors(now, &start, sessions)?;
                 self.resend(now);
             }
             None => {
                 self.is_at_rest = true;
-                self.records_without_session =
-                    self.count_records_at_rest().map_err(|error| error.to_string());
+                self.count_records_at_rest(start.identity);
             }
         }
         self.replayed = Replayed::default();
@@ -256,7 +246,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             };
             let address = address_of(function_type, id)?;
             if *address.function_type() == SESSION_TYPE {
-                replayed.backlogs.insert(address);
+                replayed.sessions.note_backlog(address);
                 return Some(());
             }
             let consumed = replayed.consumed.get(&address).copied().unwrap_or_default();
@@ -313,68 +303,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    fn open_sessions(&mut self, now: Instant, start: SessionStart) -> Result<(), BaseError> {
-        let application = Arc::clone(&self.config.application);
-        for (index, session) in application.sessions.iter().enumerate() {
-            let config = &session.config;
-            let owner = self.config.placement.owner_of(config.name.as_str());
-            let (true, Some(address)) = (owner == self.config.index, session_address(&config.name)) else {
-                continue;
-            };
-            if !self.is_sound(address.key_group()) {
-                self.shell_request(ShellRequest::Reached { session: SessionIndex(index), is_reached: false });
-                continue;
-            }
-            let mut recovered = RecoveredSession::default();
-            for kind in [Kind::Session, Kind::Progress, Kind::Outbox, Kind::Accepted] {
-                scan(&self.base, &id_prefix(kind, address.id(), None), |key, value| {
-                    recovered.take(&key, Some(value));
-                    Some(())
-                })?;
-            }
-            // Entries are freed as they are decoded, which avoids a second copy of all of them.
-            let mut others = BTreeMap::new();
-            for (bytes, value) in std::mem::take(&mut self.replayed.sessions) {
-                match Key::decode(&bytes) {
-                    Some(key) if session_of(&key) == Some(address.id()) => {
-                        recovered.take(&key, value.as_deref());
-                    }
-                    _ => {
-                        others.insert(bytes, value);
-                    }
-                }
-            }
-            self.replayed.sessions = others;
-            let seed = self.config.seed ^ KeyGroup::of(address.id()).number() as u64;
-            let client_id = config.client_id_of(self.identity);
-            let of_session = Arc::new(SessionConfig { client_id, ..SessionConfig::clone(config) });
-            let session = Session::new(of_session, recovered, start, seed);
-            let backlog = self.recover_backlog(&address)?;
-            self.stirred.push(self.sessions.len());
-            self.sessions.push(OwnedSession {
-                index: SessionIndex(index),
-                group: address.key_group(),
-                ids: MessageId::stem(self.identity ^ self.ids, address.key_group()),
-                address,
-                config: Arc::clone(config),
-                session,
-                routers: application.make_routers(&config.name),
-                is_stirred: true,
-                bytes: SessionBytes::default(),
-                is_stopped: false,
-                is_read: true,
-                is_reached: false,
-                reached_at: now,
-                announced: Announced::default(),
-                backlog,
-            });
-        }
-        for owned in &mut self.sessions {
-            owned.session.start(now);
-        }
-        self.leave_sessions(now)
-    }
-
     /// Resends unsent messages, and reports the outcome of each interrupted operation as unknown.
     fn resend(&mut self, now: Instant) {
         for (group, number, message) in std::mem::take(&mut self.replayed.unsent) {
@@ -394,38 +322,6 @@ fn replace<K: Ord, V>(map: &mut BTreeMap<K, Option<V>>, key: K, value: Option<V>
         map.insert(key, value);
     } else {
         map.remove(&key);
-    }
-}
-
-/// Peeks at every key with a prefix. `visit` returns `None` for an entry that it cannot decode.
-pub(super) fn scan<B: BaseRead>(
-    base: &B,
-    prefix: &[u8],
-    mut visit: impl FnMut(Key<'_>, &[u8]) -> Option<()>,
-) -> Result<(), BaseError> {
-    let mut damage = Ok(());
-    base.peek(prefix, &mut |bytes, value| {
-        if !bytes.starts_with(prefix) {
-            return ControlFlow::Break(());
-        }
-        match Key::decode(bytes).and_then(|key| visit(key, value)) {
-            Some(()) => ControlFlow::Continue(()),
-            None => {
-                damage = Err(BaseError::Damaged { key: bytes.escape_ascii().to_string() });
-                ControlFlow::Break(())
-            }
-        }
-    })?;
-    damage
-}
-
-pub(super) fn session_of<'a>(key: &Key<'a>) -> Option<&'a str> {
-    match *key {
-        Key::Session { id }
-        | Key::Progress { id, .. }
-        | Key::Outbox { id, .. }
-        | Key::Accepted { id, .. } => Some(id),
-        _ => None,
     }
 }
 

@@ -1,83 +1,68 @@
-//! Data that prevents repeats: message ids, idempotency keys and Home Assistant announcements.
+//! Data that prevents repeats: message ids, idempotency keys, and what a connector has already sent.
 //!
 //! A scope remembers a bounded number of ids, but there may be a scope per order or guest. So each entry
 //! expires when it has been unused for [`REMEMBERED_MS`], and the [sweep](super::expiry) deletes it. An
 //! expired entry still counts until then.
 
-use embassy_time::{Duration, Instant};
+use embassy_time::Instant;
 
+use super::overlay::Overlay;
+use crate::connector::RENEWAL_MS;
 use crate::limits::REMEMBERED_MS;
 use crate::state::key::Key;
 use crate::state::value::{decode_remembered, encode_remembered};
 use crate::store::{BaseError, BaseRead};
 
-use super::{Notes, Worker};
-
-/// An entry that is used but not changed is rewritten once in this time, to postpone its expiry.
-pub(super) const RENEWAL_MS: u64 = 24 * 60 * 60 * 1000;
-/// The time that a broker gets after a connect to resend its unacknowledged records, which it does first.
-const RESENT_WITHIN: Duration = Duration::from_secs(60);
-
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Returns whether the scope under `key` remembers this id, and remembers it if not.
-    pub(super) fn was_seen(
-        &mut self,
-        now: Instant,
-        key: &[u8],
-        id: &[u8],
-        remembered: usize,
-    ) -> Result<bool, String> {
-        self.overlay.read(&self.base, key, &mut self.scratch).map_err(|error| error.to_string())?;
-        let mut stored = std::mem::take(&mut self.scratch);
-        let id = xxhash_rust::xxh3::xxh3_64(id).to_be_bytes();
-        let is_repeat = decode_remembered(&stored).1.chunks_exact(id.len()).any(|seen| seen == id);
-        if !is_repeat {
-            stored.extend_from_slice(&id);
-        }
-        let (expires_at_ms, ids) = decode_remembered(&stored);
-        if !is_repeat || needs_renewal(now, expires_at_ms) {
-            let surplus = ids.len().saturating_sub(remembered.max(1) * id.len());
-            self.remember(now, key.to_vec(), &ids[surplus..]);
-        }
-        self.scratch = stored;
-        Ok(is_repeat)
-    }
-
-    /// Writes an entry with a new expiry time.
-    pub(super) fn remember(&mut self, now: Instant, key: Vec<u8>, data: &[u8]) {
-        let value = encode_remembered(expiry_ms(now), data);
-        self.mark_dirty(now);
-        self.account.add_dirty(key.len() + value.len());
-        self.expiry.note_written(usize::from(!self.overlay.shadows(&key)));
-        self.overlay.write(key, Some(value), self.epochs.working);
-    }
-
-    /// Whether the sweep may delete an entry that it has found due. An entry without an expiry time gets one.
-    pub(super) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
-        let (bytes, mut value) = (key.to_vec(), Vec::new());
-        if self.is_at_rest || !self.base.get(&bytes, &mut value)? {
-            return Ok(false);
-        }
-        if let (None, data) = decode_remembered(&value) {
-            if self.has_spare_room() {
-                self.remember(now, bytes, data);
-            }
-            return Ok(false);
-        }
-        // After an outage of any length, an ingress needs its ids for the records that the broker resends.
-        let Key::Seen { id, .. } = *key else { return Ok(true) };
-        let ingress = self.sessions.iter().find(|owned| owned.address.id() == id);
-        Ok(ingress.is_none_or(|owned| {
-            owned.is_reached && owned.bytes.held == 0 && owned.reached_at + RESENT_WITHIN <= now
-        }))
-    }
+/// One entry, between reading it and writing it back.
+pub(super) struct Remembered {
+    key: Vec<u8>,
+    data: Vec<u8>,
+    /// `None` if the entry is new or changed, or if a version without expiry wrote it.
+    expires_at_ms: Option<u64>,
 }
 
-pub(super) fn needs_renewal(now: Instant, expires_at_ms: Option<u64>) -> bool {
-    expires_at_ms.is_none_or(|at| at < expiry_ms(now))
-}
+impl Remembered {
+    pub(super) fn new(key: &Key<'_>) -> Self {
+        Self { key: key.to_vec(), data: Vec::new(), expires_at_ms: None }
+    }
 
-/// The expiry time of an entry that is used now, rounded up to a whole renewal period.
-fn expiry_ms(now: Instant) -> u64 {
-    (now.as_millis() / RENEWAL_MS + 1) * RENEWAL_MS + REMEMBERED_MS
+    /// Reads the newest value. Returns whether there is one.
+    pub(super) fn read(&mut self, overlay: &Overlay, base: &impl BaseRead) -> Result<bool, BaseError> {
+        let mut value = Vec::new();
+        let is_found = overlay.read(base, &self.key, &mut value)?;
+        let (expires_at_ms, data) = decode_remembered(&value);
+        value.drain(..value.len() - data.len());
+        (self.data, self.expires_at_ms) = (value, expires_at_ms);
+        Ok(is_found)
+    }
+
+    /// Adds an id, and keeps the newest `count_max`. Returns whether the id is new.
+    pub(super) fn insert(&mut self, id: &[u8], count_max: u16) -> bool {
+        let hash = xxhash_rust::xxh3::xxh3_64(id).to_be_bytes();
+        let is_new = self.data.chunks_exact(hash.len()).all(|seen| seen != hash);
+        if is_new {
+            self.data.extend_from_slice(&hash);
+            self.expires_at_ms = None;
+        }
+        self.data.drain(..self.data.len().saturating_sub(usize::from(count_max.max(1)) * hash.len()));
+        is_new
+    }
+
+    /// Replaces the data, and returns the old data.
+    pub(super) fn replace(&mut self, data: &[u8]) -> Vec<u8> {
+        self.expires_at_ms.take_if(|_| self.data != data);
+        std::mem::replace(&mut self.data, data.to_vec())
+    }
+
+    pub(super) fn expires(&self) -> bool {
+        self.expires_at_ms.is_some()
+    }
+
+    /// Returns the key and value to write for an entry that is used now, unless the stored ones will do.
+    pub(super) fn into_write(self, now: Instant) -> Option<(Vec<u8>, Vec<u8>)> {
+        // Rounded up to a whole renewal period.
+        let expiry_ms = (now.as_millis() / RENEWAL_MS + 1) * RENEWAL_MS + REMEMBERED_MS;
+        let is_due = self.expires_at_ms.is_none_or(|at| at < expiry_ms);
+        is_due.then(|| (self.key, encode_remembered(expiry_ms, &self.data)))
+    }
 }

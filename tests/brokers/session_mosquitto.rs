@@ -184,7 +184,7 @@ impl Relay {
                             message_id: MessageId::from_text(&self.message.to_string()).unwrap(),
                             properties: vec![("response-topic".into(), "answers".into())],
                         };
-                        self.input(1, SessionInput::Send(record));
+                        self.sessions[1].send(record);
                     }
                     SessionOutput::SessionEntry { number, key, value, .. } => {
                         self.records[place] = number;

@@ -120,7 +120,7 @@ fn name(output: &NodeOutput) -> String {
         NodeOutput::Broadcast(Broadcast::Committed(epoch)) => format!("committed {epoch}"),
         NodeOutput::Broadcast(Broadcast::NotFolded) => "not folded".to_owned(),
         NodeOutput::Broadcast(Broadcast::Stop(_)) => "stop".to_owned(),
-        NodeOutput::Broadcast(Broadcast::GiveWay(..) | Broadcast::PlainMetrics | Broadcast::Serving(_)) => {
+        NodeOutput::Broadcast(Broadcast::GiveWay(..) | Broadcast::Notice(_) | Broadcast::Serving(_)) => {
             panic!("the node never says that")
         }
         NodeOutput::Synced { record, .. } => format!("synced {record}"),

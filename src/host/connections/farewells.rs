@@ -19,8 +19,7 @@ use crate::host::event::Event;
 use crate::host::process::clock::Clock;
 use crate::host::process::inbox::Inbox;
 use crate::mqtt::farewell::{Farewell, FarewellInput, FarewellOutput, Former, Outcome};
-use crate::worker::Leaving;
-use crate::worker::io::WorkerIndex;
+use crate::worker::io::{Leaving, WorkerIndex};
 
 /// The read buffer size. The only expected packet is CONNACK.
 const READ_BYTES: usize = 1024;
@@ -45,7 +44,7 @@ impl Farewells {
     ) {
         let (failing, clock, inbox) = (Rc::clone(&self.failing), Arc::clone(clock), Arc::clone(inbox));
         let task = async move {
-            for former in &leaving.formers {
+            for former in leaving.formers.get::<Vec<Former>>().into_iter().flatten() {
                 let key = (former.name.clone(), former.broker.place());
                 let tell = |text: String| drop(failing.borrow_mut().insert(key.clone(), text));
                 let outcome = end(former, &clock, tell).await;

@@ -9,5 +9,11 @@ pub mod programs;
 pub mod reactor;
 pub(super) mod rivals;
 pub mod serve;
+pub mod server;
 pub(super) mod stream;
 pub mod tls;
+
+use server::{Server, ServerStart};
+
+/// The server of each kind of ingress or egress. Connections to brokers are in [`network`].
+pub(super) const SERVERS: &[fn(&ServerStart<'_>) -> Box<dyn Server>] = &[serve::start];

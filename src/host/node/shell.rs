@@ -21,17 +21,19 @@ use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
 use crate::cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
 use crate::compute::io::{ComputeInput, Job};
+use crate::connector::io::{ConnectionNumber, SessionInput, SocketRequest};
 use crate::engine::leadership_check::LeadershipCheck;
 use crate::engine::node::NodeInput;
 use crate::engine::{Delivery, Engine};
 use crate::host::cluster::member::Order;
 use crate::host::compute::Compute;
+use crate::host::connections::SERVERS;
 use crate::host::connections::farewells::Farewells;
 use crate::host::connections::http::{HttpClient, ReadAgain};
 use crate::host::connections::network::Network;
 use crate::host::connections::programs::Programs;
 use crate::host::connections::reactor::Reactor;
-use crate::host::connections::serve::HttpServer;
+use crate::host::connections::server::{Server, ServerStart};
 use crate::host::event::{Event, Paths};
 use crate::host::operator::alarms::Alarms;
 use crate::host::operator::page::{self, PageStart};
@@ -46,11 +48,10 @@ use crate::host::storage::base::LmdbReader;
 use crate::host::storage::clock_file;
 use crate::host::storage::notes::WorkerNotes;
 use crate::module::Application;
-use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::value::key_group::Placement;
 use crate::value::{TypeName, TypedValue};
 use crate::worker::Suspect;
-use crate::worker::io::{OperationNumber, SessionIndex, ShellRequest, Taken, WorkerIndex, WorkerInput};
+use crate::worker::io::{OperationNumber, SessionIndex, ShellRequest, WorkerIndex, WorkerInput};
 
 /// The time that sessions get to end cleanly after SIGTERM. More lets more handshakes finish, but delays a
 /// shutdown.
@@ -108,13 +109,13 @@ pub struct Shell {
     watchdog: Arc<Watchdog>,
     paths: Paths,
     store: StorePath,
-    /// `None` if this thread waits in smol's reactor, because records travel over HTTP.
+    /// `None` if this thread waits in smol's reactor, because it has servers or calls endpoints.
     reactor: Option<Rc<Reactor>>,
     network: Network,
     farewells: Farewells,
     http: HttpClient,
     programs: Programs,
-    server: HttpServer,
+    servers: Vec<Box<dyn Server>>,
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
     stirred: Sender<()>,
     executor: Rc<LocalExecutor<'static>>,
@@ -169,7 +170,8 @@ impl Shell {
         let password_files =
             application.sessions.iter().map(|session| session.password_file().map(Path::to_owned)).collect();
         let network = Network::new(sessions, password_files, Rc::clone(&executor), Arc::clone(inbox));
-        let is_mqtt_only = application.endpoints.is_empty() && application.http.is_empty();
+        let is_mqtt_only =
+            application.endpoints.is_empty() && application.connectors().len() == application.sessions.len();
         let reactor = is_mqtt_only.then(Reactor::new).and_then(Result::ok).map(Rc::new);
         let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
         let secrets = application.endpoints.iter().map(|endpoint| {
@@ -183,7 +185,8 @@ impl Shell {
         };
         let http = HttpClient::new(endpoints, &executor, Arc::clone(inbox));
         let http = http.reading_again(secrets.collect()).with_programs(programs.clone());
-        let server = HttpServer::new(Arc::clone(application), config.boot, &executor, Arc::clone(inbox));
+        let node = ServerStart { application, boot: config.boot, executor: &executor, inbox };
+        let servers = SERVERS.iter().map(|start| start(&node)).collect();
         let attempts = Some(vec![Attempt::UnderWay; application.sessions.len()]);
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = clock.now() + to_ticks(clock::CLOCK_PROOF_INTERVAL);
@@ -199,7 +202,7 @@ impl Shell {
             farewells: Farewells::default(),
             http,
             programs,
-            server,
+            servers,
             stirred: smol::channel::bounded(1).0,
             executor,
             questions: BTreeMap::new(),
@@ -256,7 +259,7 @@ impl Shell {
                 let (sessions, boot) = (&application.sessions, self.config.boot);
                 metrics::mqtt::publish(broker, data, sessions, boot, &self.clock, &executor, inbox)?;
             }
-            self.server.listen()?;
+            self.servers.iter_mut().try_for_each(|server| server.listen())?;
             if let Some(address) = self.config.page {
                 let (clock, data) = (&self.clock, data.clone());
                 let (stir, stirred) = smol::channel::bounded(1);
@@ -374,13 +377,9 @@ impl Shell {
             Event::Left { worker, leaving } => {
                 self.deliver(now, Delivery::Worker(worker, WorkerInput::Left(leaving)));
             }
-            // A stopped worker would never reply.
-            Event::Take { request, .. } if self.stop_deadline.is_some() => {
-                self.server.taken(request, Taken::Refused("the node is stopping".to_owned()));
-            }
-            Event::Take { request, record } => {
-                let owner = Placement::new(self.worker_count()).owner(record.target.key_group());
-                self.deliver(now, Delivery::Worker(owner, WorkerInput::Take { request, record }));
+            Event::Parcel { session, group, parcel } => {
+                let owner = Placement::new(self.worker_count()).owner(group);
+                self.deliver(now, Delivery::Worker(owner, WorkerInput::Parcel { session, parcel }));
             }
             // Only wakes the loop, which checks after every turn whether the node may stop.
             Event::Served => {}
@@ -494,25 +493,7 @@ impl Shell {
 
     fn run_request(&mut self, now: Instant, worker: WorkerIndex, shell_request: ShellRequest) {
         match shell_request {
-            ShellRequest::Connect { session, connection } if self.config.data.is_some() => {
-                self.confirm(now, None, Held::Connect { session, connection });
-            }
-            ShellRequest::Transmit { session, connection, bytes } => {
-                self.network.transmit(session, connection, bytes)
-            }
-            ShellRequest::Read { session, is_wanted } => self.network.read(session, is_wanted),
-            ShellRequest::Close { session, connection } => self.network.close(session, connection),
-            ShellRequest::Reached { session, is_reached } => {
-                // A session in a damaged key group makes no attempt to connect.
-                if let Some(attempt @ Attempt::UnderWay) =
-                    self.attempts.as_mut().and_then(|all| all.get_mut(session.0))
-                {
-                    *attempt = Attempt::Failed;
-                }
-                if let Some(member) = &self.config.member {
-                    member.orders.input(MemberInput::Session { session: session.0, is_reached });
-                }
-            }
+            ShellRequest::Socket { session, request } => self.run_socket_request(now, session, request),
             ShellRequest::Operate { number, operation, request } => {
                 self.confirm(now, None, Held::Operate { worker, number, operation, request });
             }
@@ -521,22 +502,47 @@ impl Shell {
                 self.farewells.begin(worker, leaving, &self.clock, &self.executor, &self.paths.main);
             }
             // An offline command has no network, so these requests never complete.
-            ShellRequest::Connect { .. } | ShellRequest::Call(_) | ShellRequest::Leave(_) => {}
+            ShellRequest::Call(_) | ShellRequest::Leave(_) => {}
             ShellRequest::Compute { number, request } => {
                 let Some(compute) = &self.config.compute else {
                     unreachable!("workers share the node's mode")
                 };
                 compute.push(ComputeInput::Submit(Job { worker, number, request }));
             }
-            ShellRequest::Taken { request, taken } => self.server.taken(request, taken),
-            ShellRequest::Replied { waiter, value } => self.server.replied(&waiter, value),
-            ShellRequest::Fetchable { value } => {
-                if let Err(text) = self.server.fetchable(&value) {
-                    self.on_counted(now, "fetchable-dropped", &text);
-                }
+            ShellRequest::Parcel { session, parcel } => {
+                self.servers.iter_mut().for_each(|server| server.handle_parcel(session, &parcel));
+            }
+            ShellRequest::Replied { waiter, value } => {
+                self.servers.iter_mut().for_each(|server| server.handle_reply(&waiter, &value));
             }
             ShellRequest::Admin { request, reply } => self.on_answer(worker, request, reply),
             ShellRequest::Event { kind, text } => self.on_counted(now, kind, &text),
+        }
+    }
+
+    fn run_socket_request(&mut self, now: Instant, session: SessionIndex, request: SocketRequest) {
+        match request {
+            SocketRequest::Connect { connection } if self.config.data.is_some() => {
+                self.confirm(now, None, Held::Connect { session, connection });
+            }
+            SocketRequest::Transmit { connection, bytes } => {
+                self.network.transmit(session, connection, bytes)
+            }
+            SocketRequest::Read { is_wanted } => self.network.read(session, is_wanted),
+            SocketRequest::Close { connection } => self.network.close(session, connection),
+            SocketRequest::Reached { is_reached } if session.0 < self.config.session_workers.len() => {
+                // A session in a damaged key group makes no attempt to connect.
+                if let Some(attempt @ Attempt::UnderWay) =
+                    self.attempts.as_mut().map(|all| &mut all[session.0])
+                {
+                    *attempt = Attempt::Failed;
+                }
+                if let Some(member) = &self.config.member {
+                    member.orders.input(MemberInput::Session { session: session.0, is_reached });
+                }
+            }
+            // An offline command has no network, and a cluster compares only the brokers that boards reach.
+            SocketRequest::Connect { .. } | SocketRequest::Reached { .. } => {}
         }
     }
 
@@ -580,7 +586,7 @@ impl Shell {
             return;
         }
         let deadline = now + to_ticks(STOP_TIME_MAX);
-        self.server.stop();
+        self.servers.iter_mut().for_each(|server| server.handle_stop());
         if let Some(member) = &self.config.member {
             member.orders.push(Order::Stop);
         }
@@ -601,14 +607,14 @@ impl Shell {
             return true;
         }
         let is_board_stopped = self.board.node.is_stopped();
+        let is_serving = self.servers.iter().any(|server| server.delays_stop());
         if deadline <= self.clock.now() {
-            let http = self.server.is_busy();
             log::warn!(
-                "the graceful stop timed out; committed data is safe (workers stopped: {is_board_stopped}, HTTP busy: {http})"
+                "the graceful stop timed out; committed data is safe (workers stopped: {is_board_stopped}, servers busy: {is_serving})"
             );
             return true;
         }
-        is_board_stopped && self.network.outgoing_bytes() == 0 && !self.server.is_busy()
+        is_board_stopped && self.network.outgoing_bytes() == 0 && !is_serving
     }
 
     fn say_ready(&mut self) {

@@ -14,13 +14,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, ORIGIN, TRANSFER_ENCODING};
 use hyper::{Method, StatusCode, Uri};
+use smol_str::SmolStr;
 
+use crate::connector::format::Format;
 use crate::http::config::{Dialect, HttpIngress};
 use crate::limits::MESSAGE_ID_BYTES_MAX;
 use crate::value::message::Headers;
-use crate::value::payload::Payload;
 use crate::value::suggest;
-use crate::value::text::without_bom;
 use crate::value::{Address, TypeName};
 use crate::value::{TypedValue, Value};
 
@@ -275,19 +275,14 @@ fn one<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Refusa
 
 impl BodyType {
     pub(crate) fn value(self, body: Bytes) -> Result<TypedValue, Refusal> {
-        let wrong = |text: String| Refusal::new(StatusCode::BAD_REQUEST, text);
-        match self {
-            Self::Text => match std::str::from_utf8(&body) {
-                Ok(text) => Ok(text.into()),
-                Err(error) => Err(wrong(format!("the body is not UTF-8: {error}"))),
-            },
-            Self::Json(typename) => match serde_json::from_slice::<serde::de::IgnoredAny>(without_bom(&body))
-            {
-                Ok(_) => Ok(TypedValue::new(typename, Payload::from(body.slice_ref(without_bom(&body))))),
-                Err(error) => Err(wrong(format!("the body is not JSON: {error}"))),
-            },
-            Self::Bytes(typename) => Ok(TypedValue::new(typename, Payload::from(body))),
-        }
+        let (format, typename): (_, Option<SmolStr>) = match self {
+            Self::Text => (Format::Text, None),
+            Self::Json(typename) => (Format::Json, Some(typename.into())),
+            Self::Bytes(typename) => (Format::Raw, Some(typename.into())),
+        };
+        let checked = format.check(&body, typename.as_deref());
+        let value = checked.and_then(|corrected| format.decode(&corrected.unwrap_or(body), typename));
+        value.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error.to_string()))
     }
 }
 

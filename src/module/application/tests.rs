@@ -118,7 +118,7 @@ module.yaml:10:15: records of `oven/{id}` go nowhere: it has no `targets`, and t
         ),
         (
             fitting().router("example/inn", || Nothing),
-            "the application binds a router of `example/inn`, which is not an MQTT ingress\n  help: did you mean `example/in`?",
+            "the application binds a router of `example/inn`, which is not an ingress\n  help: did you mean `example/in`?",
         ),
         (
             fitting().router("in", || Nothing),

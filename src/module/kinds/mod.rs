@@ -1,15 +1,15 @@
 //! The kinds of documents in a `module.yaml`, and the [`Specification`] that they form.
 //!
 //! Each kind has a reader in its own file and an entry in [`KINDS`], which stores the reader's result in the
-//! specification. An ingress kind also lists its ids and targets there, so that they are checked with all
-//! others. `docs/CONTRIBUTING.md` has the remaining steps for a new ingress kind.
+//! specification. `docs/CONTRIBUTING.md` has the steps for a new kind of ingress or egress.
 
 use std::sync::Arc;
 
 use super::declared::Declared;
 use super::error::{LoadError, Place, Report, Source};
 use super::yaml::Node;
-use crate::http::config::{HttpConfig, HttpRole, Targets};
+use crate::connector::ConnectorConfig;
+use crate::http::config::HttpConfig;
 use crate::mqtt::config::{MetricsConfig, Role, SessionConfig};
 use crate::remote::config::{EndpointConfig, Served};
 use crate::value::TypeName;
@@ -46,7 +46,7 @@ pub(super) const KINDS: &[Kind] = &[
     },
     Kind {
         name: "fogfun.http.v1/ingress",
-        read: |spec, module, report| module.http.extend(http::read_ingress(spec, report)),
+        read: |spec, module, report| module.add_port(http::read_ingress(spec, report)),
     },
     Kind { name: "fogfun.metrics.v1/mqtt", read: Specification::read_metrics },
     Kind { name: "fogfun.dead-letters.v1/policy", read: Specification::read_dead_letters },
@@ -60,11 +60,11 @@ pub(super) const KINDS: &[Kind] = &[
     },
     Kind {
         name: "io.statefun.playground.v1/ingress",
-        read: |spec, module, report| module.http.extend(http::read_playground_ingress(spec, report)),
+        read: |spec, module, report| module.add_port(http::read_playground_ingress(spec, report)),
     },
     Kind {
         name: "io.statefun.playground.v1/egress",
-        read: |spec, module, report| module.http.extend(http::read_playground_egress(spec, report)),
+        read: |spec, module, report| module.add_port(http::read_playground_egress(spec, report)),
     },
 ];
 
@@ -79,7 +79,10 @@ pub(super) const ENDPOINT_V1: &str = "io.statefun.endpoints.v1/http";
 pub struct Specification {
     /// The MQTT sessions: one for each ingress and egress.
     pub sessions: Vec<Declared<SessionConfig>>,
+    /// The ingresses and egresses of all other kinds.
+    pub(super) others: Vec<Declared<dyn ConnectorConfig>>,
     pub endpoints: Vec<Declared<EndpointConfig>>,
+    /// The HTTP ports among `others`.
     pub http: Vec<Declared<HttpConfig>>,
     pub metrics: Option<Declared<MetricsConfig>>,
     pub when_full: WhenFull,
@@ -89,17 +92,29 @@ pub struct Specification {
 }
 
 impl Specification {
-    pub(super) fn has_ingress(&self) -> bool {
-        self.sessions.iter().any(|session| matches!(session.role, Role::Ingress { .. }))
-            || self.http.iter().any(|http| matches!(http.role, HttpRole::Ingress(_)))
+    /// The settings of all ingresses and egresses. Their order gives each its `SessionIndex`.
+    pub fn connectors(&self) -> Vec<Arc<dyn ConnectorConfig>> {
+        let sessions = self.sessions.iter().map(|session| Arc::clone(&session.config) as _);
+        sessions.chain(self.others.iter().map(|other| Arc::clone(&other.config))).collect()
+    }
+
+    /// Adds an ingress or egress, unless its reader has reported an error.
+    fn add(&mut self, read: Option<Declared<impl ConnectorConfig>>) {
+        if let Some(Declared { config, spec, files }) = read {
+            self.others.push(Declared { config, spec, files });
+        }
+    }
+
+    fn add_port(&mut self, read: Option<Declared<HttpConfig>>) {
+        self.http.extend(read.clone());
+        self.add(read);
     }
 
     /// Returns the ids of all ingresses and egresses, which must be unique.
     pub(super) fn ids(&self) -> Vec<(&TypeName, Place)> {
         let sessions = self.sessions.iter().map(|session| (&session.name, session.place(&["id"])));
         // The playground's kinds have no key for their ids.
-        let http = self.http.iter().map(|http| (&http.name, http.place(&["id", "port"])));
-        sessions.chain(http).collect()
+        sessions.chain(self.others.iter().map(|other| (other.name(), other.place(&["id", "port"])))).collect()
     }
 
     /// Returns the `targets` of all ingresses.
@@ -112,13 +127,9 @@ impl Specification {
                 targets.extend(named.zip(topic.items_of("targets").iter().map(|node| node.place)));
             }
         }
-        for http in &self.http {
-            if let HttpRole::Ingress(ingress) = &http.role
-                && let Targets::Listed(listed) = &ingress.targets
-            {
-                let places = http.spec.items_of("targets").iter().map(|node| node.place);
-                targets.extend(listed.iter().cloned().zip(places));
-            }
+        for other in &self.others {
+            let places = other.spec.items_of("targets").iter().map(|node| node.place);
+            targets.extend(other.targets().into_iter().zip(places));
         }
         targets
     }

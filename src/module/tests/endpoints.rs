@@ -351,7 +351,7 @@ spec:
 fn the_playgrounds_greeter_links_without_any_function_of_ours() {
     let application = Application::link(Module::new(), parse(GREETER).unwrap()).unwrap();
     assert_eq!(application.http.len(), 2);
-    assert_eq!(application.http_egress(&PLAYGROUND_EGRESS), Some(1));
+    assert_eq!(application.egress(&PLAYGROUND_EGRESS), Some(application.sessions.len() + 1));
     assert_eq!(application.http[0].listen, "0.0.0.0:8090".parse().unwrap());
     let HttpRole::PlaygroundEgress { topics } = &application.http[1].role else { panic!("an egress") };
     assert_eq!(topics, &["greetings"]);

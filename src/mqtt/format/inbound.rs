@@ -5,27 +5,20 @@ use std::sync::Arc;
 use smol_str::SmolStrBuilder;
 
 use super::described::described;
+use crate::connector::Decoded;
 use crate::connector::format::{DecodeError, RECORD_TYPENAME};
-use crate::connector::id::{Fields, IdReader, RepeatKey};
+use crate::connector::id::{Fields, IdReader};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::mqtt::config::{Qos, Subscription};
 use crate::mqtt::session::ReceivedPublish;
-use crate::value::message::{Headers, IngressRecord};
-use crate::value::{TypeName, TypedValue};
-
-/// A record, with the message id that identifies repeats of it.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Decoded {
-    pub record: IngressRecord,
-    pub repeat_key: Option<RepeatKey>,
-}
+use crate::value::TypedValue;
+use crate::value::message::Headers;
 
 /// Decodes a PUBLISH that matched `subscription`. On an error the PUBLISH becomes a dead letter.
-pub fn record_of(
-    subscription: &Subscription,
-    ingress: &TypeName,
+pub fn record_of<'a>(
+    subscription: &'a Subscription,
     publish: &ReceivedPublish,
-) -> Result<Decoded, DecodeError> {
+) -> Result<Decoded<'a>, DecodeError> {
     let corrected = subscription.format.check(&publish.payload, subscription.value_type.as_deref())?;
     let corrected = corrected.map(|payload| ReceivedPublish { payload, ..publish.clone() });
     let matched = Matched { subscription, publish: corrected.as_ref().unwrap_or(publish) };
@@ -36,8 +29,8 @@ pub fn record_of(
         Some(source) if publish.qos != Qos::AtMostOnce => Some(ids.repeat_key(source)?),
         _ => None,
     };
-    let (value, headers) = (matched.value()?, Arc::new(matched.headers()?));
-    Ok(Decoded { record: IngressRecord { ingress: ingress.clone(), id, value, headers }, repeat_key })
+    let (value, headers) = (matched.value()?, Some(Arc::new(matched.headers()?)));
+    Ok(Decoded { targets: &subscription.targets, id, value, headers, repeat_key, reply_to: None })
 }
 
 /// A PUBLISH and the subscription that it matched.

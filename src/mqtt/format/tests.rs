@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
+use crate::connector::Decoded;
 use crate::connector::format::*;
 use crate::limits::{ID_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::mqtt::config::*;
@@ -38,21 +39,22 @@ fn publish(payload: &[u8]) -> ReceivedPublish {
     }
 }
 
-fn decoded(subscription: &Subscription, payload: &[u8]) -> Result<Decoded, String> {
-    let ingress = TypeName::from_static("example/in");
-    record_of(subscription, &ingress, &publish(payload)).map_err(|error| error.to_string())
+fn decoded(subscription: &Subscription, payload: &[u8]) -> Result<Decoded<'static>, String> {
+    let record = record_of(subscription, &publish(payload)).map_err(|error| error.to_string())?;
+    let Decoded { id, value, headers, repeat_key, reply_to, .. } = record;
+    Ok(Decoded { targets: &[], id, value, headers, repeat_key, reply_to })
 }
 
 fn value(format: Format, value_type: Option<&str>, payload: &[u8]) -> Result<TypedValue, String> {
-    decoded(&subscription(format, value_type), payload).map(|decoded| decoded.record.value)
+    decoded(&subscription(format, value_type), payload).map(|decoded| decoded.value)
 }
 
 #[test]
 fn a_record_says_all_that_its_publish_said() {
-    let record = decoded(&subscription(Format::Raw, Some("a/b")), b"x").unwrap().record;
+    let record = decoded(&subscription(Format::Raw, Some("a/b")), b"x").unwrap();
     assert_eq!(record.id.as_deref(), Some("7"));
     assert_eq!(record.value, TypedValue::new("a/b", b"x".as_slice()));
-    let headers: Vec<_> = record.headers.iter().collect();
+    let headers: Vec<_> = record.headers.as_deref().unwrap().iter().collect();
     let expected: [(&str, &[u8]); 9] = [
         ("topic", b"fridge/7/t"),
         ("retained", b"true"),
@@ -136,7 +138,7 @@ fn a_payload_that_is_not_its_format_is_reported() {
 fn an_id_comes_from_where_the_topic_says() {
     let id = |source, payload: &str| {
         let subscription = Subscription { id: source, ..subscription(Format::Raw, Some("a/b")) };
-        decoded(&subscription, payload.as_bytes()).map(|decoded| decoded.record.id)
+        decoded(&subscription, payload.as_bytes()).map(|decoded| decoded.id)
     };
     let pointer = |pointer: &str| IdSource::JsonPointer(pointer.into());
     assert_eq!(id(pointer("/a/0"), r#"{"a":["x"]}"#), Ok(Some("x".into())));
@@ -158,9 +160,8 @@ fn an_id_comes_from_where_the_topic_says() {
         "the id has 161 bytes; the limit is 160"
     );
     let elsewhere = ReceivedPublish { topic: Arc::from("oven/7/t"), ..publish(b"") };
-    let ingress = TypeName::from_static("example/in");
     assert_eq!(
-        record_of(&subscription(Format::Raw, Some("a/b")), &ingress, &elsewhere).unwrap_err().to_string(),
+        record_of(&subscription(Format::Raw, Some("a/b")), &elsewhere).unwrap_err().to_string(),
         "the topic `oven/7/t` does not match `fridge/{id}/+`"
     );
 }
@@ -441,7 +442,7 @@ fn an_id_may_have_several_captures() {
     };
     let id = IdSource::Captures(parts.map(part).collect());
     let subscription = Subscription { id, ..subscription(Format::Text, None) };
-    assert_eq!(decoded(&subscription, b"").unwrap().record.id.as_deref(), Some("fridge 7/7"));
+    assert_eq!(decoded(&subscription, b"").unwrap().id.as_deref(), Some("fridge 7/7"));
 }
 
 #[test]

@@ -16,6 +16,7 @@ use super::{Event, Pipe, Simulation, below};
 use crate::cluster::MemberInput;
 use crate::cluster::repair::Repairs;
 use crate::compute::io::ComputeInput;
+use crate::connector::io::SocketRequest;
 use crate::engine::node::NodeInput;
 use crate::engine::start::{Blueprint, Replay, WorkerSeed};
 use crate::engine::{Delivery, Engine};
@@ -485,7 +486,11 @@ impl Simulation {
             && let Some(delivery) = running.machines.poll_delivery()
         {
             // This output stays on the board, so a crash here would equal a crash at the next output.
-            if let Delivery::ShellRequest(_, ShellRequest::Reached { session, is_reached }) = delivery {
+            if let Delivery::ShellRequest(
+                _,
+                ShellRequest::Socket { session, request: SocketRequest::Reached { is_reached } },
+            ) = delivery
+            {
                 self.note_reached(board, session, is_reached);
                 continue;
             }

@@ -10,10 +10,13 @@ use embassy_time::Duration;
 
 use super::sabotage::Sabotage;
 use super::{BoardEvent, BoardIndex, Simulation};
-use crate::http::config::HTTP_TYPE;
+use crate::connector::io::Parcel;
+use crate::connector::{REPLY_TYPE, Taken};
+use crate::http::config::HttpConfig;
+use crate::http::connector::{Committed, Take, TakenRecord};
 use crate::value::key_group::Placement;
 use crate::value::{Address, TypedValue};
-use crate::worker::io::{Taken, TakenRecord, WorkerInput};
+use crate::worker::io::{SessionIndex, WorkerInput};
 
 #[derive(Default)]
 pub(super) struct Posts {
@@ -29,7 +32,7 @@ impl Simulation {
     pub fn post(&mut self, target: Address, value: TypedValue) {
         let number = self.posts.targets.len() as u64;
         let idempotency = Some((number.to_be_bytes().to_vec(), KEYS_REMEMBERED));
-        let reply_to = Address::new(HTTP_TYPE, &number.to_string()).ok();
+        let reply_to = Address::new(REPLY_TYPE, &number.to_string()).ok();
         self.posts.targets.push(target.clone());
         self.posts.open.insert(number, TakenRecord { target, value, headers: None, idempotency, reply_to });
         self.post_again(number);
@@ -56,11 +59,18 @@ impl Simulation {
         }
         let worker = Placement::new(self.boards[board.0].workers()).owner(record.target.key_group());
         let after = Duration::from_millis(self.random.u64(0..POST_AGAIN_MS_MAX));
-        let input = WorkerInput::Take { request: number, record };
+        let Some((port, _)) = self.application.of_kind::<HttpConfig>().pop() else {
+            unreachable!("a workload that posts has an HTTP ingress")
+        };
+        let parcel = Parcel::new(Take { request: number, record });
+        let input = WorkerInput::Parcel { session: SessionIndex(port), parcel };
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
     }
 
-    pub(super) fn answer_post(&mut self, number: u64, taken: &Taken) {
+    pub(super) fn answer_post(&mut self, parcel: &Parcel) {
+        let Some(&Committed::Taken { request: number, ref taken }) = parcel.get() else {
+            unreachable!("there is no playground here")
+        };
         let is_heard = !self.chance(ANSWERS_LOST_ONE_IN);
         match taken {
             Taken::Accepted | Taken::Repeated if is_heard => drop(self.posts.open.remove(&number)),

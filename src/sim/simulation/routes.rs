@@ -5,6 +5,7 @@ use embassy_time::Duration;
 
 use crate::cluster::ReplicatedInput;
 use crate::compute::io::Job;
+use crate::connector::io::SocketRequest;
 use crate::engine::Delivery;
 use crate::engine::node::NodeInput;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
@@ -86,10 +87,10 @@ impl Simulation {
 
     fn run_request(&mut self, board: BoardIndex, worker: WorkerIndex, shell_request: ShellRequest) {
         match shell_request {
-            ShellRequest::Connect { session, connection } => {
+            ShellRequest::Socket { session, request: SocketRequest::Connect { connection } } => {
                 self.confirm(board, Held::Connect { session, connection })
             }
-            ShellRequest::Transmit { session, connection, bytes } => {
+            ShellRequest::Socket { session, request: SocketRequest::Transmit { connection, bytes } } => {
                 if let Some(link) = self.link_of(board, session, connection) {
                     let config = &self.application.sessions[session.0];
                     let (name, protocol) = (config.name.as_str(), config.broker.protocol);
@@ -105,7 +106,7 @@ impl Simulation {
                     }
                 }
             }
-            ShellRequest::Close { session, connection } => {
+            ShellRequest::Socket { session, request: SocketRequest::Close { connection } } => {
                 if let Some(link) = self.link_of(board, session, connection) {
                     self.close_link(link, "closed");
                 }
@@ -133,11 +134,14 @@ impl Simulation {
             ShellRequest::Event { kind: "release-unproven", .. }
                 if self.plan.sabotage == Sabotage::HidesLosses => {}
             ShellRequest::Event { kind, text } => self.told.entry(kind).or_default().push(text),
-            ShellRequest::Read { session, is_wanted } => self.read(board, session, is_wanted),
-            ShellRequest::Reached { .. } => unreachable!("it was noted when it came out of the machines"),
-            ShellRequest::Taken { request, taken } => self.answer_post(request, &taken),
+            ShellRequest::Socket { session, request: SocketRequest::Read { is_wanted } } => {
+                self.read(board, session, is_wanted)
+            }
+            ShellRequest::Socket { request: SocketRequest::Reached { .. }, .. } => {
+                unreachable!("it was noted when it came out of the machines")
+            }
+            ShellRequest::Parcel { parcel, .. } => self.answer_post(&parcel),
             ShellRequest::Replied { waiter, value } => self.take_reply(board, &waiter, &value),
-            ShellRequest::Fetchable { .. } => unreachable!("there is no playground here"),
         }
     }
 

@@ -10,8 +10,8 @@ use super::sabotage::Sabotage;
 use super::{Event, Simulation};
 use crate::module::Application;
 use crate::mqtt::codec::{Packet, read, write};
-use crate::worker::Leaving;
-use crate::worker::io::{SessionIndex, WorkerIndex, WorkerInput};
+use crate::mqtt::farewell::Former;
+use crate::worker::io::{Leaving, SessionIndex, WorkerIndex, WorkerInput};
 
 impl Simulation {
     /// Restarts the broker, which keeps the session with this index but forgets its subscriptions.
@@ -66,7 +66,7 @@ impl Simulation {
         if self.plan.sabotage == Sabotage::TrustsFormer || self.random.bool() {
             return;
         }
-        for former in &leaving.formers {
+        for former in leaving.formers.get::<Vec<Former>>().into_iter().flatten() {
             self.broker.lose_session(self.now, &former.client_id);
         }
         let input = WorkerInput::Left(leaving);

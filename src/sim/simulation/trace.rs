@@ -197,6 +197,7 @@ impl Scratch {
                 self.numbers([5, session.0 as u64, connection.0]);
                 self.bytes(bytes);
             }
+            WorkerInput::Parcel { parcel, .. } => self.text(parcel),
             other => self.text(other),
         }
     }

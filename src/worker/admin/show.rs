@@ -20,7 +20,6 @@ use crate::value::{Address, TypeName, TypedValue};
 use crate::worker::dead_letters::topic_of;
 use crate::worker::delayed::{Delayed, Place};
 use crate::worker::instances::{Instance, Status};
-use crate::worker::records_in::subscription_of;
 use crate::worker::{Notes, SESSION_TYPE, Worker};
 
 /// Waiting messages that are shown per id.
@@ -121,7 +120,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 function_type: function_type.to_owned(),
                 id: Some(id.to_owned()),
                 topic: topic.map(str::to_owned),
-                pattern: topic.and_then(|topic| pattern_of(application, topic)).map(str::to_owned),
+                pattern: pattern_of(application, &dead),
                 value: short(&dead.letter.argument),
                 reason: dead.reason,
                 kind: dead.kind.into(),
@@ -143,18 +142,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// egress. Parts of the reason that vary between records (the id, a value, a number) are ignored.
 pub(super) fn group_of(application: &Application, function_type: &str, id: &str, dead: &DeadLetter) -> u64 {
     let session = if function_type == SESSION_TYPE.as_str() { id } else { "" };
-    let topic = topic_of(&dead.letter).map_or("", |topic| pattern_of(application, topic).unwrap_or(topic));
+    let pattern = pattern_of(application, dead);
+    let topic = pattern.as_deref().or(topic_of(&dead.letter)).unwrap_or_default();
     let parts = [function_type, session, topic, &common_reason(&dead.reason, id)];
     parts.iter().fold(0, |hash, part| xxh3_64_with_seed(part.as_bytes(), hash))
 }
 
-/// The topic pattern of module.yaml that matches a topic.
-fn pattern_of<'a>(application: &'a Application, topic: &str) -> Option<&'a str> {
-    application
-        .sessions
-        .iter()
-        .find_map(|session| subscription_of(session, topic))
-        .map(|subscription| subscription.pattern.text.as_str())
+/// The topic pattern of module.yaml that matches a dead letter's topic.
+fn pattern_of(application: &Application, dead: &DeadLetter) -> Option<String> {
+    let topic = topic_of(&dead.letter)?;
+    application.connectors().iter().find_map(|config| config.pattern_of(topic)).map(str::to_owned)
 }
 
 /// Strips quoted text, the id and digits from a reason.

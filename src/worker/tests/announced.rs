@@ -1,6 +1,7 @@
 //! Home Assistant announcements of an egress's topics.
 
 use super::bench::*;
+use crate::connector::io::Notice;
 use crate::worker::io::{Broadcast, WorkerInput};
 
 /// Sends a record to `id`, and returns how many announcements and records its frame puts.
@@ -36,8 +37,8 @@ fn a_topic_is_announced_again_when_the_status_of_the_node_has_moved() {
     let mut bench = Bench::new(1, limits(), module(|context, text| context.egress(&OUT, text.to_owned())));
     bench.show_in_home_assistant("°C");
     assert_eq!(put(&mut bench, "x"), (1, 2));
-    bench.tell(0, WorkerInput::Broadcast(Broadcast::PlainMetrics));
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
     assert_eq!(put(&mut bench, "x"), (1, 2));
-    bench.tell(0, WorkerInput::Broadcast(Broadcast::PlainMetrics));
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
     assert_eq!(put(&mut bench, "x"), (0, 1), "it has moved already");
 }

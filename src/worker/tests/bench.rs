@@ -12,10 +12,14 @@ use crate::admin::{AdminReply, AdminRequest, WorkerStatus};
 use crate::compute::Mode;
 use crate::compute::helper::Helper;
 use crate::compute::message::Outcome;
+use crate::connector::io::Parcel;
 use crate::function::{Context, FunctionError, StatefulFunction};
+use crate::http::config::HttpConfig;
+use crate::http::connector::{Take, TakenRecord};
 use crate::module::{Application, Module, Specification, WhenFull};
 use crate::mqtt::config::{Component, EgressConfig, Entity, Format, Qos, Role, TopicTemplate};
-use crate::mqtt::session::{ConnectionNumber, SessionInput, SessionStart};
+use crate::mqtt::connector::records;
+use crate::mqtt::session::{ConnectionNumber, ReceivedPublish, SessionInput, SessionStart};
 use crate::remote::call::{Call, CallOutcome};
 use crate::sim::base::SimBase;
 use crate::sim::disk::SimDisk;
@@ -29,8 +33,8 @@ use crate::value::key_group::Placement;
 use crate::value::message::Message;
 use crate::value::{Address, TypeName, TypedValue};
 use crate::worker::io::{
-    Broadcast, ChannelItem, OperationNumber, SessionIndex, ShellRequest, TakenRecord, WorkerIndex,
-    WorkerInput, WorkerOutput,
+    Broadcast, ChannelItem, OperationNumber, SessionIndex, ShellRequest, WorkerIndex, WorkerInput,
+    WorkerOutput,
 };
 use crate::worker::{Worker, WorkerConfig, WorkerLimits, WorkerStart};
 
@@ -236,11 +240,18 @@ impl Bench {
         self.drain(worker);
     }
 
+    /// Routes a record of the MQTT ingress, which worker 0 must own.
+    pub(super) fn receive(&mut self, publish: &ReceivedPublish) {
+        let ingress = &self.application.sessions[0];
+        self.workers[0].drive(self.now, SessionIndex(0), |_, port| records::accept(ingress, publish, port));
+    }
+
     /// Submits a record as over HTTP, and returns its request number.
     pub(super) fn take(&mut self, record: TakenRecord) -> u64 {
         self.requests += 1;
         let (request, worker) = (self.requests, self.owner(&record.target));
-        self.tell(worker, WorkerInput::Take { request, record });
+        let session = SessionIndex(self.application.of_kind::<HttpConfig>()[1].0);
+        self.tell(worker, WorkerInput::Parcel { session, parcel: Parcel::new(Take { request, record }) });
         request
     }
 
@@ -281,7 +292,7 @@ impl Bench {
             ShellRequest::Call(call) => self.calls.push((worker, call)),
             ShellRequest::Compute { number, request } => self.jobs.push_back((worker, number, request)),
             ShellRequest::Operate { number, .. } => self.operations.push((worker, number)),
-            ShellRequest::Taken { .. } | ShellRequest::Replied { .. } | ShellRequest::Fetchable { .. } => {
+            ShellRequest::Parcel { .. } | ShellRequest::Replied { .. } => {
                 self.over_http.push(shell_request);
             }
             _ => {}
@@ -625,6 +636,9 @@ spec:
 ---
 kind: io.statefun.playground.v1/egress
 spec: {port: 8091, topics: [greetings]}
+---
+kind: fogfun.http.v1/ingress
+spec: {id: test/posts, port: 8090}
 ";
 
 const ENDPOINT: &str = r"

@@ -207,7 +207,7 @@ fn a_record_whose_message_id_cannot_be_looked_up_waits_for_the_repair() {
             response_topic: None,
             correlation_data: None,
         };
-        bench.workers[0].take_in(bench.now, 0, &publish);
+        bench.receive(&publish);
         bench.live();
     };
     let ear = Ear::default();

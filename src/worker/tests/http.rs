@@ -1,9 +1,11 @@
 //! Answers over HTTP, none of which leaves before it is durable.
 
 use super::bench::*;
-use crate::http::config::{HTTP_TYPE, PLAYGROUND_EGRESS};
+use crate::connector::{REPLY_TYPE, Taken};
+use crate::http::config::PLAYGROUND_EGRESS;
+use crate::http::connector::{Committed, TakenRecord};
 use crate::value::Address;
-use crate::worker::io::{ShellRequest, Taken, TakenRecord};
+use crate::worker::io::ShellRequest;
 
 /// `test/*` records its text. It answers `reply`, and sends `fetch` to the playground's egress.
 fn bench(ear: &Ear, workers: usize) -> Bench {
@@ -34,11 +36,13 @@ fn keyed(id: &str, key: &str, remembered: u16) -> TakenRecord {
 /// In words: `taken <request> <what>`, `replied <waiter> <text>`, `fetchable <text>`.
 fn heard(bench: &mut Bench) -> Vec<String> {
     let words = |output| match output {
-        ShellRequest::Taken { request, taken } => format!("taken {request} {taken:?}"),
+        ShellRequest::Parcel { parcel, .. } => match parcel.get().unwrap() {
+            Committed::Taken { request, taken } => format!("taken {request} {taken:?}"),
+            Committed::Fetchable(value) => format!("fetchable {}", value.get::<String>().unwrap()),
+        },
         ShellRequest::Replied { waiter, value } => {
             format!("replied {waiter} {}", value.get::<String>().unwrap())
         }
-        ShellRequest::Fetchable { value } => format!("fetchable {}", value.get::<String>().unwrap()),
         other => panic!("{other:?}"),
     };
     bench.heard_over_http().into_iter().map(words).collect()
@@ -141,7 +145,7 @@ fn a_reply_is_passed_on_once_committed_from_whichever_worker() {
         for waiter in 0..workers {
             let mut bench = bench(&ear, workers);
             let waiter = id_of(waiter, workers);
-            let reply_to = Some(Address::new(HTTP_TYPE, &waiter).unwrap());
+            let reply_to = Some(Address::new(REPLY_TYPE, &waiter).unwrap());
             let request = bench.take(TakenRecord { reply_to, ..record("x", "reply") });
             bench.settle();
             bench.cut();

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use super::bench::*;
 use crate::function::{FunctionError, PersistedTable, PersistedValue};
+use crate::http::connector::TakenRecord;
 use crate::mqtt::record::MqttRecord;
 use crate::state::value::Envelope;
 use crate::value::message::Headers;
 use crate::value::{TypedValue, UnknownFields};
 use crate::worker::WorkerLimits;
-use crate::worker::io::{Broadcast, TakenRecord, WorkerInput};
+use crate::worker::io::{Broadcast, WorkerInput};
 
 fn tight() -> WorkerLimits {
     WorkerLimits { memory_bytes: 64 * 1024, effects_bytes_max: 16 * 1024, channel_bytes: 300, ..limits() }

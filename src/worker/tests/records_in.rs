@@ -1,8 +1,13 @@
-//! Which MQTT records reach their functions.
+//! Which records reach their functions.
 
 use super::bench::*;
+use crate::admin::{AdminRequest, DeadLetterFilter};
+use crate::connector::Taken;
+use crate::http::connector::{Committed, TakenRecord};
 use crate::mqtt::config::Qos;
 use crate::mqtt::session::ReceivedPublish;
+use crate::worker::io::ShellRequest;
+use crate::{Downstream, FunctionError, IngressRecord, Router};
 
 fn listening() -> (Bench, Ear) {
     let ear = Ear::default();
@@ -25,7 +30,7 @@ fn receive(bench: &mut Bench, topic: &str, qos: Qos, payload: &'static str) {
         response_topic: None,
         correlation_data: None,
     };
-    bench.workers[0].take_in(bench.now, 0, &publish);
+    bench.receive(&publish);
     bench.settle();
 }
 
@@ -51,4 +56,59 @@ fn a_record_with_qos_0_is_never_taken_for_a_repeat() {
     }
     assert_eq!(ear.take(), ["a 1", "a 3", "a 4"]);
     assert_eq!(bench.counter(0, "records-repeated"), 1);
+}
+
+/// Fails until its flag is set, and then sends a copy of each record to the id `copy`.
+struct Copier(Ear);
+
+impl Router for Copier {
+    fn route(
+        &mut self,
+        record: &IngressRecord,
+        downstream: &mut Downstream<'_>,
+    ) -> Result<(), FunctionError> {
+        if !self.0.is_told() {
+            return Err("not yet".into());
+        }
+        downstream.forward(address("test/a", "copy"), record.value.clone())
+    }
+}
+
+/// Returns the bench, what its functions hear, and the flag of the ingress's router.
+fn copying(ingress: &'static str) -> (Bench, Ear, Ear) {
+    let (ear, flag) = (Ear::default(), Ear::default());
+    let (inner, of_router) = (ear.clone(), flag.clone());
+    let module = module(move |context, text| {
+        inner.hear(context, text);
+        Ok(())
+    });
+    (Bench::new(1, limits(), module.router(ingress, move || Copier(of_router.clone()))), ear, flag)
+}
+
+#[test]
+fn the_retry_of_a_record_whose_router_failed_is_no_repeat() {
+    let (mut bench, ear, flag) = copying("test/in");
+    receive(&mut bench, "stamped/a", Qos::AtLeastOnce, "1");
+    assert_eq!((ear.take().len(), bench.told("dead-letter").len()), (0, 1));
+    flag.tell();
+    bench.ask_all(AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
+    receive(&mut bench, "stamped/a", Qos::AtLeastOnce, "1");
+    assert_eq!(ear.take(), ["a 1", "copy 1"]);
+}
+
+#[test]
+fn a_posted_record_passes_the_routers_and_is_refused_whole_if_one_fails() {
+    let (mut bench, ear, flag) = copying("test/posts");
+    let mut post = || {
+        let (target, idempotency) = (address("test/a", "a"), Some((b"key".to_vec(), 4)));
+        bench.take(TakenRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
+        bench.live();
+        let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
+        let Some(Committed::Taken { taken, .. }) = parcel.get() else { panic!("{parcel:?}") };
+        taken.clone()
+    };
+    assert_eq!(post(), Taken::Refused("a router failed: not yet".to_owned()));
+    flag.tell();
+    assert_eq!([post(), post()], [Taken::Accepted, Taken::Repeated]);
+    assert_eq!(ear.take(), ["a 1", "copy 1"]);
 }

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use super::bench::*;
+use crate::connector::Taken;
+use crate::http::connector::{Committed, TakenRecord};
 use crate::state::key::Key;
-use crate::worker::io::{ShellRequest, Taken, TakenRecord};
+use crate::worker::io::{SessionIndex, ShellRequest};
 
 fn bench() -> Bench {
     let mut bench = Bench::new(1, limits(), module(|context, text| context.egress(&OUT, text.to_owned())));
@@ -17,7 +19,8 @@ fn post(bench: &mut Bench, id: &str, key: &str) -> bool {
     let (target, idempotency) = (address("test/a", id), Some((key.into(), 32)));
     bench.take(TakenRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
     bench.live();
-    matches!(bench.heard_over_http()[..], [ShellRequest::Taken { taken: Taken::Repeated, .. }])
+    let [ShellRequest::Parcel { parcel, .. }] = &bench.heard_over_http()[..] else { panic!("no answer") };
+    matches!(parcel.get(), Some(Committed::Taken { taken: Taken::Repeated, .. }))
 }
 
 /// Lets days pass and the sweep finish. Returns the numbers of stored scopes and announcements.
@@ -80,8 +83,9 @@ fn keys_of_released_versions_still_count_and_get_an_end() {
 fn an_ingress_keeps_its_message_ids_while_its_broker_is_away() {
     let mut bench = bench();
     for id in ["test/in", "test/removed"] {
-        let key = Key::Seen { id, scope: b"in/x" }.to_vec();
-        assert_eq!(bench.workers[0].was_seen(bench.now, &key, b"1", 32), Ok(false));
+        let key = Key::Seen { id, scope: b"in/x" };
+        bench.workers[0]
+            .drive(bench.now, SessionIndex(0), |_, port| assert!(port.remember(&key, &[1; 8]).is_empty()));
     }
     assert_eq!(after_days(&mut bench, 100), (1, 0));
     assert_eq!(bench.stored(|key| matches!(key, Key::Seen { id: "test/in", .. })), 1);

@@ -236,7 +236,7 @@ impl Broker {
                 message_id: MessageId::NONE,
                 properties: Vec::new(),
             };
-            self.session.handle_input(self.now, SessionInput::Send(record));
+            self.session.send(record);
         }
         self.drain();
         self.commit();

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::body::{Body, Incoming};
@@ -11,15 +12,18 @@ use smol::Timer;
 use smol::channel::{Receiver, Sender};
 
 use super::Shared;
+use crate::connector::Taken;
+use crate::connector::io::Parcel;
 use crate::host::connections::http::Counters;
 use crate::host::event::Event;
 use crate::http::Whole;
 use crate::http::config::{HttpConfig, HttpIngress, HttpRole};
+use crate::http::connector::{Take, TakenRecord};
 use crate::http::server::body::Partial;
 use crate::http::server::request::{self, Asked, Refusal};
 use crate::http::server::{REQUESTS_MAX, answer};
 use crate::value::{TypedValue, suggest};
-use crate::worker::io::{Taken, TakenRecord};
+use crate::worker::io::SessionIndex;
 
 pub(super) enum Answer {
     Taken(Taken),
@@ -43,7 +47,7 @@ pub(super) async fn answer(
 ) -> Response<Whole> {
     Counters::add(&shared.counters.requests, 1);
     let answered = match &config.role {
-        HttpRole::Ingress(ingress) => take(shared, ingress, &mut request).await,
+        HttpRole::Ingress(ingress) => take(shared, config, ingress, &mut request).await,
         HttpRole::PlaygroundEgress { .. } => fetch(shared, &request),
     };
     answered.unwrap_or_else(|refusal| {
@@ -100,6 +104,7 @@ fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<Whole>
 /// Passes the request's record to a worker, and responds with the outcome.
 async fn take(
     shared: &Rc<Shared>,
+    port: &HttpConfig,
     ingress: &HttpIngress,
     request: &mut Request<Incoming>,
 ) -> Result<Response<Whole>, Refusal> {
@@ -109,7 +114,7 @@ async fn take(
     let bytes_max = ingress.payload_bytes_max;
     let body = within(shared, collect(shared, request.body_mut(), bytes_max)).await?;
     let wait = asked.wait;
-    let (waiting, answers) = hand_over(shared, asked, body)?;
+    let (waiting, answers) = hand_over(shared, port, asked, body)?;
     let outcome = outcome(shared, &answers, begin, wait).await;
     drop(waiting);
     let counters = &shared.counters;
@@ -161,6 +166,7 @@ async fn collect(shared: &Shared, body: &mut Incoming, bytes_max: usize) -> Resu
 /// Passes a record to its worker. Dropping the [`Waiting`] cancels the wait for an answer.
 fn hand_over(
     shared: &Rc<Shared>,
+    port: &HttpConfig,
     asked: Asked,
     mut body: Partial,
 ) -> Result<(Waiting, Receiver<Answer>), Refusal> {
@@ -180,8 +186,13 @@ fn hand_over(
     let entry = UnderWay { answers: sender, is_taken: false, is_replied: false, body: Some(body) };
     let earlier = shared.under_way.borrow_mut().insert(request, entry);
     assert!(earlier.is_none(), "a request's number is its own");
-    let record = TakenRecord { target, value, headers, idempotency, reply_to };
-    shared.inbox.push(Event::Take { request, record });
+    let Some(&(index, _)) = shared.ports.iter().find(|(_, other)| other.name == port.name) else {
+        unreachable!("the server listens only at the module's ports")
+    };
+    let group = target.key_group();
+    let record = TakenRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
+    let parcel = Parcel::new(Take { request, record });
+    shared.inbox.push(Event::Parcel { session: SessionIndex(index), group, parcel });
     Ok((Waiting { shared: Rc::clone(shared), request }, answers))
 }
 

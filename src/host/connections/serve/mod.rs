@@ -1,7 +1,7 @@
 //! The HTTP/1.1 servers that receive records on the module's ports. They run on thread 0.
 //!
 //! ```text
-//! socket ─→ head ─→ body, bounded ─→ `Event::Take` ─→ worker ─┬─ `Taken`, once committed ─→ 202, or 503
+//! socket ─→ head ─→ body, bounded ─→ parcel `Take` ─→ worker ─┬─ `Taken`, once committed ─→ 202, or 503
 //!                                                             └─ `Replied`, once committed ─→ 200
 //! GET /<topic> ←─ queue of the playground's egress ←─ `Fetchable`, once committed
 //! ```
@@ -17,6 +17,7 @@
 
 mod connection;
 mod exchange;
+mod parcels;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -34,14 +35,16 @@ pub(in crate::host) use connection::Timers;
 use super::clients::{serve_clients, turn_away};
 use super::http::{Counters, READ_BYTES, Scratch};
 use crate::admin::status::HttpServerStatus;
+use crate::connector::{REPLY_TYPE, Taken};
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
-use crate::http::config::{HTTP_TYPE, HttpConfig, HttpRole};
+use crate::http::config::{HttpConfig, HttpRole};
 use crate::http::server::queues::Queues;
 use crate::http::server::{CONNECTIONS_MAX, Times};
 use crate::module::Application;
 use crate::value::{Address, TypedValue};
-use crate::worker::io::Taken;
+
+pub use parcels::start;
 
 pub struct HttpServer {
     shared: Rc<Shared>,
@@ -64,6 +67,7 @@ impl HttpServer {
         let queues = Queues::new(topics.unwrap_or_default());
         let (stop, stopped) = smol::channel::bounded(1);
         let shared = Shared {
+            ports: application.of_kind(),
             application,
             boot,
             times: Times::default(),
@@ -83,7 +87,7 @@ impl HttpServer {
         Self { shared: Rc::new(shared), listeners: Vec::new() }
     }
 
-    pub fn listen(&mut self) -> Result<(), String> {
+    fn open_ports(&mut self) -> Result<(), String> {
         let configs = self.shared.application.http.clone();
         for config in configs {
             let (name, listen) = (config.name.clone(), config.listen);
@@ -169,6 +173,8 @@ impl HttpServer {
 
 /// The state shared by the server and its tasks, which all run on thread 0.
 struct Shared {
+    /// Each port with the index of its connector.
+    ports: Vec<(usize, Arc<HttpConfig>)>,
     application: Arc<Application>,
     boot: u64,
     times: Times,
@@ -206,7 +212,7 @@ impl Shared {
 
     /// Returns the address to which functions reply for a request. `None` only if the id were too long.
     fn waiter_of(&self, request: u64) -> Option<Address> {
-        Address::new(HTTP_TYPE, &format!("{:016x}-{request}", self.boot)).ok()
+        Address::new(REPLY_TYPE, &format!("{:016x}-{request}", self.boot)).ok()
     }
 
     /// Returns the request that a reply address stands for, unless it is from an earlier start.

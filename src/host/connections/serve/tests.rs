@@ -11,9 +11,9 @@ use smol::Timer;
 
 use super::*;
 use crate::function::testing::Nothing;
+use crate::http::connector::{Take, TakenRecord};
 use crate::http::server::HEAD_BYTES_MAX;
 use crate::module::{Module, Specification};
-use crate::worker::io::TakenRecord;
 
 const YAML: &str = "\
 kind: fogfun.http.v1/ingress
@@ -72,8 +72,9 @@ impl Rig {
         let mut found = None;
         self.run_until(|rig| {
             while let Some(event) = rig.events.pop_front() {
-                if let Event::Take { request, record } = event {
-                    found = Some((request, record));
+                if let Event::Parcel { parcel, .. } = event {
+                    let Take { request, record } = parcel.get().unwrap();
+                    found = Some((*request, record.clone()));
                     return true;
                 }
             }
@@ -177,7 +178,7 @@ fn a_waiting_client_gets_the_reply() {
         let mut client = rig.client(0, post(PATH, WAIT, "hi"));
         let (request, record) = rig.next_taken();
         let waiter = record.reply_to.unwrap();
-        assert_eq!(waiter.function_type(), &HTTP_TYPE);
+        assert_eq!(waiter.function_type(), &REPLY_TYPE);
         if reply_first {
             // The replying worker learns of the commit before the accepting worker does.
             rig.server.replied(waiter.id(), "hello".into());

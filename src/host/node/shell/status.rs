@@ -6,7 +6,7 @@ use std::sync::PoisonError;
 use embassy_time::Instant;
 
 use super::{Held, Question, Shell};
-use crate::admin::status::{ClusterStatus, HostStatus, HttpStatus, StoreSummary};
+use crate::admin::status::{ClusterStatus, HostStatus, StoreSummary};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status, WorkerStatus};
 use crate::engine::Delivery;
 use crate::host::cluster::member::Order;
@@ -97,7 +97,7 @@ impl Shell {
     }
 
     fn host_status(&self, cluster: Option<ClusterStatus>) -> HostStatus {
-        HostStatus {
+        let mut status = HostStatus {
             serving: self.attempts.is_none() && self.stop_deadline.is_none(),
             cluster,
             control: Some(self.board.node.status()),
@@ -106,11 +106,13 @@ impl Shell {
             outgoing_bytes: self.network.outgoing_bytes() as u64,
             connections_closed_for_not_reading: self.network.closed_for_not_reading,
             former_sessions: self.farewells.status(),
-            http: HttpStatus { served: self.server.status(), ..self.http.status() },
+            http: self.http.status(),
             programs: self.programs.status(),
             events: self.alarms.counts().iter().map(|(&kind, &count)| (kind.to_owned(), count)).collect(),
             ..common_status(&self.config.about, &self.config.snapshots, self.config.compute.as_ref())
-        }
+        };
+        self.servers.iter().for_each(|server| server.add_status(&mut status));
+        status
     }
 }
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use smol::{LocalExecutor, Timer};
 
 use crate::admin::metrics;
+use crate::connector::io::Notice;
 use crate::host::connections::network::{open, read_password};
 use crate::host::connections::stream::Stream;
 use crate::host::event::Event;
@@ -148,7 +149,7 @@ impl Task {
         let (data, config) = (self.data.clone(), Arc::clone(&self.config));
         match smol::unblock(move || remember_plain(&data, &config.broker)).await {
             Ok(()) => {
-                self.inbox.push(Event::Broadcast(Broadcast::PlainMetrics));
+                self.inbox.push(Event::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
                 MetricsInput::Settled
             }
             Err(error) => MetricsInput::Disconnected { cause: format!("{}: {error}", self.data.display()) },

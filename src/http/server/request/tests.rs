@@ -2,6 +2,7 @@ use super::*;
 use crate::function::testing::Nothing;
 use crate::http::config::HttpRole;
 use crate::module::{Application, Module, Specification};
+use crate::value::payload::Payload;
 
 const YAML: &str = "\
 kind: fogfun.http.v1/ingress

@@ -93,6 +93,10 @@ impl Bench {
         self.drain();
     }
 
+    pub(super) fn send(&mut self, record: OutboxRecord) {
+        self.session.send(record);
+    }
+
     pub(super) fn receive(&mut self, packet: &Packet) {
         let mut bytes = BytesMut::new();
         codec::write(packet, self.protocol, &mut bytes);
@@ -213,16 +217,16 @@ pub(super) fn publish(id: u16, qos: Qos, dup: bool, topic: &'static str, payload
     }
 }
 
-pub(super) fn out(qos: Qos, payload: &'static str) -> SessionInput {
+pub(super) fn out(qos: Qos, payload: &'static str) -> OutboxRecord {
     let id = format!("id-{}", payload.get(..8).unwrap_or(payload));
-    SessionInput::Send(OutboxRecord {
+    OutboxRecord {
         topic: "out".into(),
         payload: payload.as_bytes().into(),
         qos,
         retain: false,
         message_id: MessageId::from_text(&id).unwrap(),
         properties: vec![],
-    })
+    }
 }
 
 pub(super) fn listener() -> Bench {
@@ -240,7 +244,7 @@ pub(super) fn speaker() -> Bench {
 /// Returns an egress with one released record: PUBREL was sent, and PUBCOMP has not arrived.
 pub(super) fn speaker_that_released() -> Bench {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "x"));
+    bench.send(out(Qos::ExactlyOnce, "x"));
     bench.commit();
     bench.receive(&Packet::PubRec { id: 1, reason: 0 });
     bench.sync();

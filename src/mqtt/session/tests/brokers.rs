@@ -25,7 +25,7 @@ fn records_that_never_left_come_without_dup_after_a_restart() {
     let mut bench = speaker();
     bench.lose_connection();
     for payload in ["a", "b"] {
-        bench.input(out(Qos::ExactlyOnce, payload));
+        bench.send(out(Qos::ExactlyOnce, payload));
     }
     bench.commit();
     let mut again = restarted(bench);
@@ -37,7 +37,7 @@ fn records_that_never_left_come_without_dup_after_a_restart() {
 fn a_packet_id_in_use_is_the_record_itself_if_it_may_have_been_sent_before() {
     let sent = || {
         let mut bench = speaker();
-        bench.input(out(Qos::ExactlyOnce, "a"));
+        bench.send(out(Qos::ExactlyOnce, "a"));
         bench.commit();
         bench
     };
@@ -56,13 +56,13 @@ fn a_packet_id_in_use_is_the_record_itself_if_it_may_have_been_sent_before() {
 #[test]
 fn a_packet_id_in_use_is_another_record_if_this_one_is_sent_for_the_first_time() {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "a"));
+    bench.send(out(Qos::ExactlyOnce, "a"));
     bench.commit();
     bench.receive(&Packet::PubRec { id: 1, reason: PACKET_ID_IN_USE });
     assert_eq!(bench.refused, ["the broker says 0x91, packet identifier in use"]);
     // This also holds in a new session, where a packet id in use belongs to another record.
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "a"));
+    bench.send(out(Qos::ExactlyOnce, "a"));
     bench.commit();
     bench.lose_connection();
     bench.ready(false);
@@ -76,7 +76,7 @@ fn a_packet_id_in_use_is_another_record_if_this_one_is_sent_for_the_first_time()
 fn a_3_1_1_broker_that_ends_connections_for_qos_2_gets_qos_1() {
     let mut bench = speaker_v311();
     for payload in ["a", "b", "c"] {
-        bench.input(out(Qos::ExactlyOnce, payload));
+        bench.send(out(Qos::ExactlyOnce, payload));
     }
     bench.commit();
     let taken = play(&mut bench, |publish| publish.qos != Qos::ExactlyOnce);
@@ -89,13 +89,13 @@ fn a_3_1_1_broker_that_ends_connections_for_qos_2_gets_qos_1() {
 fn a_record_that_ends_connections_with_any_qos_is_refused_and_the_others_keep_theirs() {
     let mut bench = speaker_v311();
     for payload in ["bad", "b", "c"] {
-        bench.input(out(Qos::ExactlyOnce, payload));
+        bench.send(out(Qos::ExactlyOnce, payload));
     }
     bench.commit();
     let taken = play(&mut bench, |publish| *publish.payload != *b"bad");
     assert_eq!(taken, ["b", "c"]);
     assert_eq!(bench.refused.len(), 1);
-    bench.input(out(Qos::ExactlyOnce, "d"));
+    bench.send(out(Qos::ExactlyOnce, "d"));
     bench.commit();
     assert!(matches!(&bench.said()[..], [Packet::Publish(publish)] if publish.qos == Qos::ExactlyOnce));
 }
@@ -105,7 +105,7 @@ fn a_record_that_ends_connections_with_any_qos_is_refused_and_the_others_keep_th
 fn a_puback_for_qos_2_says_that_the_broker_takes_qos_1() {
     let mut bench = speaker_v311();
     for payload in ["a", "b"] {
-        bench.input(out(Qos::ExactlyOnce, payload));
+        bench.send(out(Qos::ExactlyOnce, payload));
         bench.commit();
         let qos = bench.said().into_iter().find_map(|packet| match packet {
             Packet::Publish(publish) => Some((publish.id, publish.qos)),
@@ -126,7 +126,7 @@ fn a_broker_that_takes_fewer_at_a_time_than_it_says_gets_fewer() {
     bench.sync();
     bench.said();
     for _ in 0..300 {
-        bench.input(out(Qos::ExactlyOnce, "x"));
+        bench.send(out(Qos::ExactlyOnce, "x"));
     }
     bench.commit();
     assert_eq!(publishes(&bench.said()).len(), 300);

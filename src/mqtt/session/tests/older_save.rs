@@ -213,7 +213,7 @@ fn a_store_that_was_set_back_takes_nothing_for_known() {
 #[test]
 fn a_store_that_was_set_back_has_the_broker_forget_an_egress() {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "a"));
+    bench.send(out(Qos::ExactlyOnce, "a"));
     bench.commit();
     let egress = egress(Protocol::V5, Qos::ExactlyOnce);
     let mut again = Bench::recover(egress, SessionStart::Resume, set_back(&bench));

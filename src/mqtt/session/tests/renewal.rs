@@ -13,7 +13,7 @@ fn speaking() -> SessionConfig {
 
 fn speaker_with_a_record() -> Bench {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "x"));
+    bench.send(out(Qos::ExactlyOnce, "x"));
     bench.commit();
     bench
 }

@@ -199,9 +199,8 @@ impl Town {
 
     /// Sends a record to the egress of node 0.
     fn send(&mut self, topic: &str) {
-        let SessionInput::Send(record) = out(Qos::ExactlyOnce, "x") else { unreachable!() };
-        let input = SessionInput::Send(OutboxRecord { topic: topic.into(), ..record });
-        self.handle(Event::Session { node: 0, at: 1, input });
+        self.nodes[0][1].session.send(OutboxRecord { topic: topic.into(), ..out(Qos::ExactlyOnce, "x") });
+        self.drain(0, 1);
     }
 
     /// Asserts the sorted connection states of the nodes, each shared by all its sessions. A node that checks

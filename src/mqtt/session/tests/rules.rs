@@ -196,8 +196,8 @@ fn an_equal_reading_under_a_reused_id_is_not_swallowed() {
 #[test]
 fn nothing_is_published_before_its_commit_and_pubrel_waits_for_the_sync() {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "x"));
-    bench.input(out(Qos::AtMostOnce, "y"));
+    bench.send(out(Qos::ExactlyOnce, "x"));
+    bench.send(out(Qos::AtMostOnce, "y"));
     bench.cut();
     assert_eq!(bench.said(), []);
     bench.input(SessionInput::Committed { epoch: Epoch(1) });
@@ -216,7 +216,7 @@ fn nothing_is_published_before_its_commit_and_pubrel_waits_for_the_sync() {
 fn a_restart_continues_each_entry_where_it_was() {
     let mut bench = speaker();
     for payload in ["a", "b", "c"] {
-        bench.input(out(Qos::ExactlyOnce, payload));
+        bench.send(out(Qos::ExactlyOnce, payload));
     }
     bench.commit();
     bench.receive(&Packet::PubRec { id: 1, reason: 0 });
@@ -237,7 +237,7 @@ fn a_restart_continues_each_entry_where_it_was() {
 fn a_restart_keeps_the_numbers_behind_an_entry_that_was_finished_early() {
     let mut bench = speaker();
     for payload in ["a", "b", "c"] {
-        bench.input(out(Qos::AtLeastOnce, payload));
+        bench.send(out(Qos::AtLeastOnce, payload));
     }
     bench.commit();
     bench.receive(&Packet::PubAck { id: 2, reason: 0 });
@@ -253,7 +253,7 @@ fn a_restart_keeps_the_numbers_behind_an_entry_that_was_finished_early() {
 fn what_is_outstanding_spans_at_most_the_window() {
     let mut bench = speaker();
     for _ in 0..30 {
-        bench.input(out(Qos::AtLeastOnce, "x"));
+        bench.send(out(Qos::AtLeastOnce, "x"));
     }
     bench.commit();
     assert_eq!(publishes(&bench.said()).len(), 20);
@@ -266,8 +266,8 @@ fn what_is_outstanding_spans_at_most_the_window() {
 #[test]
 fn a_refused_entry_is_a_dead_letter_of_the_working_epoch_and_stalls_nothing() {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "a"));
-    bench.input(out(Qos::ExactlyOnce, "b"));
+    bench.send(out(Qos::ExactlyOnce, "a"));
+    bench.send(out(Qos::ExactlyOnce, "b"));
     bench.commit();
     bench.receive(&Packet::PubRec { id: 1, reason: 0x87 });
     assert_eq!(bench.refused, ["the broker says 0x87, not authorized"]);
@@ -292,8 +292,8 @@ fn what_the_broker_cannot_take_is_refused_unsent_or_lowered() {
     bench.sync();
     bench.said();
     let long = "0123456789012345678901234567890123456789012345678901234567890123456789";
-    bench.input(out(Qos::ExactlyOnce, long));
-    bench.input(out(Qos::ExactlyOnce, "b"));
+    bench.send(out(Qos::ExactlyOnce, long));
+    bench.send(out(Qos::ExactlyOnce, "b"));
     bench.commit();
     assert_eq!(publishes(&bench.said()), [(false, 2, "b".into())]);
     assert_eq!(bench.refused.len(), 1);
@@ -322,9 +322,9 @@ fn what_no_packet_can_carry_is_refused_wherever_it_came_from() {
     ];
     let mut bench = speaker();
     for record in records.clone() {
-        bench.input(SessionInput::Send(record));
+        bench.send(record);
     }
-    bench.input(out(Qos::ExactlyOnce, "b"));
+    bench.send(out(Qos::ExactlyOnce, "b"));
     bench.cut();
     // An older version wrote these records to the log, and the next start recovers them.
     let config = egress(Protocol::V5, Qos::ExactlyOnce);
@@ -338,7 +338,7 @@ fn what_no_packet_can_carry_is_refused_wherever_it_came_from() {
 fn a_lost_session_is_a_new_incarnation_and_unfinished_output_is_put_again() {
     let mut bench = speaker();
     for payload in ["a", "b"] {
-        bench.input(out(Qos::ExactlyOnce, payload));
+        bench.send(out(Qos::ExactlyOnce, payload));
     }
     bench.commit();
     bench.receive(&Packet::PubRec { id: 1, reason: 0 });
@@ -397,7 +397,7 @@ fn a_clean_start_reuses_no_forgotten_number() {
 #[test]
 fn a_clean_start_empties_what_the_broker_knows_of_an_egress() {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "a"));
+    bench.send(out(Qos::ExactlyOnce, "a"));
     bench.commit();
     let mut clean = Bench::recover(egress(Protocol::V5, Qos::ExactlyOnce), SessionStart::Clean, bench.log);
     clean.connack(false);
@@ -416,7 +416,7 @@ fn a_clean_start_empties_what_the_broker_knows_of_an_egress() {
 #[test]
 fn a_clean_start_is_clean_until_the_broker_has_answered() {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "a"));
+    bench.send(out(Qos::ExactlyOnce, "a"));
     bench.commit();
     let egress = || egress(Protocol::V5, Qos::ExactlyOnce);
     let mut clean = Bench::recover(egress(), SessionStart::Clean, bench.log);
@@ -509,7 +509,7 @@ fn a_silent_broker_is_left() {
 #[test]
 fn stop_finishes_what_is_committed_and_disconnects() {
     let mut bench = speaker();
-    bench.input(out(Qos::AtLeastOnce, "a"));
+    bench.send(out(Qos::AtLeastOnce, "a"));
     let deadline = bench.now + Duration::from_secs(5);
     bench.input(SessionInput::Stop { deadline });
     assert!(!bench.stopped);
@@ -530,8 +530,8 @@ fn packet_ids_follow_entry_numbers() {
 #[test]
 fn a_record_that_is_not_durable_releases_nothing() {
     let mut bench = speaker();
-    bench.input(out(Qos::ExactlyOnce, "a"));
-    bench.input(out(Qos::ExactlyOnce, "b"));
+    bench.send(out(Qos::ExactlyOnce, "a"));
+    bench.send(out(Qos::ExactlyOnce, "b"));
     bench.commit();
     bench.said();
     bench.receive(&Packet::PubRec { id: 1, reason: 0 });

@@ -173,7 +173,7 @@ impl World {
                     message_id: MessageId::from_text(&format!("m{}", self.next_message)).unwrap(),
                     properties: vec![],
                 };
-                self.input(1, SessionInput::Send(record));
+                self.sessions[1].send(record);
             }
             SessionOutput::SessionEntry { number, key, value, .. } => {
                 self.log.push(Logged::Record { session, number, key, value })

@@ -1,0 +1,143 @@
+//! What passes between a connector and the world outside its worker.
+
+use std::any::Any;
+use std::fmt;
+
+use bytes::Bytes;
+use embassy_time::Instant;
+
+use crate::state::epoch::Epoch;
+use crate::value::credentials::Secret;
+
+/// An input for a connector, from its worker or from the shell. A connector ignores what it has no use for.
+#[derive(Debug)]
+pub enum SessionInput {
+    /// The shell opened a socket (and finished TLS) for the last [`SocketRequest::Connect`].
+    Connected {
+        connection: ConnectionNumber,
+    },
+    /// Bytes arrived. They need not be whole packets.
+    Received {
+        connection: ConnectionNumber,
+        bytes: Bytes,
+    },
+    /// The socket is closed, or could not be opened.
+    Disconnected {
+        connection: ConnectionNumber,
+        cause: String,
+    },
+    /// The epoch is committed. The session may acknowledge its input and publish its output.
+    Committed {
+        epoch: Epoch,
+    },
+    /// Session entries are durable up to this number.
+    Synced {
+        record: u64,
+    },
+    /// The worker opens or closes the intake, which is open at first.
+    Intake(Intake),
+    /// Another session of this node at the same broker gives way to another node. A new session does the
+    /// same.
+    GiveWay {
+        until: Instant,
+    },
+    /// The current content of the password file, for the next connection.
+    Password(Secret),
+    /// Answers [`Port::leave`](super::Port::leave): the former sessions have been ended.
+    Left,
+    Notice(Notice),
+    /// Stop accepting records. Disconnect cleanly once all committed records are acknowledged, or at
+    /// `deadline`.
+    Stop {
+        deadline: Instant,
+    },
+}
+
+/// A request for the shell about the connections that a connector opens.
+#[derive(Debug)]
+pub enum SocketRequest {
+    /// Open a socket. Answered by `Connected` or `Disconnected` of this number.
+    Connect {
+        connection: ConnectionNumber,
+    },
+    Transmit {
+        connection: ConnectionNumber,
+        bytes: Bytes,
+    },
+    /// Close a socket once all transmitted bytes are written.
+    Close {
+        connection: ConnectionNumber,
+    },
+    /// Resume or pause reading the sockets. A peer may send more than a closed intake can hold.
+    Read {
+        is_wanted: bool,
+    },
+    /// Whether the connector reaches its peer. If it does not, another board may.
+    Reached {
+        is_reached: bool,
+    },
+}
+
+/// Identifies a connection. Each attempt gets a new number, so late events of an old one can be ignored.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct ConnectionNumber(pub u64);
+
+/// A value that a connector and its server in the shell exchange. Only these two know its type.
+pub struct Parcel(Box<dyn Contents>);
+
+trait Contents: Any + fmt::Debug + Send {}
+
+impl<T: Any + fmt::Debug + Send> Contents for T {}
+
+impl Parcel {
+    pub fn new(contents: impl Any + fmt::Debug + Send) -> Self {
+        Self(Box::new(contents))
+    }
+
+    /// Returns the contents if they have this type.
+    pub fn get<T: Any>(&self) -> Option<&T> {
+        (&*self.0 as &dyn Any).downcast_ref()
+    }
+}
+
+impl fmt::Debug for Parcel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// News for all connectors of a node, which workers pass on unread.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Notice {
+    /// The metrics broker refuses topics that begin with `$`, so the node's status moves from `$fogfun/…` to
+    /// `fogfun/…`.
+    PlainMetrics,
+}
+
+/// Whether an ingress may accept records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Intake {
+    Open,
+    /// Records wait for the next cut.
+    Paused,
+    /// Records wait until memory or storage is free. Those without a guarantee may be dropped.
+    Closed,
+}
+
+/// What the store knows of a connector's session with its peer when the node starts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SessionStart {
+    /// The store contains everything that the session has told the broker.
+    Resume,
+    /// Like [`Resume`](Self::Resume), on a board that the cluster has chosen. The previous user of the client
+    /// id is about to stop, so the session never gives way.
+    TakeOver,
+    /// The store has lost state that brokers have seen. An egress starts clean and accepted ids are
+    /// forgotten, so repeats are possible. A session entry records this before the first frame; otherwise a
+    /// crash after that frame would hide the loss.
+    Clean,
+    /// The board continues without the rest of its cluster. The other boards may still be active with the
+    /// same client ids, so the session changes nothing at the broker until it has seen that no other client
+    /// takes the id back. With `is_clean` it then proceeds as for [`Clean`](Self::Clean).
+    Alone { is_clean: bool },
+}

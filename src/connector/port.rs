@@ -1,0 +1,113 @@
+//! What a connector may ask of its worker.
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+use smol_str::SmolStr;
+
+use super::format::DecodeError;
+use super::id::RepeatKey;
+use super::io::{Parcel, SocketRequest};
+use crate::state::key::Key;
+use crate::state::value::Envelope;
+use crate::value::message::Headers;
+use crate::value::{Address, TypeName, TypedValue};
+
+/// A worker, as one of its connectors sees it. All changes belong to the working epoch.
+pub trait Port {
+    /// Routes a record that its sender will not send again. If that fails, `undecoded` becomes a dead letter.
+    /// The connector must itself hold records back while the [intake](super::io::Intake) is not open.
+    fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope);
+
+    /// Routes a record whose sender waits for the outcome, and can try again.
+    fn offer(&mut self, record: Decoded<'_>) -> Taken;
+
+    /// Makes a dead letter of this ingress or egress.
+    fn bury(&mut self, letter: Envelope, reason: Reason);
+
+    /// Passes a parcel to the kind's server in the shell, as soon as all that has happened is committed. A
+    /// crash before then loses it.
+    fn promise(&mut self, parcel: Parcel);
+
+    /// Passes a request to the shell at once.
+    fn request(&mut self, request: SocketRequest);
+
+    /// Appends a session entry to the log, apart from any frame; an empty value deletes the key. It is synced
+    /// by `deadline`, and then answered by `Synced` with its `number`.
+    fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>);
+
+    /// Stores `data` until it has been unused for a month. Returns what the key held before, if anything.
+    fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8>;
+
+    /// Passes `GiveWay` to all connectors of the node that have the same peer as this one.
+    fn give_way(&mut self, until: Instant);
+
+    /// Has the shell end these former sessions at their peers. Answered by `Left` on success.
+    fn leave(&mut self, formers: Parcel);
+
+    /// Counts an event under `kind`, a short kebab-case name, and logs it at a limited rate.
+    fn event(&mut self, kind: &'static str, text: &str);
+}
+
+/// A record that is ready to be routed.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Decoded<'a> {
+    /// The function types that receive the record under `id`. The ingress's routers may add others.
+    pub targets: &'a [TypeName],
+    pub id: Option<SmolStr>,
+    pub value: TypedValue,
+    pub headers: Option<Arc<Headers>>,
+    /// If set, a record whose key is remembered is counted and not routed.
+    pub repeat_key: Option<RepeatKey>,
+    /// The address to which targets reply, of type [`REPLY_TYPE`].
+    pub reply_to: Option<Address>,
+}
+
+/// Why a record is not routed.
+#[derive(Debug)]
+pub enum Undecodable {
+    /// The settings leave the record out. It is counted under this name.
+    Ignored(&'static str),
+    /// The record becomes a dead letter.
+    Invalid(Reason),
+}
+
+impl From<DecodeError> for Undecodable {
+    fn from(error: DecodeError) -> Self {
+        Self::Invalid(Reason::new(error.kind(), error))
+    }
+}
+
+/// The outcome of [`Port::offer`]. It holds once the working epoch is committed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Taken {
+    Accepted,
+    /// The record's repeat key is remembered.
+    Repeated,
+    /// The record was refused for this reason. A retry may succeed.
+    Refused(String),
+}
+
+/// Why a message or record became a dead letter.
+#[derive(Debug)]
+pub struct Reason {
+    /// The category, in one word. docs/operating/alarms.md lists them.
+    pub kind: &'static str,
+    pub text: String,
+}
+
+impl Reason {
+    pub fn new(kind: &'static str, text: impl ToString) -> Self {
+        Self { kind, text: text.to_string() }
+    }
+}
+
+/// The function type of clients that wait for a reply. The id names the client; only the shell knows whether
+/// it still waits.
+pub const REPLY_TYPE: TypeName = TypeName::from_static("fogfun/http");
+/// The name under which a worker counts messages to [`REPLY_TYPE`].
+pub const REPLIES_COUNTER: &str = "replies-over-http";
+/// The type name of an undecoded payload.
+pub const UNDECODED_TYPENAME: &str = "fogfun.types/payload";
+/// What is remembered and used, but not changed, is rewritten once in this time, to postpone its expiry.
+pub const RENEWAL_MS: u64 = 24 * 60 * 60 * 1000;

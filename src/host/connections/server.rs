@@ -1,0 +1,51 @@
+//! The shell's side of a kind of ingress or egress: its sockets, on thread 0.
+//!
+//! A server and its [connectors](crate::connector) exchange parcels. The server posts [`Event::Parcel`], and
+//! receives what a connector has [promised](crate::connector::Port::promise).
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use smol::LocalExecutor;
+
+use crate::admin::status::HostStatus;
+use crate::connector::io::Parcel;
+use crate::host::event::Event;
+use crate::host::process::inbox::Inbox;
+use crate::module::Application;
+use crate::value::TypedValue;
+use crate::worker::io::SessionIndex;
+
+/// What a server is created with.
+pub struct ServerStart<'a> {
+    pub application: &'a Arc<Application>,
+    /// A random number that identifies this start.
+    pub boot: u64,
+    /// Runs the server's tasks.
+    pub executor: &'a Rc<LocalExecutor<'static>>,
+    pub inbox: &'a Arc<Inbox<Event>>,
+}
+
+/// The sockets of all connectors of one kind.
+#[expect(unused_variables, reason = "the names document the parameters")]
+pub trait Server {
+    /// Opens the sockets. An error ends the start. An offline command does not call this.
+    fn listen(&mut self) -> Result<(), String>;
+
+    /// Handles a parcel of the connector `session`. Each server sees all parcels, and ignores those of other
+    /// types than its own.
+    fn handle_parcel(&mut self, session: SessionIndex, parcel: &Parcel);
+
+    /// Handles a function's committed reply to the client that waits under the id `waiter`.
+    fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {}
+
+    /// Stops taking records. Parcels still arrive afterwards.
+    fn handle_stop(&mut self) {}
+
+    /// Whether a stopping node must still wait for the server. [`Event::Served`] signals a change.
+    fn delays_stop(&self) -> bool {
+        false
+    }
+
+    fn add_status(&self, status: &mut HostStatus) {}
+}

@@ -1,0 +1,99 @@
+//! An HTTP port as a [`Connector`]. The shell's server parses requests, and exchanges parcels with it.
+//!
+//! The connector runs on every worker, and a record goes to the owner of its target, which also stores the
+//! target's idempotency keys. As in StateFun's playground, replies and fetchable records are not durable.
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+
+use super::config::{HttpConfig, HttpIngress, HttpRole, Targets};
+use crate::connector::id::RepeatKey;
+use crate::connector::io::Parcel;
+use crate::connector::{
+    Connector, ConnectorConfig, Decoded, Opening, Outgoing, Port, Residence, SendError, Taken,
+};
+use crate::remote::config::Served;
+use crate::state::key::Direction;
+use crate::value::message::Headers;
+use crate::value::{Address, TypeName, TypedValue};
+
+/// The parcel with a client's record. It is answered once by [`Committed::Taken`].
+#[derive(Debug)]
+pub struct Take {
+    pub request: u64,
+    pub record: TakenRecord,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct TakenRecord {
+    pub target: Address,
+    pub value: TypedValue,
+    pub headers: Option<Arc<Headers>>,
+    /// The idempotency key, and how many such keys the target remembers.
+    pub idempotency: Option<(Vec<u8>, u16)>,
+    /// The address for the function's reply.
+    pub reply_to: Option<Address>,
+}
+
+/// A parcel for the server, which leaves the worker after the commit.
+#[derive(Debug)]
+pub enum Committed {
+    Taken {
+        request: u64,
+        taken: Taken,
+    },
+    /// A record of the playground's egress.
+    Fetchable(TypedValue),
+}
+
+impl ConnectorConfig for HttpConfig {
+    fn name(&self) -> &TypeName {
+        &self.name
+    }
+
+    fn direction(&self) -> Direction {
+        if matches!(self.role, HttpRole::Ingress(_)) { Direction::In } else { Direction::Out }
+    }
+
+    fn open(self: Arc<Self>, _: Instant, _: Opening<'_>) -> Box<dyn Connector> {
+        Box::new(HttpConnector)
+    }
+
+    fn residence(&self) -> Residence {
+        Residence::EveryWorker
+    }
+
+    fn targets(&self) -> Vec<Served> {
+        match &self.role {
+            HttpRole::Ingress(HttpIngress { targets: Targets::Listed(listed), .. }) => listed.clone(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn flow_name(&self) -> &str {
+        "http"
+    }
+}
+
+struct HttpConnector;
+
+impl Connector for HttpConnector {
+    fn handle_parcel(&mut self, parcel: &Parcel, port: &mut dyn Port) {
+        let Some(Take { request, record }) = parcel.get() else { unreachable!("the server sends only this") };
+        let TakenRecord { target, value, headers, idempotency, reply_to } = record.clone();
+        let scope = || [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat();
+        let repeat_key = idempotency.map(|(id, remembered)| RepeatKey { scope: scope(), id, remembered });
+        let (targets, id) = (std::slice::from_ref(target.function_type()), Some(target.id().into()));
+        let taken = port.offer(Decoded { targets, id, value, headers, repeat_key, reply_to });
+        port.promise(Parcel::new(Committed::Taken { request: *request, taken }));
+    }
+
+    fn send(&mut self, _: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+        port.promise(Parcel::new(Committed::Fetchable(value.envelope.argument.clone())));
+        Ok(())
+    }
+}
+
+/// Precedes the function type in the scope of a target's idempotency keys.
+const SCOPE_PREFIX: &[u8] = b"http\0";

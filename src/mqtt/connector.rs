@@ -1,0 +1,168 @@
+//! An MQTT ingress or egress as a [`Connector`]: a session, with the conversion of its records and the
+//! announcements for Home Assistant.
+
+use std::sync::Arc;
+
+use embassy_time::{Duration, Instant};
+
+use super::config::{Qos, Role, SessionConfig};
+use super::format::outbox_of;
+use super::session::{RecoveredSession, Session, SessionOutput};
+use crate::admin::SessionStatus;
+use crate::connector::io::{Notice, Parcel, SessionInput, SocketRequest};
+use crate::connector::{
+    Condition, Connector, ConnectorConfig, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing, Port, SendError,
+};
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::Direction;
+use crate::state::value::Envelope;
+use crate::value::TypeName;
+
+mod announced;
+mod former;
+pub(crate) mod records;
+
+use announced::Announced;
+pub use former::CurrentSessions;
+
+impl ConnectorConfig for SessionConfig {
+    fn name(&self) -> &TypeName {
+        &self.name
+    }
+
+    fn direction(&self) -> Direction {
+        if matches!(self.role, Role::Egress(_)) { Direction::Out } else { Direction::In }
+    }
+
+    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+        let Opening { stored, start, identity, seed, module } = opening;
+        let config = Self { client_id: self.client_id_of(identity), ..Self::clone(&self) };
+        let mut session = Session::new(Arc::new(config.clone()), RecoveredSession::of(stored), start, seed);
+        session.start(now);
+        Box::new(MqttConnector {
+            config,
+            session,
+            current: CurrentSessions::of(module, identity),
+            announced: Announced::default(),
+            is_read: true,
+            reached_since: None,
+            is_stopped: false,
+        })
+    }
+
+    fn pattern_of(&self, topic: &str) -> Option<&str> {
+        records::subscription_of(self, topic).map(|subscription| subscription.pattern.text.as_str())
+    }
+}
+
+struct MqttConnector {
+    config: SessionConfig,
+    session: Session,
+    current: CurrentSessions,
+    announced: Announced,
+    /// Whether the shell reads the session's sockets.
+    is_read: bool,
+    /// Since when the session reaches its broker, as last reported to the shell.
+    reached_since: Option<Instant>,
+    is_stopped: bool,
+}
+
+impl Connector for MqttConnector {
+    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+        match input {
+            SessionInput::Notice(Notice::PlainMetrics) => self.move_availability(),
+            input => self.session.handle_input(now, input),
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.session.poll_timeout()
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.session.handle_timeout(now);
+    }
+
+    fn flush(&mut self, now: Instant, port: &mut dyn Port) {
+        while let Some(output) = self.session.poll_output() {
+            match output {
+                SessionOutput::Publish(publish) => records::accept(&self.config, &publish, port),
+                SessionOutput::Oversized { publish, bytes } => {
+                    records::bury_oversized(&self.config, &publish, bytes, port);
+                }
+                SessionOutput::Refused { record, reason } => records::bury_refused(record, &reason, port),
+                SessionOutput::Connect { connection } => port.request(SocketRequest::Connect { connection }),
+                SessionOutput::Transmit { connection, bytes } => {
+                    port.request(SocketRequest::Transmit { connection, bytes });
+                }
+                SessionOutput::Close { connection } => port.request(SocketRequest::Close { connection }),
+                SessionOutput::SessionEntry { number, deadline, key, value } => {
+                    port.append(number, deadline, key, value);
+                }
+                SessionOutput::GiveWay { until } => port.give_way(until),
+                SessionOutput::Leave { places } => {
+                    port.leave(Parcel::new(self.current.formers(self.config.name.as_str(), &places)));
+                }
+                SessionOutput::Event(event) => port.event(event.kind, &event.text),
+                SessionOutput::Stopped => self.is_stopped = true,
+            }
+        }
+        let is_wanted = self.session.wants_bytes();
+        if std::mem::replace(&mut self.is_read, is_wanted) != is_wanted {
+            port.request(SocketRequest::Read { is_wanted });
+        }
+        let is_reached = self.session.reaches_broker();
+        if self.reached_since.is_some() != is_reached {
+            self.reached_since = is_reached.then_some(now);
+            port.request(SocketRequest::Reached { is_reached });
+        }
+    }
+
+    fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+        let Role::Egress(egress) = &self.config.role else {
+            return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
+        };
+        let Envelope { caller, argument, .. } = value.envelope;
+        let record = outbox_of(egress, caller.as_ref(), argument, value.message_id)
+            .map_err(|error| SendError::Unfit(error.to_string()))?;
+        if !value.has_room && record.qos != Qos::AtMostOnce {
+            return Err(SendError::NoRoom);
+        }
+        if egress.home_assistant.is_some() {
+            self.announce(now, caller.as_ref(), &record.topic, port);
+        }
+        self.session.send(record);
+        Ok(())
+    }
+
+    fn accept_again(&mut self, undecoded: &Envelope, port: &mut dyn Port) {
+        records::accept(&self.config, &records::publish_of(undecoded), port);
+    }
+
+    fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
+        self.session.cut(epoch, frame);
+    }
+
+    fn condition(&self) -> Condition {
+        let session = &self.session;
+        let (all, held, outbox) = (session.memory_bytes(), session.held_bytes(), session.outbox_bytes());
+        Condition {
+            bytes: MemoryUse { all, held, outbox },
+            is_dirty: session.is_dirty(),
+            is_away: self.reached_since.is_none(),
+            delays_stop: !self.is_stopped,
+        }
+    }
+
+    fn expects_repeats(&self, now: Instant) -> bool {
+        0 < self.session.held_bytes() || self.reached_since.is_none_or(|since| now < since + RESENT_WITHIN)
+    }
+
+    fn status(&self) -> Option<SessionStatus> {
+        Some(self.session.status())
+    }
+}
+
+/// The time that a broker gets after a connect to resend its unacknowledged records, which it does first.
+const RESENT_WITHIN: Duration = Duration::from_secs(60);

@@ -1,0 +1,72 @@
+//! Sessions that module.yaml no longer names, because an ingress was removed, renamed or moved to another
+//! broker.
+//!
+//! Their brokers keep queueing for them, under MQTT 3.1.1 forever. If such a name returned, it would receive
+//! records that another ingress has already counted. So the first frame after a start marks these sessions; a
+//! marked session starts clean if it ever returns. The shell ends them at their brokers.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use crate::connector::io::Parcel;
+use crate::connector::{ConnectorConfig, Retired, Stored};
+use crate::mqtt::config::{Broker, Protocol, SessionConfig};
+use crate::mqtt::farewell::Former;
+use crate::mqtt::session::{Abandoned, Place, RecoveredSession};
+use crate::value::credentials::{Secret, TlsFiles};
+
+/// The sessions that the module names. A former session may share a broker or a client id with them.
+pub struct CurrentSessions {
+    sessions: Vec<Arc<SessionConfig>>,
+    identity: u64,
+}
+
+impl CurrentSessions {
+    pub fn of(module: &[Arc<dyn ConnectorConfig>], identity: u64) -> Self {
+        let all = module.iter().cloned().map(|config| config as Arc<dyn Any + Send + Sync>);
+        Self { sessions: all.filter_map(|config| config.downcast().ok()).collect(), identity }
+    }
+
+    /// Decides how to end the stored session of this name.
+    pub fn retire(&self, name: &str, stored: Stored) -> Retired {
+        let recovered = RecoveredSession::of(stored);
+        let Abandoned { marked, places, ended } = recovered.abandon();
+        let (formers, unsent) = (self.formers(name, &places), recovered.waiting() as u64);
+        if !formers.is_empty() {
+            return Retired { unsent, marked, farewell: Some((Parcel::new(formers), ended)) };
+        }
+        // If a session of the module uses the same client id, it has taken over the broker's session.
+        Retired { unsent, marked: if places.is_empty() { marked } else { Some(ended) }, farewell: None }
+    }
+
+    pub(super) fn formers(&self, name: &str, places: &[Place]) -> Vec<Former> {
+        places.iter().filter_map(|place| self.former(name, place)).collect()
+    }
+
+    /// Describes how to end a broker's session. `None` if a session of the module uses it.
+    fn former(&self, name: &str, place: &Place) -> Option<Former> {
+        let sessions = &self.sessions;
+        let same = sessions.iter().filter(|session| session.client_id_of(self.identity) == place.client_id);
+        if same.clone().any(|session| place.is_at(&session.broker)) {
+            return None;
+        }
+        let is_shared = 0 < same.count();
+        let beside = sessions.iter().find(|session| place.is_at(&session.broker));
+        let protocol = if place.is_3_1_1 { Protocol::V311 } else { Protocol::V5 };
+        let tls = match beside {
+            Some(session) => session.broker.tls.clone(),
+            None => place.has_tls.then(TlsFiles::default),
+        };
+        let login = beside.and_then(|session| {
+            let password = session.password.clone().unwrap_or_else(|| Secret(String::new()));
+            Some((session.user.clone()?, password))
+        });
+        Some(Former {
+            name: name.to_owned(),
+            broker: Broker { host: place.host.clone(), port: place.port, protocol, tls },
+            client_id: place.client_id.clone(),
+            login,
+            is_shared,
+        })
+    }
+}

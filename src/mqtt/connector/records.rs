@@ -1,0 +1,104 @@
+//! Passes received PUBLISHes and refused records to the worker.
+
+use std::sync::Arc;
+
+use crate::connector::{Decoded, Port, Reason, UNDECODED_TYPENAME, Undecodable};
+use crate::mqtt::config::{Format, Qos, Retained, Role, SessionConfig, Subscription};
+use crate::mqtt::format::record_of;
+use crate::mqtt::io::{OutboxRecord, ReceivedPublish};
+use crate::mqtt::record::MqttRecord;
+use crate::state::value::Envelope;
+use crate::value::TypedValue;
+use crate::value::message::Headers;
+use crate::value::payload::Payload;
+
+/// Has the worker route a PUBLISH, or make a dead letter of it.
+pub(crate) fn accept(config: &SessionConfig, publish: &ReceivedPublish, port: &mut dyn Port) {
+    port.accept(decode(config, publish), &|| envelope_of(publish));
+}
+
+fn decode<'a>(config: &'a SessionConfig, publish: &ReceivedPublish) -> Result<Decoded<'a>, Undecodable> {
+    let invalid = |kind, text| Err(Undecodable::Invalid(Reason::new(kind, text)));
+    let Some(subscription) = subscription_of(config, &publish.topic) else {
+        return invalid("topic", "no topic of the ingress matches");
+    };
+    if publish.retain && subscription.retained == Retained::Ignored {
+        return Err(Undecodable::Ignored("records-retained-ignored"));
+    }
+    // An empty payload clears a retained topic. Brokers forward it to subscribers without RETAIN.
+    if publish.payload.is_empty() && matches!(subscription.format, Format::Number | Format::Json) {
+        return Err(Undecodable::Ignored("records-empty"));
+    }
+    let record = record_of(subscription, publish)?;
+    // StateFun's SDKs refuse an empty id.
+    if !record.targets.is_empty() && record.id.as_deref() == Some("") {
+        return invalid("id", "the record's id is empty");
+    }
+    Ok(record)
+}
+
+/// Makes a dead letter, without the payload, of a PUBLISH of `bytes` that exceeds the ingress's size bound.
+pub(super) fn bury_oversized(
+    config: &SessionConfig,
+    publish: &ReceivedPublish,
+    bytes: usize,
+    port: &mut dyn Port,
+) {
+    let (topic, bytes_max) = (&publish.topic, config.packet_bytes_max);
+    let text = format!(
+        "the record on `{topic}` has {bytes} bytes, `packetBytesMax` is {bytes_max}: its payload was not kept"
+    );
+    port.accept(Err(Undecodable::Invalid(Reason::new("too-large", text))), &|| {
+        let mut envelope = envelope_of(publish);
+        envelope.argument.value = None;
+        envelope
+    });
+}
+
+/// Makes a dead letter of a record that the broker has refused permanently.
+pub(super) fn bury_refused(record: OutboxRecord, reason: &str, port: &mut dyn Port) {
+    let mut headers = Headers::new();
+    headers.push("topic", record.topic.as_bytes());
+    let mut again = MqttRecord::new(record.topic, &*record.payload).qos(record.qos).retain(record.retain);
+    again.properties = record.properties;
+    let envelope = Envelope { caller: None, argument: again.into(), headers: Some(Arc::new(headers)) };
+    port.bury(envelope, Reason::new("refused", reason));
+}
+
+/// Wraps an undecoded record for storage as a dead letter or in a backlog.
+fn envelope_of(publish: &ReceivedPublish) -> Envelope {
+    let mut headers = Headers::new();
+    headers.push("topic", publish.topic.as_bytes());
+    for (name, value) in &publish.user_properties {
+        headers.push(&format!("property.{name}"), value.as_bytes());
+    }
+    let argument = TypedValue::new(UNDECODED_TYPENAME, Payload::from(publish.payload.clone()));
+    Envelope { caller: None, argument, headers: Some(Arc::new(headers)) }
+}
+
+/// The inverse of [`envelope_of`], for routing a record again.
+pub(super) fn publish_of(envelope: &Envelope) -> ReceivedPublish {
+    let headers = envelope.headers.as_deref();
+    let properties = headers.into_iter().flat_map(Headers::iter).filter_map(|(name, value)| {
+        let name = name.strip_prefix("property.")?;
+        Some((name.to_owned(), String::from_utf8_lossy(value).into_owned()))
+    });
+    ReceivedPublish {
+        topic: headers.and_then(|headers| headers.text("topic")).unwrap_or_default().into(),
+        payload: envelope.argument.value.as_ref().map(Payload::to_bytes).unwrap_or_default(),
+        qos: Qos::AtLeastOnce,
+        retain: false,
+        user_properties: properties.collect(),
+        response_topic: None,
+        correlation_data: None,
+    }
+}
+
+pub(super) fn subscription_of<'a>(config: &'a SessionConfig, topic: &str) -> Option<&'a Subscription> {
+    match &config.role {
+        Role::Ingress { subscriptions } => {
+            subscriptions.iter().find(|subscription| subscription.pattern.captures(topic).is_some())
+        }
+        Role::Egress(_) => None,
+    }
+}

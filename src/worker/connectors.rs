@@ -1,0 +1,224 @@
+//! The ingresses and egresses of a worker, whatever their kind.
+//!
+//! [`Connectors`] holds each [`Connector`] that runs on this worker, with its routers and backlog, and sums
+//! up their conditions. `drive` passes inputs to them; `records` is the [`Port`](crate::connector::Port)
+//! through which they call back.
+//!
+//! A connector with a *home* belongs to the key group of its name, and has an address there. Other workers
+//! send its values to that address, and its backlog and dead letters are stored under it.
+//!
+//! Invariant: the sum of memory is that of the conditions last read. A connector whose condition may have
+//! changed since is in the list of those to flush.
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+
+use super::SESSION_TYPE;
+use super::io::SessionIndex;
+use crate::admin::SessionStatus;
+use crate::connector::{Condition, Connector, ConnectorConfig, MemoryUse, MessageId, Residence};
+use crate::function::router::Router;
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::Direction;
+use crate::value::Address;
+use crate::value::key_group::KeyGroup;
+use crate::value::message::Message;
+
+mod backlog;
+mod drive;
+mod records;
+mod stored;
+
+use backlog::Backlog;
+pub(super) use stored::StoredSessions;
+
+pub(super) struct Connectors {
+    /// One per connector of the module, by [`SessionIndex`].
+    slots: Vec<Slot>,
+    /// The slots whose connector runs here.
+    open: Vec<usize>,
+    /// The slots whose connector has taken a value since its last flush.
+    unflushed: Vec<usize>,
+    bytes: MemoryUse,
+    /// The stored records of egresses that the module does not name, or why they cannot be counted.
+    orphans: Result<u64, String>,
+    /// The messages of one record. Kept to save an allocation.
+    routed: Vec<Message>,
+}
+
+/// One connector of the module, and what the worker keeps for it.
+struct Slot {
+    config: Arc<dyn ConnectorConfig>,
+    /// `None` if the connector runs on every worker.
+    home: Option<Home>,
+    /// The first slot with the same flow name.
+    flow: usize,
+    /// `None` if it does not run on this worker, and while the worker calls it.
+    connector: Option<Box<dyn Connector>>,
+    routers: Vec<Box<dyn Router>>,
+    /// The common prefix of the message ids of its records.
+    ids: MessageId,
+    condition: Condition,
+    is_unflushed: bool,
+    backlog: Backlog,
+}
+
+struct Home {
+    address: Address,
+    group: KeyGroup,
+}
+
+impl Connectors {
+    pub(super) fn new(module: &[Arc<dyn ConnectorConfig>]) -> Self {
+        let slot = |config: &Arc<dyn ConnectorConfig>| {
+            // The name's length was checked when the module was read.
+            let address = Address::new(SESSION_TYPE, config.name().as_str()).ok();
+            let address = address.filter(|_| config.residence() == Residence::Owner);
+            Slot {
+                config: Arc::clone(config),
+                home: address.map(|address| Home { group: address.key_group(), address }),
+                flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
+                connector: None,
+                routers: Vec::new(),
+                ids: MessageId::NONE,
+                condition: Condition::default(),
+                is_unflushed: false,
+                backlog: Backlog::default(),
+            }
+        };
+        let (open, unflushed, bytes, routed) = Default::default();
+        Self { slots: module.iter().map(slot).collect(), open, unflushed, bytes, orphans: Ok(0), routed }
+    }
+
+    pub(super) fn bytes(&self) -> MemoryUse {
+        self.bytes
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.open.iter().filter_map(|&at| self.slots[at].connector.as_ref()?.poll_timeout()).min()
+    }
+
+    /// Writes each connector's changes into the frame of `epoch`.
+    pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
+        for at in 0..self.slots.len() {
+            if let Some(connector) = &mut self.slots[at].connector {
+                connector.cut(epoch, frame);
+                self.read_condition(at);
+            }
+        }
+    }
+
+    pub(super) fn are_stopped(&self) -> bool {
+        self.slots.iter().all(|slot| !slot.condition.delays_stop)
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        self.slots.iter().any(|slot| !slot.backlog.is_empty())
+    }
+
+    pub(super) fn backlog_bytes(&self) -> u64 {
+        self.slots.iter().map(|slot| slot.backlog.bytes()).sum()
+    }
+
+    /// The number of records in the backlogs of these key groups.
+    pub(super) fn backlog_records(&self, is_in: impl Fn(KeyGroup) -> bool) -> u64 {
+        self.slots.iter().filter(|slot| slot.has_home_in(&is_in)).map(|slot| slot.backlog.records()).sum()
+    }
+
+    /// The names of the connectors of these key groups that do not run.
+    pub(super) fn unopened(&self, is_in: impl Fn(KeyGroup) -> bool) -> Vec<String> {
+        let unopened = self.slots.iter().filter(|slot| slot.connector.is_none() && slot.has_home_in(&is_in));
+        unopened.map(|slot| slot.config.name().to_string()).collect()
+    }
+
+    /// Whether the ingress of this name still needs its oldest message ids, however long it was away.
+    pub(super) fn expects_repeats(&self, now: Instant, name: &str) -> bool {
+        let connector = self.find(name).and_then(|at| self.slots[at].connector.as_ref());
+        connector.is_some_and(|connector| connector.expects_repeats(now))
+    }
+
+    pub(super) fn flow_of(&self, session: SessionIndex) -> usize {
+        self.slots[session.0].flow
+    }
+
+    pub(super) fn flow_names(&self) -> Vec<&str> {
+        self.slots.iter().map(|slot| slot.config.flow_name()).collect()
+    }
+
+    pub(super) fn status(&self) -> Vec<SessionStatus> {
+        let status = |slot: &Slot| {
+            let mut status = slot.connector.as_ref()?.status()?;
+            status.outbox_entries += slot.backlog.records();
+            Some(status)
+        };
+        self.slots.iter().filter_map(status).collect()
+    }
+
+    /// The number of stored records whose egress the module does not name.
+    pub(super) fn orphans(&self) -> Result<u64, String> {
+        self.orphans.clone()
+    }
+
+    /// Checks that the sum has each connector's current size, in debug builds only.
+    pub(super) fn assert_sum(&self) {
+        let is_counted = |slot: &Slot| {
+            slot.connector
+                .as_ref()
+                .is_none_or(|connector| connector.condition().bytes == slot.condition.bytes)
+        };
+        debug_assert!(self.slots.iter().all(|slot| slot.is_unflushed || is_counted(slot)));
+    }
+
+    /// The slot of the connector that runs here and has its home under this name.
+    fn find(&self, name: &str) -> Option<usize> {
+        let is_named = |slot: &Slot| slot.home.as_ref().is_some_and(|home| home.address.id() == name);
+        self.open.iter().copied().find(|&at| is_named(&self.slots[at]))
+    }
+
+    fn flush_later(&mut self, at: usize) {
+        if !std::mem::replace(&mut self.slots[at].is_unflushed, true) {
+            self.unflushed.push(at);
+        }
+    }
+
+    fn read_condition(&mut self, at: usize) -> Condition {
+        let slot = &mut self.slots[at];
+        let (old, sum) = (slot.condition.bytes, self.bytes);
+        slot.condition = slot.current_condition();
+        let new = slot.condition.bytes;
+        self.bytes = MemoryUse {
+            all: sum.all - old.all + new.all,
+            held: sum.held - old.held + new.held,
+            outbox: sum.outbox - old.outbox + new.outbox,
+        };
+        slot.condition
+    }
+
+    /// Whether an outbox is within its part of `outboxes_bytes`.
+    fn has_outbox_room(&self, at: usize, outboxes_bytes: usize) -> bool {
+        self.slots[at].current_condition().bytes.outbox <= outboxes_bytes / self.egress_count()
+    }
+
+    /// The number of egresses that share the bounds of outboxes and backlogs; at least 1.
+    fn egress_count(&self) -> usize {
+        let stores = |slot: &&Slot| slot.home.is_some() && slot.config.direction() == Direction::Out;
+        self.slots.iter().filter(stores).count().max(1)
+    }
+}
+
+impl Slot {
+    fn home(&self) -> &Home {
+        let Some(home) = &self.home else { unreachable!("{} has no home to store in", self.config.name()) };
+        home
+    }
+
+    fn has_home_in(&self, is_in: impl Fn(KeyGroup) -> bool) -> bool {
+        self.home.as_ref().is_some_and(|home| is_in(home.group))
+    }
+
+    fn current_condition(&self) -> Condition {
+        self.connector.as_ref().map_or(self.condition, |connector| connector.condition())
+    }
+}

@@ -1,0 +1,379 @@
+//! Opens a worker's connectors, passes inputs and values to them, and moves backlogs to outboxes.
+
+use embassy_time::Instant;
+
+use super::backlog::{Backlog, MOVED_BYTES, key_of};
+use super::records::{Link, Via};
+use crate::connector::io::{SessionInput, SessionStart, SocketRequest};
+use crate::connector::{
+    Connector, MessageId, Opening, Outgoing, Port, Reason, Retired, SendError, UNDECODED_TYPENAME,
+};
+use crate::state::key::{Direction, Key};
+use crate::state::value::Envelope;
+use crate::store::{BaseError, BaseRead};
+use crate::value::key_group::KeyGroup;
+use crate::value::message::Message;
+use crate::value::{Address, TypedValue};
+use crate::worker::channel::{join, split};
+use crate::worker::damage::unless_damaged;
+use crate::worker::io::{Leaving, LeftBy, SessionIndex, ShellRequest};
+use crate::worker::{Notes, Worker, WorkerStart};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Opens the connectors that run on this worker, and ends the sessions that the module no longer names.
+    pub(in crate::worker) fn open_connectors(
+        &mut self,
+        now: Instant,
+        node: &WorkerStart,
+        start: SessionStart,
+    ) -> Result<(), BaseError> {
+        let module = &self.config.application.connectors();
+        for (at, config) in module.iter().enumerate() {
+            let (name, mut stored) = (config.name().as_str(), Vec::new());
+            let group = KeyGroup::of(name);
+            if let Some(address) = self.connectors.slots[at].home.as_ref().map(|home| home.address.clone()) {
+                if !self.owns(group) {
+                    continue;
+                }
+                if !self.is_sound(group) {
+                    let request = SocketRequest::Reached { is_reached: false };
+                    self.shell_request(ShellRequest::Socket { session: SessionIndex(at), request });
+                    continue;
+                }
+                stored = self.replayed.sessions.take(&self.base, name)?;
+                self.connectors.slots[at].backlog = Backlog::recover(&self.overlay, &self.base, &address)?;
+            }
+            let seed = self.config.seed ^ u64::from(group.number());
+            let opening = Opening { stored, start, identity: node.identity, seed, module };
+            let slot = &mut self.connectors.slots[at];
+            slot.connector = Some(config.clone().open(now, opening));
+            slot.routers = self.config.application.make_routers(config.name());
+            slot.ids = MessageId::stem(node.identity ^ node.ids, group);
+            self.connectors.open.push(at);
+            self.connectors.read_condition(at);
+            self.connectors.flush_later(at);
+        }
+        for (name, retired) in self.retire_unnamed(node.identity)? {
+            if self.is_sound(KeyGroup::of(&name)) {
+                self.end_session(now, &name, retired);
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the records that wait for peers. An offline command has no module, so it names no connector.
+    pub(in crate::worker) fn count_records_at_rest(&mut self, identity: u64) {
+        let unnamed = self.retire_unnamed(identity).map_err(|error| error.to_string());
+        self.connectors.orphans = unnamed.map(|all| all.iter().map(|(_, retired)| retired.unsent).sum());
+    }
+
+    /// Reads the stored sessions that the module does not name. `unsent` includes the backlog of each.
+    fn retire_unnamed(&mut self, identity: u64) -> Result<Vec<(String, Retired)>, BaseError> {
+        let (groups, slots) = (self.groups_behind(&[]).collect::<Vec<_>>(), &self.connectors.slots);
+        let is_named =
+            |name: &str| slots.iter().flat_map(|slot| &slot.home).any(|home| home.address.id() == name);
+        let mut all = Vec::new();
+        for (name, stored) in self.replayed.sessions.take_unnamed(&self.base, groups.into_iter(), is_named)? {
+            let mut retired = self.config.application.retire(&name, stored, identity);
+            if let Some(address) = self.replayed.sessions.backlog_of(&name) {
+                let backlog = unless_damaged(Backlog::recover(&self.overlay, &self.base, address))?;
+                retired.unsent += backlog.map_or(0, |backlog| backlog.records());
+            }
+            all.push((name, retired));
+        }
+        Ok(all)
+    }
+
+    /// Ends a session, unless it has records to send when the module names it again.
+    fn end_session(&mut self, now: Instant, name: &str, Retired { unsent, marked, farewell }: Retired) {
+        if 0 < unsent {
+            self.connectors.orphans.iter_mut().for_each(|sum| *sum += unsent);
+            let text = format!(
+                "module.yaml does not name `{name}` any more, and {unsent} records wait to be sent by it: they go out once it is named again"
+            );
+            return self.event("egress-removed", text);
+        }
+        let key = Key::Session { id: name }.to_vec();
+        if let Some(value) = marked {
+            self.handle_left(now, LeftBy::Unnamed { key: key.clone(), value });
+        }
+        if let Some((formers, value)) = farewell {
+            let of = LeftBy::Unnamed { key, value };
+            self.shell_request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
+        }
+    }
+
+    pub(in crate::worker) fn handle_left(&mut self, now: Instant, of: LeftBy) {
+        match of {
+            LeftBy::Session(session) => self.handle_session(now, session, SessionInput::Left),
+            LeftBy::Unnamed { key, value } => {
+                self.overlay.write(key, Some(value), self.epochs.working);
+                self.mark_dirty(now);
+            }
+        }
+    }
+
+    pub(in crate::worker) fn handle_session(
+        &mut self,
+        now: Instant,
+        session: SessionIndex,
+        input: SessionInput,
+    ) {
+        self.drive(now, session, |connector, _| connector.handle_input(now, input));
+    }
+
+    /// Passes an input to every connector of this worker.
+    pub(in crate::worker) fn notify_connectors(&mut self, now: Instant, input: impl Fn() -> SessionInput) {
+        for position in 0..self.connectors.open.len() {
+            self.handle_session(now, SessionIndex(self.connectors.open[position]), input());
+        }
+    }
+
+    /// Makes a connector give way to another node, together with this worker's connectors at the same peer.
+    pub(in crate::worker) fn give_way(&mut self, now: Instant, session: SessionIndex, until: Instant) {
+        for beside in self.config.application.clone().sessions_beside(session.0) {
+            if self.connectors.open.contains(&beside) {
+                self.handle_session(now, SessionIndex(beside), SessionInput::GiveWay { until });
+            }
+        }
+    }
+
+    pub(in crate::worker) fn handle_connector_timeouts(&mut self, now: Instant) {
+        for at in 0..self.connectors.slots.len() {
+            let due =
+                self.connectors.slots[at].connector.as_ref().and_then(|connector| connector.poll_timeout());
+            if due.is_some_and(|due| due <= now) {
+                self.drive(now, SessionIndex(at), |connector, _| connector.handle_timeout(now));
+            }
+        }
+    }
+
+    /// Flushes the connectors that have taken values.
+    pub(in crate::worker) fn flush_connectors(&mut self, now: Instant) {
+        let mut next = 0;
+        while let Some(&at) = self.connectors.unflushed.get(next) {
+            self.connectors.slots[at].is_unflushed = false;
+            self.drive(now, SessionIndex(at), |_, _| ());
+            next += 1;
+        }
+        self.connectors.unflushed.clear();
+    }
+
+    /// Calls a connector, flushes it, and reads its condition.
+    pub(in crate::worker) fn drive(
+        &mut self,
+        now: Instant,
+        SessionIndex(at): SessionIndex,
+        call: impl FnOnce(&mut dyn Connector, &mut dyn Port),
+    ) {
+        self.call_connector(now, at, Via::Peer, |connector, port| {
+            call(connector, port);
+            connector.flush(now, port);
+        });
+        if self.connectors.read_condition(at).is_dirty {
+            self.mark_dirty(now);
+        }
+    }
+
+    /// Lends the worker to a connector for one call. No method of the port calls a connector.
+    #[inline]
+    fn call_connector<T>(
+        &mut self,
+        now: Instant,
+        at: usize,
+        via: Via,
+        call: impl FnOnce(&mut dyn Connector, &mut dyn Port) -> T,
+    ) -> T {
+        let Some(mut connector) = self.connectors.slots[at].connector.take() else {
+            unreachable!("the shell addresses a connector only where it runs")
+        };
+        let result = call(&mut *connector, &mut Link { worker: self, now, at, via });
+        self.connectors.slots[at].connector = Some(connector);
+        result
+    }
+
+    /// Passes a function's value to an egress, here or over a channel. `from` is the sender's group.
+    pub(in crate::worker) fn egress(
+        &mut self,
+        now: Instant,
+        SessionIndex(at): SessionIndex,
+        from: KeyGroup,
+        caller: Option<Address>,
+        argument: TypedValue,
+    ) {
+        let (slot, envelope) = (&self.connectors.slots[at], Envelope { caller, argument, headers: None });
+        match &slot.home {
+            Some(home) if slot.connector.is_none() => {
+                _ = self.send(now, from, join(home.address.clone(), envelope))
+            }
+            Some(home) => {
+                let arrival = self.stored_arrival(home.group);
+                self.mark_dirty(now);
+                self.queue_value(now, at, arrival, envelope);
+            }
+            None => _ = self.send_value(now, at, 0, envelope, true),
+        }
+    }
+
+    /// Passes a message to the egress with its address. `arrival` is set if the message came from a channel
+    /// and already has a number. Returns whether it has entered the backlog.
+    pub(in crate::worker) fn deliver_to_connector(
+        &mut self,
+        now: Instant,
+        message: Message,
+        arrival: Option<u64>,
+    ) -> bool {
+        let group = message.target.key_group();
+        let arrival = arrival.unwrap_or_else(|| self.next_arrival(group));
+        self.arrivals_used.insert(group);
+        let (target, envelope) = split(message);
+        if let Some(at) = self.connectors.find(target.id()) {
+            return self.queue_value(now, at, arrival, envelope);
+        }
+        // A connector in a damaged key group is not opened. The next start measures its backlog.
+        if !self.is_sound(group) {
+            Backlog::default().push(&mut self.overlay, self.epochs.working, &target, arrival, &envelope);
+            return true;
+        }
+        self.bury(
+            now,
+            &target,
+            envelope,
+            Reason::new("no-session", "the module has no session of this name"),
+            1,
+        );
+        false
+    }
+
+    /// Passes a value to an outbox or its backlog. Returns whether it has entered the backlog.
+    #[inline]
+    fn queue_value(&mut self, now: Instant, at: usize, arrival: u64, envelope: Envelope) -> bool {
+        let slot = &self.connectors.slots[at];
+        let has_room = slot.backlog.is_empty()
+            && (!slot.condition.is_away
+                || self.connectors.has_outbox_room(at, self.account.outboxes_bytes()));
+        self.send_value(now, at, arrival, envelope, has_room)
+    }
+
+    #[inline]
+    fn send_value(
+        &mut self,
+        now: Instant,
+        at: usize,
+        arrival: u64,
+        envelope: Envelope,
+        has_room: bool,
+    ) -> bool {
+        let value = Outgoing {
+            envelope: &envelope,
+            message_id: self.connectors.slots[at].ids.with(arrival),
+            has_room,
+        };
+        match self.call_connector(now, at, Via::Peer, |connector, port| connector.send(now, value, port)) {
+            Ok(()) => self.connectors.flush_later(at),
+            Err(SendError::Unfit(text)) => {
+                self.bury_for(now, at, envelope, Reason::new("not-publishable", text));
+            }
+            Err(SendError::NoRoom) => {
+                self.push_backlog(at, arrival, &envelope);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Checks that a connector's dead letter can be retried.
+    pub(in crate::worker) fn check_retry(&self, target: &Address, envelope: &Envelope) -> Result<(), String> {
+        let name = target.id();
+        if self.is_at_rest {
+            return Err(format!("`{name}`: records of a session are sent again by a running node only"));
+        }
+        if self.connectors.find(name).is_none() {
+            return Err(format!("the module has no session `{name}`"));
+        }
+        if envelope.argument.typename == UNDECODED_TYPENAME && envelope.argument.value.is_none() {
+            return Err("its payload was too large and was not kept; drop it".to_owned());
+        }
+        Ok(())
+    }
+
+    pub(in crate::worker) fn retry_record(&mut self, now: Instant, target: &Address, envelope: Envelope) {
+        let is_ingress = |at: &usize| self.connectors.slots[*at].config.direction() == Direction::In;
+        match self.connectors.find(target.id()).filter(is_ingress) {
+            Some(at) => {
+                self.call_connector(now, at, Via::Peer, |ingress, port| ingress.accept_again(&envelope, port))
+            }
+            None => _ = self.deliver_to_connector(now, join(target.clone(), envelope), None),
+        }
+    }
+
+    /// Deletes the stored copy of a late message that has not entered a backlog.
+    pub(in crate::worker) fn delete_late(&mut self, target: &Address, arrival: u64) {
+        let key = key_of(target, arrival);
+        if self.connectors.has_backlog() {
+            // The key may lie inside a backlog, whose reads must skip it until the delete is folded.
+            self.overlay.write(key.to_vec(), None, self.epochs.working);
+        } else {
+            self.frame.delete(&key);
+        }
+    }
+
+    /// Moves a page of each backlog to its outbox if there is room, and checks the backlogs' bounds.
+    pub(in crate::worker) fn advance_backlogs(&mut self, now: Instant) {
+        let mut is_any_full = false;
+        for at in 0..self.connectors.slots.len() {
+            if self.connectors.slots[at].backlog.is_empty() {
+                continue;
+            }
+            let is_sound = self.is_sound(self.connectors.slots[at].home().group);
+            if self.stop.is_none()
+                && is_sound
+                && self.connectors.has_outbox_room(at, self.account.outboxes_bytes())
+                && self.has_room_to_refill(self.connectors.slots[at].condition.bytes.outbox)
+                && let Err(error) = unless_damaged(self.refill_outbox(now, at))
+            {
+                self.event("backlog-unread", format!("{}: {error}", self.connectors.slots[at].config.name()));
+            }
+            let bytes_max = self.config.limits.backlog_bytes_max / self.connectors.egress_count() as u64;
+            let (slot, growth_max) = (&mut self.connectors.slots[at], self.account.backlog_growth_bytes());
+            is_any_full |=
+                slot.backlog.check_full(is_sound && !slot.condition.is_away, growth_max as u64, bytes_max);
+        }
+        self.account.is_backlog_full = is_any_full;
+    }
+
+    fn refill_outbox(&mut self, now: Instant, at: usize) -> Result<(), BaseError> {
+        let slot = &mut self.connectors.slots[at];
+        let (address, direction) = (slot.home().address.clone(), slot.config.direction());
+        let page = slot.backlog.read_page(&self.overlay, &self.base, &address, self.account.page_bytes())?;
+        if page.is_empty() {
+            let lost = std::mem::take(&mut slot.backlog).records();
+            self.event("backlog-damaged", format!("{}: storage has lost {lost} records", address.id()));
+        }
+        for record in page {
+            self.mark_dirty(now);
+            self.account.add_dirty(record.bytes + MOVED_BYTES);
+            self.connectors.slots[at].backlog.remove(&record);
+            // Reads begin behind the record, so its delete needs no memory until the next fold.
+            let (key, arrival) = (key_of(&address, record.arrival), record.arrival);
+            match key.to_vec() {
+                bytes if self.overlay.shadows(&bytes) => self.overlay.write(bytes, None, self.epochs.working),
+                _ => self.frame.delete(&key),
+            }
+            match (record.envelope, direction) {
+                (Some(envelope), Direction::Out) => _ = self.send_value(now, at, arrival, envelope, true),
+                (Some(envelope), Direction::In) => {
+                    self.call_connector(now, at, Via::Backlog, |ingress, port| {
+                        ingress.accept_again(&envelope, port)
+                    });
+                }
+                (None, _) => self.event(
+                    "backlog-damaged",
+                    format!("{}: storage has damaged record {arrival}", address.id()),
+                ),
+            }
+        }
+        self.flush_connectors(now);
+        Ok(())
+    }
+}

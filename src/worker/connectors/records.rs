@@ -1,0 +1,246 @@
+//! The worker as a connector's [`Port`], and the path of a record from there to the mailboxes of its targets.
+//!
+//! A record whose repeat key is remembered is counted, and not routed. An *accepted* record that cannot be
+//! decoded or routed becomes a dead letter of its ingress, and is acknowledged at the commit like any other.
+//! An *offered* record is refused instead.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use embassy_time::Instant;
+
+use super::Slot;
+use crate::connector::id::RepeatKey;
+use crate::connector::io::{Parcel, SocketRequest};
+use crate::connector::{Decoded, Port, Reason, Taken, Undecodable};
+use crate::function::router::Downstream;
+use crate::function::{Directory, FunctionError, panic_text};
+use crate::state::key::Key;
+use crate::state::value::Envelope;
+use crate::store::{BaseError, BaseRead};
+use crate::value::Address;
+use crate::value::key_group::KeyGroup;
+use crate::value::message::{IngressRecord, Message};
+use crate::worker::channel::credit_of;
+use crate::worker::io::{Broadcast, Leaving, LeftBy, SessionIndex, ShellRequest, WorkerOutput};
+use crate::worker::remembered::Remembered;
+use crate::worker::{Notes, Worker};
+
+/// The port of one connector, during one call.
+pub(super) struct Link<'a, B, N> {
+    pub(super) worker: &'a mut Worker<B, N>,
+    pub(super) now: Instant,
+    pub(super) at: usize,
+    pub(super) via: Via,
+}
+
+/// Where the records of a call come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Via {
+    Peer,
+    Backlog,
+}
+
+impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
+    fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope) {
+        let (worker, now, at) = (&mut *self.worker, self.now, self.at);
+        if self.via == Via::Peer {
+            worker.count("records-in");
+        }
+        worker.mark_dirty(now);
+        let record = match record {
+            Ok(record) => record,
+            Err(Undecodable::Ignored(kind)) => return worker.count(kind),
+            Err(Undecodable::Invalid(reason)) => return worker.bury_for(now, at, undecoded(), reason),
+        };
+        // A record waits in the backlog until its repeat key can be looked up, and behind others that wait.
+        let slot = &worker.connectors.slots[at];
+        let (group, has_key) = (slot.home().group, record.repeat_key.is_some());
+        let is_behind_others = self.via == Via::Peer && !slot.backlog.is_empty();
+        if !has_key || !is_behind_others && worker.is_sound(group) {
+            match worker.route(now, at, record) {
+                Ok(Taken::Accepted) => return worker.account.add_dirty(ACCEPTED_BYTES),
+                Ok(_) => return,
+                Err(_) if has_key && !worker.is_sound(group) => {}
+                Err(reason) => return worker.bury_for(now, at, undecoded(), reason),
+            }
+        }
+        let (envelope, arrival) = (undecoded(), worker.stored_arrival(group));
+        worker.account.add_dirty(ACCEPTED_BYTES + envelope.argument.bytes().len());
+        worker.push_backlog(at, arrival, &envelope);
+    }
+
+    fn offer(&mut self, record: Decoded<'_>) -> Taken {
+        let worker = &mut *self.worker;
+        // A full epoch refuses nothing: only few senders wait at a time.
+        let taken = if worker.account.is_intake_open() && worker.stop.is_none() {
+            worker.route(self.now, self.at, record).unwrap_or_else(|reason| Taken::Refused(reason.text))
+        } else {
+            Taken::Refused("the node accepts no records at the moment".to_owned())
+        };
+        match taken {
+            Taken::Accepted => worker.count("records-in"),
+            Taken::Refused(_) => worker.count("records-refused"),
+            Taken::Repeated => {}
+        }
+        taken
+    }
+
+    fn bury(&mut self, letter: Envelope, reason: Reason) {
+        self.worker.bury_for(self.now, self.at, letter, reason);
+    }
+
+    fn promise(&mut self, parcel: Parcel) {
+        self.worker.promise(ShellRequest::Parcel { session: SessionIndex(self.at), parcel });
+    }
+
+    fn request(&mut self, request: SocketRequest) {
+        self.worker.shell_request(ShellRequest::Socket { session: SessionIndex(self.at), request });
+    }
+
+    fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>) {
+        let session = SessionIndex(self.at);
+        self.worker.outputs.push_back(WorkerOutput::SessionEntry { session, number, deadline, key, value });
+    }
+
+    fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8> {
+        let mut entry = Remembered::new(key);
+        // An entry that cannot be read counts as absent, so the connector at worst repeats something.
+        let _unread = entry.read(&self.worker.overlay, &self.worker.base);
+        let before = entry.replace(data);
+        self.worker.remember(self.now, entry);
+        before
+    }
+
+    fn give_way(&mut self, until: Instant) {
+        let broadcast = Broadcast::GiveWay(SessionIndex(self.at), until);
+        self.worker.outputs.push_back(WorkerOutput::Broadcast(broadcast));
+    }
+
+    fn leave(&mut self, formers: Parcel) {
+        let of = LeftBy::Session(SessionIndex(self.at));
+        self.worker.shell_request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
+    }
+
+    fn event(&mut self, kind: &'static str, text: &str) {
+        let text = format!("{}: {text}", self.worker.connectors.slots[self.at].config.name());
+        self.worker.event(kind, text);
+    }
+}
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Sends a record to all its targets or to none. Only a record that is sent has its key remembered.
+    #[inline]
+    fn route(&mut self, now: Instant, at: usize, mut record: Decoded<'_>) -> Result<Taken, Reason> {
+        // What an ingress without a home stores belongs to the record's id.
+        let (slot, id) = (&self.connectors.slots[at], record.id.as_deref().unwrap_or_default());
+        let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.group);
+        let (flow, mut seen) = (slot.flow, None);
+        if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
+            let id = slot.home.as_ref().map_or(id, |home| home.address.id());
+            let mut entry = Remembered::new(&Key::Seen { id, scope: &scope });
+            entry.read(&self.overlay, &self.base).map_err(|error| Reason::new("storage", error))?;
+            if !entry.insert(&message_id, remembered) {
+                self.remember(now, entry);
+                self.count("records-repeated");
+                return Ok(Taken::Repeated);
+            }
+            seen = Some(entry);
+        }
+        let mut messages = std::mem::take(&mut self.connectors.routed);
+        self.connectors.slots[at].address(record, &*self.config.application, &mut messages)?;
+        if let Some(entry) = seen {
+            self.remember(now, entry);
+        }
+        for message in messages.drain(..) {
+            self.account.add_dirty(credit_of(&message) as usize);
+            if let Some(to) = self.send(now, from, message).to {
+                self.flows.came_in(flow, to);
+            }
+        }
+        messages.shrink_to(ROUTED_KEPT);
+        self.connectors.routed = messages;
+        Ok(Taken::Accepted)
+    }
+
+    pub(super) fn bury_for(&mut self, now: Instant, at: usize, letter: Envelope, reason: Reason) {
+        let target = self.connectors.slots[at].home().address.clone();
+        self.bury(now, &target, letter, reason, 1);
+    }
+
+    pub(super) fn push_backlog(&mut self, at: usize, arrival: u64, envelope: &Envelope) {
+        let slot = &mut self.connectors.slots[at];
+        let address = slot.home().address.clone();
+        slot.backlog.push(&mut self.overlay, self.epochs.working, &address, arrival, envelope);
+    }
+
+    /// Issues an arrival number that the working epoch's frame will use.
+    pub(super) fn stored_arrival(&mut self, group: KeyGroup) -> u64 {
+        self.arrivals_used.insert(group);
+        self.next_arrival(group)
+    }
+
+    /// Writes an entry with a new expiry time, if it has changed or is due for renewal.
+    fn remember(&mut self, now: Instant, entry: Remembered) {
+        let Some((key, value)) = entry.into_write(now) else { return };
+        self.mark_dirty(now);
+        self.account.add_dirty(key.len() + value.len());
+        self.expiry.note_written(usize::from(!self.overlay.shadows(&key)));
+        self.overlay.write(key, Some(value), self.epochs.working);
+    }
+
+    /// Whether the sweep may delete a remembered entry that it has found due. One without an expiry time gets
+    /// one.
+    pub(in crate::worker) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
+        let mut entry = Remembered::new(key);
+        if self.is_at_rest || !entry.read(&self.overlay, &self.base)? {
+            return Ok(false);
+        }
+        if !entry.expires() {
+            if self.has_spare_room() {
+                self.remember(now, entry);
+            }
+            return Ok(false);
+        }
+        Ok(!matches!(key, Key::Seen { id, .. } if self.connectors.expects_repeats(now, id)))
+    }
+}
+
+impl Slot {
+    /// Appends the messages that the targets and routers make of a record.
+    #[inline]
+    fn address(
+        &mut self,
+        record: Decoded<'_>,
+        directory: &dyn Directory,
+        messages: &mut Vec<Message>,
+    ) -> Result<(), Reason> {
+        let Decoded { targets, id, value, headers, reply_to, .. } = record;
+        for target in targets {
+            let id = id.as_deref().ok_or_else(|| Reason::new("id", "the record names no id"))?;
+            let target = Address::new(target.clone(), id).map_err(|error| Reason::new("id", error))?;
+            messages.push(Message {
+                target,
+                caller: reply_to.clone(),
+                argument: value.clone(),
+                headers: headers.clone(),
+            });
+        }
+        if self.routers.is_empty() {
+            return Ok(());
+        }
+        let (ingress, headers) = (self.config.name().clone(), headers.unwrap_or_default());
+        let record = IngressRecord { ingress, id, value, headers };
+        for router in &mut self.routers {
+            let call = || Downstream::route(&mut **router, &record, directory, messages);
+            let routed = catch_unwind(AssertUnwindSafe(call))
+                .unwrap_or_else(|panic| Err(FunctionError::new(panic_text(&*panic))));
+            routed.map_err(|error| Reason::new("router", format!("a router failed: {error}")))?;
+        }
+        Ok(())
+    }
+}
+
+/// Approximate frame bytes of an accepted record: its number is put, and deleted when its handshake ends.
+const ACCEPTED_BYTES: usize = 128;
+/// The capacity that the list of a record's messages keeps, because the memory account does not count it.
+const ROUTED_KEPT: usize = 16;

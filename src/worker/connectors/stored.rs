@@ -1,0 +1,102 @@
+//! The stored keys of connectors during a start: the replayed log, laid over the base.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::connector::Stored;
+use crate::state::key::{Key, Kind, id_prefix, kind_prefix};
+use crate::store::{BaseError, BaseRead};
+use crate::value::Address;
+use crate::value::key_group::KeyGroup;
+use crate::worker::damage::{scan, unless_damaged};
+
+#[derive(Default, Debug)]
+pub(in crate::worker) struct StoredSessions {
+    /// The newest value of each key; `None` hides a key of the base.
+    entries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// The connectors that may have a backlog.
+    backlogs: BTreeSet<Address>,
+}
+
+impl StoredSessions {
+    /// Replays a key. A delete is kept only if it `hides` a key of the base.
+    pub(in crate::worker) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) {
+        if value.is_some() || hides {
+            self.entries.insert(key.to_vec(), value.map(<[u8]>::to_vec));
+        } else {
+            self.entries.remove(key);
+        }
+    }
+
+    pub(in crate::worker) fn note_backlog(&mut self, of: Address) {
+        self.backlogs.insert(of);
+    }
+
+    /// The address of the connector with this name, if it may have a backlog.
+    pub(super) fn backlog_of(&self, name: &str) -> Option<&Address> {
+        self.backlogs.iter().find(|address| address.id() == name)
+    }
+
+    /// Removes and returns all that the connector with this name has stored.
+    pub(super) fn take(&mut self, base: &impl BaseRead, name: &str) -> Result<Stored, BaseError> {
+        for kind in [Kind::Session, Kind::Progress, Kind::Outbox, Kind::Accepted] {
+            self.read(base, &id_prefix(kind, name, None), |_| true)?;
+        }
+        let entries = self.entries.extract_if(.., |key, _| name_of(key) == Some(name));
+        Ok(entries.filter_map(live).collect())
+    }
+
+    /// Removes and returns what is stored in these key groups under other names than the module's.
+    pub(super) fn take_unnamed(
+        &mut self,
+        base: &impl BaseRead,
+        groups: impl Iterator<Item = KeyGroup>,
+        is_named: impl Fn(&str) -> bool,
+    ) -> Result<BTreeMap<String, Stored>, BaseError> {
+        let unnamed_of = |key: &[u8]| name_of(key).filter(|name| !is_named(name)).map(str::to_owned);
+        for group in groups {
+            for kind in [Kind::Session, Kind::Progress, Kind::Outbox] {
+                unless_damaged(self.read(base, &kind_prefix(group, kind), |key| unnamed_of(key).is_some()))?;
+            }
+        }
+        let with_backlog = self.backlogs.iter().map(Address::id).filter(|name| !is_named(name));
+        let mut unnamed: BTreeMap<_, _> = with_backlog.map(|name| (name.to_owned(), Stored::new())).collect();
+        for entry in std::mem::take(&mut self.entries) {
+            let is_accepted = matches!(Key::decode(&entry.0), Some(Key::Accepted { .. }));
+            if let Some(name) = unnamed_of(&entry.0).filter(|_| !is_accepted) {
+                unnamed.entry(name).or_default().extend(live(entry));
+            }
+        }
+        Ok(unnamed)
+    }
+
+    /// Adds the base's keys with this prefix, unless the log has replaced them.
+    fn read(
+        &mut self,
+        base: &impl BaseRead,
+        prefix: &[u8],
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<(), BaseError> {
+        scan(base, prefix, |key, value| {
+            let key = key.to_vec();
+            if is_wanted(&key) {
+                self.entries.entry(key).or_insert_with(|| Some(value.to_vec()));
+            }
+            Some(())
+        })
+    }
+}
+
+/// Returns an entry unless it is deleted. A session entry deletes with an empty value.
+fn live((key, value): (Vec<u8>, Option<Vec<u8>>)) -> Option<(Vec<u8>, Vec<u8>)> {
+    Some((key, value.filter(|value| !value.is_empty())?))
+}
+
+fn name_of(key: &[u8]) -> Option<&str> {
+    match Key::decode(key)? {
+        Key::Session { id }
+        | Key::Progress { id, .. }
+        | Key::Outbox { id, .. }
+        | Key::Accepted { id, .. } => Some(id),
+        _ => None,
+    }
+}
