@@ -35,6 +35,10 @@ pub struct SessionConfig {
 pub const IDENTITY: &str = "{identity}";
 
 impl SessionConfig {
+    pub fn is_egress(&self) -> bool {
+        matches!(self.role, Role::Egress(_))
+    }
+
     pub fn client_id_of(&self, identity: u64) -> String {
         self.client_id.replace(IDENTITY, &format!("{identity:016x}"))
     }

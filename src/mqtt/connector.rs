@@ -32,7 +32,7 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn direction(&self) -> Direction {
-        if matches!(self.role, Role::Egress(_)) { Direction::Out } else { Direction::In }
+        if self.is_egress() { Direction::Out } else { Direction::In }
     }
 
     fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {

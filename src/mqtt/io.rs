@@ -1,7 +1,5 @@
 //! The outputs of a session and the records that pass through it. Its inputs are those of every connector.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use embassy_time::Instant;
 use smol_str::SmolStr;
@@ -81,7 +79,7 @@ impl OutboxRecord {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReceivedPublish {
     /// The topic name, aliases resolved.
-    pub topic: Arc<str>,
+    pub topic: SmolStr,
     pub payload: Bytes,
     pub qos: Qos,
     pub retain: bool,

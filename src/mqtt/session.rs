@@ -9,8 +9,9 @@
 //! A session that has given way to another client enters *Listening* after CONNACK. It neither sends nor
 //! accepts records there, and reconnects if no other client takes the client id back.
 //!
-//! `inbound` and `outbound` hold the handshakes, which outlive connections. This module holds the state of
-//! the connection. docs/protocols/mqtt-session.md describes the protocol.
+//! `inbound` and `outbound` hold the handshakes, which outlive connections, and `identity` the incarnation.
+//! `reader`, `held` and `keep_alive` belong to one connection. This module holds the state of the link, and
+//! wires these parts together. docs/protocols/mqtt-session.md describes the protocol.
 //!
 //! Invariants:
 //! - Session-present 0 starts a new incarnation, whose session entry is durable before SUBSCRIBE or PUBLISH
@@ -18,14 +19,13 @@
 //! - A closed intake holds only PUBLISHes; every other packet is handled.
 //! - One input produces at most one session entry per direction.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 
-use super::codec::{self, ConnAck, Connect, Packet, Publish, PublishHead, RECEIVE_MAXIMUM_V311};
-use super::config::{Protocol, Qos, Role, SessionConfig, ticks};
+use super::codec::{CodecError, ConnAck, Connect, Packet, RECEIVE_MAXIMUM_V311};
+use super::config::{Protocol, Qos, SessionConfig, ticks};
 use super::inbound::{Inbound, Verdict};
 pub use super::io::{
     ConnectionNumber, Intake, MessageId, OutboxRecord, Place, ReceivedPublish, SessionEvent, SessionInput,
@@ -35,24 +35,27 @@ use super::outbound::{Outbound, Peer};
 use super::reason::broker_says;
 use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
 use super::subscriptions::Subscriptions;
-use super::values::SessionValue;
 pub use super::values::{Abandoned, RecoveredSession, outdated};
 use super::wire::Wire;
 use crate::admin::SessionStatus;
 use crate::backoff::Decorrelated;
-use crate::connector::queue::shrink;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
-use crate::state::key::{Direction, Key};
-use crate::state::value::encode;
 use crate::value::credentials::Secret;
 
+mod held;
+mod identity;
 mod intake;
+mod keep_alive;
 mod link;
+mod reader;
 mod renewal;
 
-use intake::Held;
+use held::{HeldPublishes, Incoming};
+use identity::Identity;
+use keep_alive::KeepAlive;
 use link::peer_of;
+use reader::Reader;
 
 /// One MQTT session.
 ///
@@ -79,58 +82,23 @@ pub struct Session {
     link: Link,
     last_connection: ConnectionNumber,
     wire: Wire,
-    input: BytesMut,
-    /// The oversized PUBLISH whose payload is being skipped.
-    skipping: Option<PublishHead>,
+    reader: Reader,
     inbound: Inbound,
     outbound: Outbound,
     subscriptions: Subscriptions,
-    incarnation: u64,
-    /// The session entry that records the incarnation, or 0 if the incarnation was recovered.
-    incarnation_record: u64,
-    /// Whether the broker reuses packet ids, as last written to a session entry.
-    reuses_ids: bool,
-    /// Whether the store is behind the broker. If so, the next connection begins a new incarnation.
-    is_outdated: bool,
-    /// Whether the node has run without this session at this place. If so, the session starts clean, which
-    /// discards what the broker has queued for it.
-    is_left: bool,
-    place: Place,
-    /// The session's place according to the store.
-    known_place: Option<Place>,
-    /// Former places at which the session has not been ended yet.
-    left: Vec<Place>,
-    /// Whether this process has already output `Leave`.
-    is_leaving: bool,
+    identity: Identity,
     password: Option<Secret>,
     /// A connection opened before this time may find that the broker has replaced the session unnoticed.
     doubts_until: Instant,
-    /// When to write the changed `SessionValue` as a session entry.
-    identity_due: Option<Instant>,
-    /// Older incarnations. Their progress keys are deleted once the epoch that deletes their entries is
-    /// committed.
-    stale: Vec<(u64, Option<Epoch>)>,
     peer: Peer,
     backoff: Decorrelated,
     tenure: Tenure,
     clean_start: bool,
     /// Whether a connection must stay undisturbed before the session may change anything at the broker.
     listens_first: bool,
-    /// Whether the broker had no session when such a connection began, and created an empty one for it.
-    was_absent: bool,
     intake: Intake,
-    /// PUBLISHes that wait for the intake.
-    held: VecDeque<Held>,
-    /// The heap size of the held PUBLISHes.
-    held_bytes: usize,
-    /// How many held PUBLISHes have QoS 0. Receive Maximum does not count them, and the broker never resends
-    /// them.
-    held_uncounted: usize,
-    aliases: Vec<Option<Arc<str>>>,
-    last_topic: Option<Arc<str>>,
-    keep_alive: Duration,
-    last_sent: Instant,
-    ping_sent: Option<Instant>,
+    held: HeldPublishes,
+    keep_alive: KeepAlive,
     stopping: Option<Instant>,
     received_by_qos: [u64; 3],
     /// The time since which the session has not been ready.
@@ -159,20 +127,12 @@ impl Session {
         start: SessionStart,
         seed: u64,
     ) -> Self {
-        let is_egress = matches!(config.role, Role::Egress(_));
-        let SessionValue { incarnation, held, reuses_ids, is_outdated, place: known_place, left, is_left } =
-            recovered.session.clone();
-        let unreadable = recovered.unreadable;
         let is_clean = matches!(start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
-        let place = Place::of(&config);
-        let is_left = is_left || left.iter().any(|left| left.is_same(&place));
-        let is_outdated = is_outdated || is_clean || is_left;
-        let inbound = Inbound::new(&mut recovered, incarnation, is_outdated, config.receive_maximum);
+        let identity = Identity::recover(&config, &recovered, is_clean);
+        let (incarnation, unreadable) = (identity.incarnation(), recovered.unreadable);
+        let inbound =
+            Inbound::new(&mut recovered, incarnation, identity.is_outdated(), config.receive_maximum);
         let outbound = Outbound::new(&mut recovered, incarnation);
-        let mut stale: Vec<(u64, Option<Epoch>)> =
-            recovered.progress.keys().map(|(old, _)| (*old, None)).collect();
-        stale.dedup();
-        stale.retain(|(old, _)| *old != incarnation);
         let mut wire = Wire::new(config.broker.protocol);
         if 0 < unreadable {
             let text = format!(
@@ -182,44 +142,24 @@ impl Session {
             wire.error("session-value-unreadable", text);
         }
         Self {
-            subscriptions: Subscriptions::new(&config, held),
+            subscriptions: Subscriptions::new(&config, recovered.session.held),
             link: Link::Idle,
             last_connection: ConnectionNumber(0),
             wire,
-            input: BytesMut::new(),
-            skipping: None,
+            reader: Reader::default(),
             inbound,
             outbound,
-            incarnation,
-            reuses_ids,
-            is_outdated,
-            is_left,
-            place,
-            known_place,
-            left,
-            is_leaving: false,
             password: config.password.clone(),
             doubts_until: if incarnation == 0 { Instant::MIN } else { Instant::MAX },
-            incarnation_record: 0,
-            // Record the loss for the next start, in case this process never reaches the broker.
-            identity_due: is_clean.then_some(Instant::MIN),
-            stale,
             peer: peer_of(&config, None),
             backoff: RECONNECT.decorrelated(seed),
             tenure: Tenure::new(seed, start == SessionStart::TakeOver),
-            // A broker that still holds the packet ids of a lost store would drop new records as repeats.
-            clean_start: is_left || is_egress && (is_outdated || incarnation == 0),
+            clean_start: identity.needs_clean_start(config.is_egress()),
+            identity,
             listens_first: matches!(start, SessionStart::Alone { .. }),
-            was_absent: false,
             intake: Intake::Open,
-            held: VecDeque::new(),
-            held_bytes: 0,
-            held_uncounted: 0,
-            aliases: Vec::new(),
-            last_topic: None,
-            keep_alive: ticks(config.keep_alive),
-            last_sent: Instant::MIN,
-            ping_sent: None,
+            held: HeldPublishes::new(&config),
+            keep_alive: KeepAlive::new(Instant::MIN, ticks(config.keep_alive)),
             stopping: None,
             received_by_qos: [0; 3],
             away_since: None,
@@ -252,16 +192,12 @@ impl Session {
             SessionInput::Intake(intake) => self.on_intake(now, intake),
             SessionInput::GiveWay { until } => self.on_give_way(now, until),
             SessionInput::Password(password) => self.password = Some(password),
-            SessionInput::Left => {
-                self.left.clear();
-                self.identity_due = Some(now);
-            }
+            SessionInput::Left => self.identity.on_left(now),
             SessionInput::Stop { deadline } => {
                 self.stopping = Some(deadline);
                 self.drop_held();
                 self.inbound.window.journal.hurry(now);
                 self.outbound.window.journal.hurry(now);
-                self.identity_due = self.identity_due.map(|_| now);
             }
         }
         self.settle(now);
@@ -286,7 +222,7 @@ impl Session {
             self.ping_lost_at(),
             self.inbound.window.journal.poll_timeout(),
             self.outbound.window.journal.poll_timeout(),
-            self.identity_due,
+            self.identity.poll_timeout(),
             self.stopping,
             self.releases_held().then_some(Instant::MIN),
         ];
@@ -323,11 +259,9 @@ impl Session {
     /// Writes the session's changes since the last cut into the frame of `epoch`.
     pub fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
         let id = self.config.name.as_str();
-        self.inbound.cut(epoch, id, self.incarnation, frame);
-        self.outbound.cut(epoch, id, self.incarnation, frame);
-        for (_, cut) in self.stale.iter_mut().filter(|(_, cut)| cut.is_none()) {
-            *cut = Some(epoch);
-        }
+        self.inbound.cut(epoch, id, self.identity.incarnation(), frame);
+        self.outbound.cut(epoch, id, self.identity.incarnation(), frame);
+        self.identity.cut(epoch);
     }
 
     /// Returns whether the session has changes in the working epoch that need a commit.
@@ -337,17 +271,17 @@ impl Session {
 
     /// How often the broker has started a new session. The broker may then have lost other state too.
     pub fn incarnation(&self) -> u64 {
-        self.incarnation
+        self.identity.incarnation()
     }
 
     /// The session's memory use. Every unfinished record counts, even if it is also in the base.
     pub fn memory_bytes(&self) -> usize {
-        self.inbound.memory_bytes() + self.outbox_bytes() + self.input.len() + self.held_bytes()
+        self.inbound.memory_bytes() + self.outbox_bytes() + self.reader.memory_bytes() + self.held_bytes()
     }
 
     /// The memory used by PUBLISHes that wait for the intake.
     pub fn held_bytes(&self) -> usize {
-        self.held_bytes + self.held.len() * size_of::<Held>()
+        self.held.memory_bytes()
     }
 
     /// The memory used by records that wait for the broker.
@@ -357,7 +291,7 @@ impl Session {
 
     /// Returns whether to read the socket. False while a closed intake holds as much as it may.
     pub fn wants_bytes(&self) -> bool {
-        self.held.len() < self.unread_beyond() && self.held_bytes() < self.held_bytes_max()
+        self.held.has_room()
     }
 
     /// Returns whether the broker has accepted the connection. Also true after giving way to another client,
@@ -379,7 +313,7 @@ impl Session {
             broker: self.config.broker.place(),
             connection: connection.to_owned(),
             away_since_ms: self.away_since.map(|since| since.as_millis()),
-            incarnation: self.incarnation,
+            incarnation: self.identity.incarnation(),
             intake_open: self.intake != Intake::Closed,
             accepted_unfinished: self.inbound.unfinished() as u64,
             outbox_entries: self.outbound.entries() as u64,
@@ -393,33 +327,33 @@ impl Session {
     }
 
     fn on_bytes(&mut self, now: Instant, bytes: &Bytes) {
-        self.input.extend_from_slice(bytes);
+        self.reader.push(bytes);
         self.read_packets(now);
     }
 
     fn read_packets(&mut self, now: Instant) {
         while self.connection().is_some() && self.wants_bytes() {
-            if self.skipping.is_some() && !self.skip(now) {
-                return;
+            if self.reader.is_skipping() {
+                let Some(oversized) = self.reader.skip() else { return };
+                self.on_publish(now, oversized);
+                continue;
             }
-            let protocol = self.config.broker.protocol;
-            match codec::read(&mut self.input, protocol, self.config.packet_bytes_max) {
+            match self.reader.read(&self.config) {
                 Ok(None) => return,
                 Ok(Some(packet)) => self.on_packet(now, packet),
-                Err(codec::CodecError::TooLarge { .. }) if self.is_publish_next() => {
-                    match codec::read_publish_head(&mut self.input, protocol, self.config.packet_bytes_max) {
-                        Ok(None) => return,
-                        Ok(head) => self.skipping = head,
-                        Err(error) => {
-                            self.give_up(now, MALFORMED_PACKET, error.to_string());
-                        }
+                Err(CodecError::TooLarge { .. })
+                    if self.wire.connection.is_some() && self.reader.is_publish_next() =>
+                {
+                    match self.reader.begin_skip(&self.config) {
+                        Ok(true) => {}
+                        Ok(false) => return,
+                        Err(error) => self.give_up(now, MALFORMED_PACKET, error.to_string()),
                     }
                 }
-                Err(error) => {
-                    let is_too_large = matches!(error, codec::CodecError::TooLarge { .. });
-                    let reason = if is_too_large { PACKET_TOO_LARGE } else { MALFORMED_PACKET };
-                    self.give_up(now, reason, error.to_string());
+                Err(error @ CodecError::TooLarge { .. }) => {
+                    self.give_up(now, PACKET_TOO_LARGE, error.to_string())
                 }
+                Err(error) => self.give_up(now, MALFORMED_PACKET, error.to_string()),
             }
         }
     }
@@ -441,26 +375,26 @@ impl Session {
             return;
         }
         match packet {
-            Packet::Publish(publish) => self.on_publish(now, Held { publish, oversize: None }),
+            Packet::Publish(publish) => self.on_publish(now, Incoming { publish, oversize: None }),
             Packet::PubAck { id, reason } => self.outbound.on_puback(now, id, reason, &mut self.wire),
             Packet::PubRec { id, reason } => self.outbound.on_pubrec(now, id, reason, &mut self.wire),
             Packet::PubRel { id, .. } => self.inbound.on_pubrel(now, id, &mut self.wire),
             Packet::PubComp { id, reason } => self.outbound.on_pubcomp(now, id, reason, &mut self.wire),
             Packet::SubAck { reasons, .. } => {
                 if self.subscriptions.on_suback(now, &reasons, &mut self.wire) {
-                    self.identity_due = Some(now);
+                    self.identity.on_changed(now);
                 }
             }
             Packet::UnsubAck { .. } => {
                 if self.subscriptions.on_unsuback(&mut self.wire) {
-                    self.identity_due = Some(now);
+                    self.identity.on_changed(now);
                 }
             }
             Packet::PingResp => {
-                self.ping_sent = None;
+                self.keep_alive.end_wait();
                 let is_quiet = self.inbound.on_pong(now, self.held.is_empty());
                 if self.subscriptions.on_pong(now, is_quiet, &mut self.wire) {
-                    self.identity_due = Some(now);
+                    self.identity.on_changed(now);
                 }
             }
             Packet::Disconnect { reason } => self.on_disconnect(now, reason),
@@ -470,40 +404,12 @@ impl Session {
         }
     }
 
-    fn record_identity(&mut self, now: Instant) -> u64 {
-        self.reuses_ids = self.inbound.reuses_ids();
-        let value = SessionValue {
-            incarnation: self.incarnation,
-            held: self.subscriptions.held.clone(),
-            reuses_ids: self.reuses_ids,
-            is_outdated: self.is_outdated,
-            place: self.known_place.clone(),
-            left: self.left.clone(),
-            is_left: self.is_left,
-        };
-        let mut bytes = Vec::new();
-        encode(&value, &mut bytes);
-        let key = Key::Session { id: self.config.name.as_str() };
-        self.wire.record(now, &key, bytes)
-    }
-
     fn on_committed(&mut self, now: Instant, epoch: Epoch) {
         self.inbound.on_committed(now, epoch, &mut self.wire);
         self.outbound.on_committed(now, epoch, &mut self.wire);
         self.inbound.window.journal.ride(now);
         self.outbound.window.journal.ride(now);
-        let id = self.config.name.as_str();
-        let wire = &mut self.wire;
-        self.stale.retain(|(incarnation, cut)| {
-            let is_gone = cut.is_some_and(|cut| cut <= epoch);
-            if is_gone {
-                for direction in [Direction::In, Direction::Out] {
-                    let key = Key::Progress { id, incarnation: *incarnation, direction };
-                    wire.record(now + STALE_SYNC, &key, Vec::new());
-                }
-            }
-            !is_gone
-        });
+        self.identity.on_committed(now, self.config.name.as_str(), epoch, &mut self.wire);
     }
 
     fn on_synced(&mut self, now: Instant, record: u64) {
@@ -528,22 +434,22 @@ impl Session {
         if let Link::Ready { since, .. } = self.link {
             if self.stopping.is_none() {
                 self.subscriptions.pump(now, &mut self.wire);
-                if !self.left.is_empty() && !std::mem::replace(&mut self.is_leaving, true) {
-                    self.wire.outputs.push_back(SessionOutput::Leave { places: self.left.clone() });
-                }
+                self.wire
+                    .outputs
+                    .extend(self.identity.poll_leave().map(|places| SessionOutput::Leave { places }));
             }
             self.outbound.pump(now, since + QUIET_AFTER <= now, &self.peer, &mut self.wire);
         }
         let id = self.config.name.as_str();
-        self.inbound.window.emit(now, id, self.incarnation, &mut self.wire);
-        self.outbound.window.emit(now, id, self.incarnation, &mut self.wire);
-        if self.reuses_ids != self.inbound.reuses_ids() || self.identity_due.is_some_and(|due| due <= now) {
-            self.identity_due = None;
-            self.record_identity(now);
+        self.inbound.window.emit(now, id, self.identity.incarnation(), &mut self.wire);
+        self.outbound.window.emit(now, id, self.identity.incarnation(), &mut self.wire);
+        let reuses_ids = self.inbound.reuses_ids();
+        if self.identity.is_due(now, reuses_ids) {
+            self.identity.emit(now, id, &self.subscriptions.held, reuses_ids, &mut self.wire);
         }
         if self.ping_at().is_some_and(|at| at <= now) {
             self.wire.send(&Packet::PingReq);
-            self.ping_sent = Some(now);
+            self.keep_alive.on_ping_sent(now);
             self.inbound.on_ping_sent();
             self.subscriptions.on_ping_sent(now);
         }
@@ -565,20 +471,16 @@ impl Session {
     }
 
     fn ping_at(&self) -> Option<Instant> {
-        if self.wire.connection.is_none() || self.ping_sent.is_some() {
+        if self.wire.connection.is_none() || self.keep_alive.is_waiting() {
             return None;
         }
-        let keep_alive = (0 < self.keep_alive.as_ticks()).then(|| self.last_sent + self.keep_alive);
         let subscriptions = self.subscriptions.probe_at(self.inbound.is_answered());
-        [keep_alive, self.inbound.probe_at(), subscriptions].into_iter().flatten().min()
+        [self.keep_alive.ping_at(), self.inbound.probe_at(), subscriptions].into_iter().flatten().min()
     }
 
     /// Returns when an unanswered PINGREQ ends the connection, or `None` while the socket is not being read.
     fn ping_lost_at(&self) -> Option<Instant> {
-        if !self.wants_bytes() {
-            return None;
-        }
-        self.ping_sent.map(|sent| sent + self.keep_alive.max(PING_ANSWER_MIN))
+        self.keep_alive.lost_at().filter(|_| self.wants_bytes())
     }
 
     fn flush(&mut self, now: Instant) {
@@ -587,7 +489,7 @@ impl Session {
         }
         let bytes = self.wire.bytes.split().freeze();
         if let Some(connection) = self.connection() {
-            self.last_sent = now;
+            self.keep_alive.on_sent(now);
             self.wire.outputs.push_back(SessionOutput::Transmit { connection, bytes });
         }
     }
@@ -616,21 +518,14 @@ impl Session {
 
 /// Topic aliases that the broker may use (each costs a pointer; names are shared).
 const TOPIC_ALIAS_MAXIMUM: u16 = 16;
-/// Mosquitto 2.0 ignores Receive Maximum when it resumes a backlog. The session tolerates that: a closed
-/// intake holds this multiple of Receive Maximum before the session stops reading the socket.
-const RECEIVE_MAXIMUM_TOLERANCE: usize = 2;
 /// The most PUBLISHes in flight, even if the broker allows more, because they occupy the socket's send queue.
 const WINDOW_MAX: u64 = 2048;
 /// The longest packet that MQTT can carry.
 const PACKET_BYTES_MAX: usize = 268_435_460;
 /// The timeout for opening the socket, and then for CONNACK.
 const CONNECT_MAX: Duration = Duration::from_secs(20);
-/// The timeout for PINGRESP is the keep-alive interval, but at least this long.
-const PING_ANSWER_MIN: Duration = Duration::from_secs(5);
 /// A connection that has lasted this long is stable enough to test a suspect record.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
-/// The sync deadline for deleting the progress of a lost session, which is not urgent.
-const STALE_SYNC: Duration = Duration::from_secs(60);
 /// MQTT 5 reason codes.
 const MALFORMED_PACKET: u8 = 0x81;
 const PROTOCOL_ERROR: u8 = 0x82;

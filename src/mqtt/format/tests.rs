@@ -1,5 +1,3 @@
-use std::sync::Arc;
-
 use bytes::Bytes;
 use proptest::prelude::*;
 
@@ -29,7 +27,7 @@ fn subscription(format: Format, value_type: Option<&str>) -> Subscription {
 
 fn publish(payload: &[u8]) -> ReceivedPublish {
     ReceivedPublish {
-        topic: Arc::from("fridge/7/t"),
+        topic: "fridge/7/t".into(),
         payload: Bytes::copy_from_slice(payload),
         qos: Qos::AtLeastOnce,
         retain: true,
@@ -159,7 +157,7 @@ fn an_id_comes_from_where_the_topic_says() {
         id(pointer(""), &format!("\"{}\"", "x".repeat(ID_BYTES_MAX + 1))).unwrap_err(),
         "the id has 161 bytes; the limit is 160"
     );
-    let elsewhere = ReceivedPublish { topic: Arc::from("oven/7/t"), ..publish(b"") };
+    let elsewhere = ReceivedPublish { topic: "oven/7/t".into(), ..publish(b"") };
     assert_eq!(
         record_of(&subscription(Format::Raw, Some("a/b")), &elsewhere).unwrap_err().to_string(),
         "the topic `oven/7/t` does not match `fridge/{id}/+`"

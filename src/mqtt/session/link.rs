@@ -1,6 +1,6 @@
 //! Opens and closes a session's connections, and reads the broker's limits from CONNACK.
 
-use super::renewal::Cause;
+use super::identity::Cause;
 use super::*;
 use crate::mqtt::reason::{CONNECT_UNANSWERED, connack_says};
 
@@ -49,7 +49,6 @@ impl Session {
                 (user, password)
             }),
         }));
-        self.keep_alive = ticks(config.keep_alive);
     }
 
     pub(super) fn on_connack(&mut self, now: Instant, connection: ConnectionNumber, ack: &ConnAck) {
@@ -59,10 +58,11 @@ impl Session {
             return;
         }
         if self.listens_first {
-            // If this connection created the session, the next CONNACK will report it as present.
-            self.is_outdated |= !ack.session_present;
-            self.was_absent |= !ack.session_present;
-            (self.wire.connection, self.last_sent, self.ping_sent) = (Some(connection), now, None);
+            if !ack.session_present {
+                self.identity.on_created_by_listening();
+            }
+            self.wire.connection = Some(connection);
+            self.keep_alive = KeepAlive::new(now, ticks(self.config.keep_alive));
             self.link = Link::Listening { connection, since: now };
             return;
         }
@@ -78,9 +78,8 @@ impl Session {
         }
         self.doubts_until = self.doubts_until.min(now + CONNECT_LATE_MAX);
         self.peer = peer_of(&self.config, Some(ack));
-        if let Some(seconds) = ack.keep_alive_seconds {
-            self.keep_alive = Duration::from_secs(u64::from(seconds));
-        }
+        let granted = ack.keep_alive_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
+        self.keep_alive = KeepAlive::new(now, granted.unwrap_or(ticks(self.config.keep_alive)));
         let expiry = self.config.session_expiry.as_secs();
         if ack.session_expiry_seconds.is_some_and(|granted| u64::from(granted) < expiry) {
             let text = "the broker keeps the session for less than `sessionExpiry`, so a long outage \
@@ -88,14 +87,9 @@ impl Session {
             self.wire.error("session-expiry-lowered", text);
         }
         self.wire.connection = Some(connection);
-        self.aliases = vec![None; usize::from(TOPIC_ALIAS_MAXIMUM)];
-        self.ping_sent = None;
-        self.last_sent = now;
         self.subscriptions.connected(now, ack.qos_max);
-        let cause = self.renewal_cause(ack.session_present);
-        self.note_place(now, ack.session_present);
-        if !ack.session_present || self.incarnation == 0 || self.is_outdated {
-            self.incarnation_record = self.begin_incarnation(now, ack.session_present, cause);
+        if let Some(cause) = self.identity.on_connack(now, ack.session_present, self.config.is_egress()) {
+            self.begin_incarnation(now, ack.session_present, cause);
         }
         if self.tenure.has_given_way {
             self.link = Link::Listening { connection, since: now };
@@ -103,7 +97,7 @@ impl Session {
         }
         // An earlier connection may have begun the incarnation and ended before its session entry was
         // durable.
-        let record = self.incarnation_record;
+        let record = self.identity.entry();
         self.link = if record <= self.wire.synced {
             Link::Ready { connection, since: now }
         } else {
@@ -113,44 +107,23 @@ impl Session {
         self.outbound.connected();
     }
 
-    /// Records the session's current place, and schedules the session at the previous place to be ended. It
-    /// is kept if both places appear to be addresses of one broker.
-    fn note_place(&mut self, now: Instant, session_present: bool) {
-        let Self { place, known_place, left, .. } = self;
-        let place = &*place;
-        let is_back = left.iter().any(|left| left.is_same(place));
-        if known_place.as_ref() == Some(place) && !is_back {
-            return;
-        }
-        let before = known_place.replace(place.clone());
-        let is_here =
-            |before: &Place| before.is_same(place) || session_present && before.client_id == place.client_id;
-        left.extend(before.filter(|before| !is_here(before)));
-        left.retain(|left| !left.is_same(place));
-        self.identity_due = Some(now);
-    }
-
-    /// Begins a new incarnation, because the old handshakes are void. Returns the number of its session
-    /// entry.
-    fn begin_incarnation(&mut self, now: Instant, session_present: bool, cause: Cause) -> u64 {
-        let old = self.incarnation;
+    /// Begins a new incarnation, because the old handshakes are void.
+    fn begin_incarnation(&mut self, now: Instant, session_present: bool, cause: Cause) {
+        let old = self.identity.incarnation();
         // Finished entries must stay finished until the frame that renumbers the others is committed.
         let id = self.config.name.as_str();
         self.inbound.window.journal.hurry(now);
         self.inbound.window.emit(now, id, old, &mut self.wire);
         self.outbound.window.journal.hurry(now);
         self.outbound.window.emit(now, id, old, &mut self.wire);
-        self.incarnation += 1;
-        (self.is_outdated, self.is_left, self.was_absent) = (false, false, false);
         self.inbound.start_over(old);
         let again = self.outbound.start_over(old);
         if 0 < old {
-            self.stale.push((old, None));
             self.log_renewal(cause, again);
         }
         self.subscriptions.start_over(session_present);
-        self.identity_due = None;
-        self.record_identity(now)
+        let (id, held) = (self.config.name.as_str(), &self.subscriptions.held);
+        self.identity.renew(now, id, held, self.inbound.reuses_ids(), &mut self.wire);
     }
 
     pub(super) fn on_disconnect(&mut self, now: Instant, reason: u8) {
@@ -224,7 +197,7 @@ impl Session {
     pub(super) fn on_overheard(&mut self, now: Instant, packet: &Packet) {
         match packet {
             Packet::Disconnect { reason } => self.on_disconnect(now, *reason),
-            Packet::PingResp => self.ping_sent = None,
+            Packet::PingResp => self.keep_alive.end_wait(),
             Packet::Publish(publish) if publish.qos == Qos::AtMostOnce => {
                 self.wire.event(
                     "qos-0-dropped",
@@ -280,11 +253,10 @@ impl Session {
             self.doubts_until = Instant::MAX;
         }
         self.drop_held();
-        self.input.clear();
-        self.skipping = None;
+        self.reader.clear();
         self.wire.bytes.clear();
         self.wire.connection = None;
-        self.ping_sent = None;
+        self.keep_alive.end_wait();
         self.inbound.disconnected();
         self.outbound.connected();
     }

@@ -9,10 +9,15 @@ mod rules;
 mod subscriptions;
 mod world;
 
+use bytes::BytesMut;
+
 use super::*;
+use crate::mqtt::codec::{self, Publish};
+use crate::mqtt::config::Role;
 use crate::mqtt::config::{
     Broker as BrokerPlace, EgressConfig, Format, IdSource, Retained, Subscription, TopicPattern,
 };
+use crate::state::key::Key;
 use world::{Faults, World};
 
 pub(super) fn config(name: &'static str, protocol: Protocol, role: Role) -> SessionConfig {

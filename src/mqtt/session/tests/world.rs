@@ -2,10 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::BytesMut;
+
 use super::super::*;
 use super::{egress, ingress};
+use crate::mqtt::codec::{self, Publish};
 use crate::sim::broker::{Broker, BrokerInput, BrokerOutput, BrokerSettings};
 use crate::state::frame;
+use crate::state::key::Key;
 
 /// Fault rates, per thousand steps.
 #[derive(Clone, Copy)]

@@ -1,0 +1,109 @@
+//! The PUBLISHes that wait for the intake, and the bounds at which the session stops reading.
+
+use std::collections::VecDeque;
+
+use crate::connector::queue::shrink;
+use crate::mqtt::codec::{Publish, RECEIVE_MAXIMUM_V311, publish_bytes};
+use crate::mqtt::config::{Protocol, Qos, SessionConfig};
+use crate::value::message::HEADER_BYTES;
+use crate::value::payload::allocation_bytes;
+
+/// A received PUBLISH, which may have to wait for the intake.
+#[derive(Debug)]
+pub(super) struct Incoming {
+    pub(super) publish: Publish,
+    /// The packet's length if it exceeds the size limit. The payload is then omitted.
+    pub(super) oversize: Option<usize>,
+}
+
+#[derive(Debug)]
+pub(super) struct HeldPublishes {
+    queue: VecDeque<Incoming>,
+    /// The heap size of the PUBLISHes.
+    heap_bytes: usize,
+    /// How many have QoS 0. Receive Maximum does not count them, and the broker never resends them.
+    uncounted: usize,
+    /// The most that wait if the broker obeys Receive Maximum.
+    count_max: usize,
+    /// The number at which the session stops reading any packets. A broker that obeys Receive Maximum reaches
+    /// it only with QoS 0.
+    unread_beyond: usize,
+    /// The size at which the session stops reading: the memory reserved for the PUBLISHes. A count is not
+    /// enough, because empty properties take ten times their wire size in memory.
+    bytes_max: usize,
+}
+
+impl HeldPublishes {
+    pub(super) fn new(config: &SessionConfig) -> Self {
+        let (count_max, tolerance) = match config.broker.protocol {
+            Protocol::V5 => (usize::from(config.receive_maximum), RECEIVE_MAXIMUM_TOLERANCE),
+            Protocol::V311 => (usize::from(config.receive_maximum.max(RECEIVE_MAXIMUM_V311)), 1),
+        };
+        let bytes_max =
+            usize::try_from(config.packet_bytes_max).unwrap_or(usize::MAX).saturating_mul(count_max);
+        let (queue, unread_beyond) = (VecDeque::new(), count_max * tolerance);
+        Self { queue, heap_bytes: 0, uncounted: 0, count_max, unread_beyond, bytes_max }
+    }
+
+    pub(super) fn push(&mut self, incoming: Incoming) {
+        self.heap_bytes += bytes_of(&incoming.publish);
+        self.uncounted += usize::from(!is_counted(&incoming.publish));
+        self.queue.push_back(incoming);
+    }
+
+    /// Removes the oldest PUBLISH, and returns it with its heap size.
+    pub(super) fn pop(&mut self) -> Option<(Incoming, usize)> {
+        let incoming = self.queue.pop_front()?;
+        let bytes = bytes_of(&incoming.publish);
+        self.heap_bytes -= bytes;
+        self.uncounted -= usize::from(!is_counted(&incoming.publish));
+        if self.queue.is_empty() {
+            shrink(&mut self.queue);
+        }
+        Some((incoming, bytes))
+    }
+
+    /// Drops all. Returns how many of them the broker will not resend.
+    pub(super) fn clear(&mut self) -> usize {
+        self.queue.clear();
+        self.heap_bytes = 0;
+        std::mem::take(&mut self.uncounted)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Whether a closed intake drops this PUBLISH instead of holding it.
+    pub(super) fn is_surplus(&self, publish: &Publish) -> bool {
+        !is_counted(publish) && self.count_max <= self.queue.len()
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.queue.len() < self.unread_beyond && self.memory_bytes() < self.bytes_max
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.heap_bytes + self.queue.len() * size_of::<Incoming>()
+    }
+}
+
+/// Returns whether the PUBLISH counts towards Receive Maximum.
+fn is_counted(publish: &Publish) -> bool {
+    publish.qos != Qos::AtMostOnce
+}
+
+/// The approximate heap size of a PUBLISH: the packet buffer that it refers to, plus its properties, each
+/// counted at the size of the header that it becomes when accepted.
+fn bytes_of(publish: &Publish) -> usize {
+    let text = |text: &String| allocation_bytes(text.capacity());
+    let properties = &publish.user_properties;
+    publish_bytes(&publish.borrowed(), Protocol::V5)
+        + allocation_bytes(properties.capacity() * HEADER_BYTES)
+        + properties.iter().map(|(name, value)| text(name) + text(value)).sum::<usize>()
+        + publish.response_topic.as_ref().map_or(0, text)
+}
+
+/// Mosquitto 2.0 ignores Receive Maximum when it resumes a backlog. The session tolerates that: a closed
+/// intake holds this multiple of Receive Maximum before the session stops reading the socket.
+const RECEIVE_MAXIMUM_TOLERANCE: usize = 2;

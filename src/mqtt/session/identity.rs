@@ -1,0 +1,183 @@
+//! Which session the broker has: its incarnation and location, as the `Session` key stores them.
+//!
+//! Invariant: a new incarnation's session entry is emitted before anything else of that incarnation, and the
+//! progress of an old one is deleted only after the frame that deletes its entries is committed.
+
+use embassy_time::{Duration, Instant};
+
+use crate::mqtt::config::SessionConfig;
+use crate::mqtt::place::Place;
+use crate::mqtt::values::{Held, RecoveredSession, SessionValue};
+use crate::mqtt::wire::Wire;
+use crate::state::epoch::Epoch;
+use crate::state::key::{Direction, Key};
+use crate::state::value::encode;
+
+#[derive(Debug)]
+pub(super) struct Identity {
+    /// What the next session entry stores. `held` and `reuses_ids` are as last written.
+    value: SessionValue,
+    /// Where the module says that the session is.
+    place: Place,
+    /// The session entry that records the incarnation, or 0 if the incarnation was recovered.
+    entry: u64,
+    /// When to write the changed value as a session entry.
+    due: Option<Instant>,
+    /// Whether this process has already asked to end the session at its former places.
+    is_leaving: bool,
+    /// Whether the broker had no session when a listening connection began, and created an empty one for it.
+    was_absent: bool,
+    /// Older incarnations, each with the epoch whose frame deletes its entries.
+    stale: Vec<(u64, Option<Epoch>)>,
+}
+
+/// Why a new incarnation begins.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cause {
+    /// The broker has lost the session.
+    Forgotten,
+    /// module.yaml has moved the session, or did not name it for a while.
+    Reconfigured,
+    /// The store is behind the broker, for example after a restore.
+    Outdated,
+}
+
+impl Identity {
+    /// `is_clean` means that the store has lost state that the broker has seen.
+    pub(super) fn recover(config: &SessionConfig, recovered: &RecoveredSession, is_clean: bool) -> Self {
+        let (mut value, place) = (recovered.session.clone(), Place::of(config));
+        value.is_left |= value.left.iter().any(|left| left.is_same(&place));
+        value.is_outdated |= is_clean || value.is_left;
+        let older = recovered.progress.keys().filter(|(old, _)| *old != value.incarnation);
+        let mut stale: Vec<_> = older.map(|(old, _)| (*old, None)).collect();
+        stale.dedup();
+        // Record the loss for the next start, in case this process never reaches the broker.
+        let due = is_clean.then_some(Instant::MIN);
+        Self { value, place, entry: 0, due, is_leaving: false, was_absent: false, stale }
+    }
+
+    pub(super) fn incarnation(&self) -> u64 {
+        self.value.incarnation
+    }
+
+    /// The session entry that must be durable before the session uses its incarnation.
+    pub(super) fn entry(&self) -> u64 {
+        self.entry
+    }
+
+    /// Whether the store is behind the broker, so that the next connection begins a new incarnation.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.value.is_outdated
+    }
+
+    /// Whether the first connection must discard the broker's session. A broker that still holds the packet
+    /// ids of an egress's lost store would drop new records as repeats.
+    pub(super) fn needs_clean_start(&self, is_egress: bool) -> bool {
+        self.value.is_left || is_egress && (self.value.is_outdated || self.value.incarnation == 0)
+    }
+
+    /// A listening connection has created the broker's session, so the next CONNACK reports it as present.
+    pub(super) fn on_created_by_listening(&mut self) {
+        (self.value.is_outdated, self.was_absent) = (true, true);
+    }
+
+    /// Records the session's location. Returns the cause if this CONNACK must begin a new incarnation.
+    pub(super) fn on_connack(
+        &mut self,
+        now: Instant,
+        session_present: bool,
+        is_egress: bool,
+    ) -> Option<Cause> {
+        let SessionValue { incarnation, is_outdated, is_left, .. } = self.value;
+        let is_moved = self.value.place.as_ref().is_some_and(|known| !known.is_same(&self.place));
+        self.note_place(now, session_present);
+        let cause = if is_left || is_moved && !session_present {
+            Cause::Reconfigured
+        } else if self.was_absent || !(session_present || is_outdated && is_egress) {
+            Cause::Forgotten
+        } else {
+            Cause::Outdated
+        };
+        (!session_present || incarnation == 0 || is_outdated).then_some(cause)
+    }
+
+    /// Records the session's current place, and schedules the session at the previous place to be ended. It
+    /// is kept if both places appear to be addresses of one broker.
+    fn note_place(&mut self, now: Instant, session_present: bool) {
+        let (place, SessionValue { place: known_place, left, .. }) = (&self.place, &mut self.value);
+        let is_back = left.iter().any(|left| left.is_same(place));
+        if known_place.as_ref() == Some(place) && !is_back {
+            return;
+        }
+        let before = known_place.replace(place.clone());
+        let is_here =
+            |before: &Place| before.is_same(place) || session_present && before.client_id == place.client_id;
+        left.extend(before.filter(|before| !is_here(before)));
+        left.retain(|left| !left.is_same(place));
+        self.due = Some(now);
+    }
+
+    /// Begins the next incarnation, and emits its session entry.
+    pub(super) fn renew(&mut self, now: Instant, id: &str, held: &[Held], reuses_ids: bool, wire: &mut Wire) {
+        if 0 < self.value.incarnation {
+            self.stale.push((self.value.incarnation, None));
+        }
+        self.value.incarnation += 1;
+        (self.value.is_outdated, self.value.is_left, self.was_absent) = (false, false, false);
+        self.entry = self.emit(now, id, held, reuses_ids, wire);
+    }
+
+    /// Returns the former locations at which to end the session, once per process.
+    pub(super) fn poll_leave(&mut self) -> Option<Vec<Place>> {
+        let is_due = !self.value.left.is_empty() && !std::mem::replace(&mut self.is_leaving, true);
+        is_due.then(|| self.value.left.clone())
+    }
+
+    pub(super) fn on_left(&mut self, now: Instant) {
+        self.value.left.clear();
+        self.on_changed(now);
+    }
+
+    /// Schedules a session entry.
+    pub(super) fn on_changed(&mut self, now: Instant) {
+        self.due = Some(now);
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub(super) fn is_due(&self, now: Instant, reuses_ids: bool) -> bool {
+        self.value.reuses_ids != reuses_ids || self.due.is_some_and(|due| due <= now)
+    }
+
+    /// Emits a session entry with the broker's subscriptions and use of packet ids. Returns its number.
+    pub(super) fn emit(
+        &mut self,
+        now: Instant,
+        id: &str,
+        held: &[Held],
+        reuses_ids: bool,
+        wire: &mut Wire,
+    ) -> u64 {
+        (self.value.held, self.value.reuses_ids, self.due) = (held.to_vec(), reuses_ids, None);
+        let mut bytes = Vec::new();
+        encode(&self.value, &mut bytes);
+        wire.record(now, &Key::Session { id }, bytes)
+    }
+
+    pub(super) fn cut(&mut self, epoch: Epoch) {
+        self.stale.iter_mut().for_each(|(_, cut)| *cut = cut.or(Some(epoch)));
+    }
+
+    pub(super) fn on_committed(&mut self, now: Instant, id: &str, epoch: Epoch, wire: &mut Wire) {
+        for (incarnation, _) in self.stale.extract_if(.., |(_, cut)| cut.is_some_and(|cut| cut <= epoch)) {
+            for direction in [Direction::In, Direction::Out] {
+                wire.record(now + STALE_SYNC, &Key::Progress { id, incarnation, direction }, Vec::new());
+            }
+        }
+    }
+}
+
+/// The sync deadline for deleting the progress of a lost session, which is not urgent.
+const STALE_SYNC: Duration = Duration::from_secs(60);
