@@ -1,8 +1,8 @@
 //! Promise: after a warm-up, an invocation allocates nothing.
 //!
 //! The measured invocation receives a message, reads and writes a state, and sends a message to another id.
-//! Egress records are measured separately, because they stay in the session's outbox. Cuts and commits are
-//! measured per epoch.
+//! Egress records are measured separately, because they stay in the session's outbox. So are records on their
+//! way in, whose headers stay with their messages. Cuts and commits are measured per epoch.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests say failure by a panic")]
 
@@ -25,6 +25,12 @@ const IDS: usize = 100;
 const INVOCATIONS: usize = 2_000;
 /// Allocations per egress record with a short topic and payload. Only the outbox itself may grow.
 const EGRESS_ALLOCATIONS_MAX: f64 = 0.01;
+/// Allocations per MQTT record with a short topic and payload: the list of its headers, and the `Arc` by
+/// which its messages share them. The session also tracks its packet id in two B-trees, which take a
+/// node each per six records.
+const INGRESS_ALLOCATIONS_MAX: f64 = 2.4;
+/// Records that arrive in one read.
+const RECORDS: u16 = 200;
 
 /// Counts, and passes the message on to the next id.
 struct Ring {
@@ -118,4 +124,27 @@ fn a_short_egress_record_allocates_nothing_but_its_outbox() {
     println!("{INVOCATIONS} records: {inside:?}\none epoch with their publication: {between:?}");
     let each = inside.count_total as f64 / INVOCATIONS as f64;
     assert!(each <= EGRESS_ALLOCATIONS_MAX, "{each} allocations a record");
+}
+
+#[test]
+fn a_short_ingress_record_allocates_nothing_but_its_headers() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut bed = board(directory.path(), &RING);
+    let mut receive = |first_id: u16| {
+        let mut packets = BytesMut::new();
+        for id in first_id..first_id + RECORDS {
+            publish(&format!("in/{}", id % 2), b"\x09\x01\0\0\0\0\0\0\0", Qos::AtLeastOnce, id, &mut packets);
+        }
+        let (packets, before) = (packets.freeze(), bed.board.workers[0].memory_bytes());
+        let inside = measure(|| bed.receive(0, packets));
+        let waiting = bed.board.workers[0].memory_bytes() - before;
+        assert!(usize::from(RECORDS) * size_of::<TypedValue>() < waiting, "the records were not accepted");
+        epoch(&mut bed);
+        inside
+    };
+    receive(2);
+    let inside = receive(2 + RECORDS);
+    println!("{RECORDS} records: {inside:?}");
+    let each = inside.count_total as f64 / f64::from(RECORDS);
+    assert!(each <= INGRESS_ALLOCATIONS_MAX, "{each} allocations a record");
 }
