@@ -101,8 +101,8 @@ impl Connector for MqttConnector {
                     port.append(number, deadline, key, value);
                 }
                 SessionOutput::GiveWay { until } => port.give_way(until),
-                SessionOutput::Leave { places } => {
-                    port.leave(Parcel::new(self.current.formers(self.config.name.as_str(), &places)));
+                SessionOutput::Leave { locations } => {
+                    port.leave(Parcel::new(self.current.formers(self.config.name.as_str(), &locations)));
                 }
                 SessionOutput::Event(event) => port.event(event.kind, &event.text),
                 SessionOutput::Stopped => self.is_stopped = true,

@@ -5,7 +5,7 @@ use embassy_time::Instant;
 use smol_str::SmolStr;
 
 use super::config::Qos;
-pub use super::place::Place;
+pub use super::location::Location;
 pub use crate::connector::MessageId;
 pub use crate::connector::io::{ConnectionNumber, Intake, SessionInput, SessionStart};
 use crate::value::payload::Payload;
@@ -40,7 +40,7 @@ pub enum SessionOutput {
     /// sessions at the same broker; otherwise each node might keep some of them.
     GiveWay { until: Instant },
     /// End the session at these brokers, where it was before.
-    Leave { places: Vec<Place> },
+    Leave { locations: Vec<Location> },
     /// An event to count and possibly log.
     Event(SessionEvent),
     /// Answers [`SessionInput::Stop`]: the session has disconnected and has no further output.

@@ -156,11 +156,11 @@ impl Outbound {
     }
 
     /// Handles a connection closed by the broker. Returns whether a record is the likely cause.
-    pub(super) fn on_cut(&mut self, wire: &mut Wire) -> bool {
+    pub(super) fn on_connection_lost(&mut self, wire: &mut Wire) -> bool {
         let sent = self.window.iter().take_while(|(number, _)| *number < self.cursor);
         let unanswered =
             sent.filter(|(_, entry)| entry.state == State::Open && entry.of.qos.is_some()).last();
-        let finding = self.suspects.on_cut(unanswered.map(|(number, _)| number + 1));
+        let finding = self.suspects.on_connection_lost(unanswered.map(|(number, _)| number + 1));
         if let Finding::Guilty(number) = finding
             && !self.learned.is_qos_to_blame(wire.protocol, self.qos_of(number))
         {

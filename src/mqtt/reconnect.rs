@@ -38,7 +38,7 @@ impl Tenure {
 
     /// Handles a connection that the broker closed after `lasted`. `is_taken_over` means that the broker
     /// reported a takeover. Returns whether to give way.
-    pub(super) fn on_cut(&mut self, lasted: Duration, is_taken_over: bool) -> bool {
+    pub(super) fn on_connection_lost(&mut self, lasted: Duration, is_taken_over: bool) -> bool {
         self.on_lasted(lasted);
         if is_taken_over || lasted < USEFUL_AFTER {
             self.patience = self.patience.saturating_sub(1);

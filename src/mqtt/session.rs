@@ -28,7 +28,7 @@ use super::codec::{CodecError, ConnAck, Connect, Packet, RECEIVE_MAXIMUM_V311};
 use super::config::{Protocol, Qos, SessionConfig, ticks};
 use super::inbound::{Inbound, Verdict};
 pub use super::io::{
-    ConnectionNumber, Intake, MessageId, OutboxRecord, Place, ReceivedPublish, SessionEvent, SessionInput,
+    ConnectionNumber, Intake, Location, MessageId, OutboxRecord, ReceivedPublish, SessionEvent, SessionInput,
     SessionOutput, SessionStart,
 };
 use super::outbound::{Outbound, Peer};
@@ -183,7 +183,7 @@ impl Session {
             SessionInput::Disconnected { connection, cause } => {
                 if self.connection() == Some(connection) {
                     self.wire.error("disconnected", cause);
-                    self.on_cut(now, false);
+                    self.on_connection_lost(now, false);
                 }
             }
             SessionInput::Committed { epoch } => self.on_committed(now, epoch),
@@ -436,7 +436,7 @@ impl Session {
                 self.subscriptions.pump(now, &mut self.wire);
                 self.wire
                     .outputs
-                    .extend(self.identity.poll_leave().map(|places| SessionOutput::Leave { places }));
+                    .extend(self.identity.poll_leave().map(|locations| SessionOutput::Leave { locations }));
             }
             self.outbound.pump(now, since + QUIET_AFTER <= now, &self.peer, &mut self.wire);
         }

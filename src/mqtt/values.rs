@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use super::config::Qos;
 use super::io::{MessageId, OutboxRecord};
-use super::place::Place;
+use super::location::Location;
 use super::progress::{Mark, Progress};
 use crate::connector::Stored;
 use crate::state::key::{Direction, Key};
@@ -32,10 +32,10 @@ pub(super) struct SessionValue {
     pub(super) is_outdated: bool,
     /// The session's broker and client id.
     #[n(4)]
-    pub(super) place: Option<Place>,
-    /// Former places at which the session must still be ended.
+    pub(super) location: Option<Location>,
+    /// Former locations at which the session must still be ended.
     #[cbor(n(5), skip_if = "Vec::is_empty")]
-    pub(super) left: Vec<Place>,
+    pub(super) left: Vec<Location>,
     /// Whether the node has run without this session. Another session may already have applied the records
     /// that the broker has queued for it since.
     #[cbor(n(6), skip_if = "std::ops::Not::not")]
@@ -46,8 +46,8 @@ pub(super) struct SessionValue {
 pub struct Abandoned {
     /// The session's value with `is_left` set, or `None` if it was already set.
     pub marked: Option<Vec<u8>>,
-    /// The places at which to end the session.
-    pub places: Vec<Place>,
+    /// The locations at which to end the session.
+    pub locations: Vec<Location>,
     /// The value to store once the session has been ended everywhere.
     pub ended: Vec<u8>,
 }
@@ -182,10 +182,10 @@ impl RecoveredSession {
         };
         let session = &self.session;
         let marked = SessionValue { is_left: true, ..session.clone() };
-        let ended = SessionValue { place: None, left: Vec::new(), ..marked.clone() };
+        let ended = SessionValue { location: None, left: Vec::new(), ..marked.clone() };
         Abandoned {
             marked: (!session.is_left).then(|| value(&marked)),
-            places: session.left.iter().chain(&session.place).cloned().collect(),
+            locations: session.left.iter().chain(&session.location).cloned().collect(),
             ended: value(&ended),
         }
     }
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn an_abandoned_session_says_where_it_is_until_that_is_ended() {
-        let place = |client_id: &str| Place {
+        let location = |client_id: &str| Location {
             client_id: client_id.into(),
             host: "broker".into(),
             port: 1883,
@@ -296,8 +296,8 @@ mod tests {
         };
         let session = SessionValue {
             incarnation: 3,
-            place: Some(place("b")),
-            left: vec![place("a")],
+            location: Some(location("b")),
+            left: vec![location("a")],
             ..SessionValue::default()
         };
         let mut bytes = Vec::new();
@@ -305,8 +305,8 @@ mod tests {
         assert_eq!(minicbor::decode::<SessionValue>(&bytes).unwrap(), session);
         let mut recovered = RecoveredSession::default();
         recovered.take(&Key::Session { id: "s" }, Some(&bytes));
-        let Abandoned { marked, places, ended } = recovered.abandon();
-        assert_eq!(places, [place("a"), place("b")]);
+        let Abandoned { marked, locations, ended } = recovered.abandon();
+        assert_eq!(locations, [location("a"), location("b")]);
         recovered.take(&Key::Session { id: "s" }, marked.as_deref());
         assert_eq!(recovered.abandon().marked, None);
         let ended: SessionValue = minicbor::decode(&ended).unwrap();

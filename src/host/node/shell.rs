@@ -361,7 +361,7 @@ impl Shell {
                 self.failure = Some(format!("worker {}: {text}", worker.0))
             }
             Event::Store(event) => self.deliver(now, Delivery::Node(NodeInput::Store(event))),
-            Event::Member(told) => self.on_member(now, told),
+            Event::Member(output) => self.on_member(now, output),
             Event::Operated { worker, number, result } => {
                 self.deliver(now, Delivery::Worker(worker, WorkerInput::Operated { number, result }));
             }
@@ -414,11 +414,11 @@ impl Shell {
                 let question = self.leadership_check.hold(session, held);
                 member.orders.input(RaftInput::Confirm { question });
             }
-            None => self.let_go(now, held),
+            None => self.release(now, held),
         }
     }
 
-    fn let_go(&mut self, now: Instant, held: Held) {
+    fn release(&mut self, now: Instant, held: Held) {
         match held {
             Held::Connect { session, connection } => self.network.connect(session, connection),
             Held::Input { session, connection, input } => {
@@ -556,7 +556,7 @@ impl Shell {
             }
             MemberOutput::Replicated(ReplicatedOutput::Raft(RaftEvent::Confirmed { question })) => {
                 while let Some(held) = self.leadership_check.pop_confirmed(question) {
-                    self.let_go(now, held);
+                    self.release(now, held);
                     self.drain(now);
                 }
             }

@@ -12,7 +12,7 @@ use crate::connector::io::Parcel;
 use crate::connector::{ConnectorConfig, Retired, Stored};
 use crate::mqtt::config::{Broker, Protocol, SessionConfig};
 use crate::mqtt::farewell::Former;
-use crate::mqtt::session::{Abandoned, Place, RecoveredSession};
+use crate::mqtt::session::{Abandoned, Location, RecoveredSession};
 use crate::value::credentials::{Secret, TlsFiles};
 
 /// The sessions that the module names. A former session may share a broker or a client id with them.
@@ -30,32 +30,33 @@ impl CurrentSessions {
     /// Decides how to end the stored session of this name.
     pub fn retire(&self, name: &str, stored: Stored) -> Retired {
         let recovered = RecoveredSession::of(stored);
-        let Abandoned { marked, places, ended } = recovered.abandon();
-        let (formers, unsent) = (self.formers(name, &places), recovered.waiting() as u64);
+        let Abandoned { marked, locations, ended } = recovered.abandon();
+        let (formers, unsent) = (self.formers(name, &locations), recovered.waiting() as u64);
         if !formers.is_empty() {
             return Retired { unsent, marked, farewell: Some((Parcel::new(formers), ended)) };
         }
         // If a session of the module uses the same client id, it has taken over the broker's session.
-        Retired { unsent, marked: if places.is_empty() { marked } else { Some(ended) }, farewell: None }
+        Retired { unsent, marked: if locations.is_empty() { marked } else { Some(ended) }, farewell: None }
     }
 
-    pub(super) fn formers(&self, name: &str, places: &[Place]) -> Vec<Former> {
-        places.iter().filter_map(|place| self.former(name, place)).collect()
+    pub(super) fn formers(&self, name: &str, locations: &[Location]) -> Vec<Former> {
+        locations.iter().filter_map(|location| self.former(name, location)).collect()
     }
 
     /// Describes how to end a broker's session. `None` if a session of the module uses it.
-    fn former(&self, name: &str, place: &Place) -> Option<Former> {
+    fn former(&self, name: &str, location: &Location) -> Option<Former> {
         let sessions = &self.sessions;
-        let same = sessions.iter().filter(|session| session.client_id_of(self.identity) == place.client_id);
-        if same.clone().any(|session| place.is_at(&session.broker)) {
+        let same =
+            sessions.iter().filter(|session| session.client_id_of(self.identity) == location.client_id);
+        if same.clone().any(|session| location.is_at(&session.broker)) {
             return None;
         }
         let is_shared = 0 < same.count();
-        let beside = sessions.iter().find(|session| place.is_at(&session.broker));
-        let protocol = if place.is_3_1_1 { Protocol::V311 } else { Protocol::V5 };
+        let beside = sessions.iter().find(|session| location.is_at(&session.broker));
+        let protocol = if location.is_3_1_1 { Protocol::V311 } else { Protocol::V5 };
         let tls = match beside {
             Some(session) => session.broker.tls.clone(),
-            None => place.has_tls.then(TlsFiles::default),
+            None => location.has_tls.then(TlsFiles::default),
         };
         let login = beside.and_then(|session| {
             let password = session.password.clone().unwrap_or_else(|| Secret(String::new()));
@@ -63,8 +64,8 @@ impl CurrentSessions {
         });
         Some(Former {
             name: name.to_owned(),
-            broker: Broker { host: place.host.clone(), port: place.port, protocol, tls },
-            client_id: place.client_id.clone(),
+            broker: Broker { host: location.host.clone(), port: location.port, protocol, tls },
+            client_id: location.client_id.clone(),
             login,
             is_shared,
         })

@@ -66,7 +66,7 @@ impl Suspects {
 
     /// Handles a connection closed by the broker. `unanswered` is one past the last entry that was published
     /// on it without an acknowledgement, if any.
-    pub(super) fn on_cut(&mut self, unanswered: Option<u64>) -> Finding {
+    pub(super) fn on_connection_lost(&mut self, unanswered: Option<u64>) -> Finding {
         if let Some(number) = self.alone.take() {
             self.strikes += 1;
             if self.strikes < STRIKES_MAX {

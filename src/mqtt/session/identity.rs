@@ -6,7 +6,7 @@
 use embassy_time::{Duration, Instant};
 
 use crate::mqtt::config::SessionConfig;
-use crate::mqtt::place::Place;
+use crate::mqtt::location::Location;
 use crate::mqtt::values::{Held, RecoveredSession, SessionValue};
 use crate::mqtt::wire::Wire;
 use crate::state::epoch::Epoch;
@@ -18,12 +18,12 @@ pub(super) struct Identity {
     /// What the next session entry stores. `held` and `reuses_ids` are as last written.
     value: SessionValue,
     /// Where the module says that the session is.
-    place: Place,
+    location: Location,
     /// The session entry that records the incarnation, or 0 if the incarnation was recovered.
     entry: u64,
     /// When to write the changed value as a session entry.
     due: Option<Instant>,
-    /// Whether this process has already asked to end the session at its former places.
+    /// Whether this process has already asked to end the session at its former locations.
     is_leaving: bool,
     /// Whether the broker had no session when a listening connection began, and created an empty one for it.
     was_absent: bool,
@@ -45,15 +45,15 @@ pub(super) enum Cause {
 impl Identity {
     /// `is_clean` means that the store has lost state that the broker has seen.
     pub(super) fn recover(config: &SessionConfig, recovered: &RecoveredSession, is_clean: bool) -> Self {
-        let (mut value, place) = (recovered.session.clone(), Place::of(config));
-        value.is_left |= value.left.iter().any(|left| left.is_same(&place));
+        let (mut value, location) = (recovered.session.clone(), Location::of(config));
+        value.is_left |= value.left.iter().any(|left| left.is_same(&location));
         value.is_outdated |= is_clean || value.is_left;
         let older = recovered.progress.keys().filter(|(old, _)| *old != value.incarnation);
         let mut stale: Vec<_> = older.map(|(old, _)| (*old, None)).collect();
         stale.dedup();
         // Record the loss for the next start, in case this process never reaches the broker.
         let due = is_clean.then_some(Instant::MIN);
-        Self { value, place, entry: 0, due, is_leaving: false, was_absent: false, stale }
+        Self { value, location, entry: 0, due, is_leaving: false, was_absent: false, stale }
     }
 
     pub(super) fn incarnation(&self) -> u64 {
@@ -89,8 +89,8 @@ impl Identity {
         is_egress: bool,
     ) -> Option<Cause> {
         let SessionValue { incarnation, is_outdated, is_left, .. } = self.value;
-        let is_moved = self.value.place.as_ref().is_some_and(|known| !known.is_same(&self.place));
-        self.note_place(now, session_present);
+        let is_moved = self.value.location.as_ref().is_some_and(|known| !known.is_same(&self.location));
+        self.note_location(now, session_present);
         let cause = if is_left || is_moved && !session_present {
             Cause::Reconfigured
         } else if self.was_absent || !(session_present || is_outdated && is_egress) {
@@ -101,19 +101,20 @@ impl Identity {
         (!session_present || incarnation == 0 || is_outdated).then_some(cause)
     }
 
-    /// Records the session's current place, and schedules the session at the previous place to be ended. It
-    /// is kept if both places appear to be addresses of one broker.
-    fn note_place(&mut self, now: Instant, session_present: bool) {
-        let (place, SessionValue { place: known_place, left, .. }) = (&self.place, &mut self.value);
-        let is_back = left.iter().any(|left| left.is_same(place));
-        if known_place.as_ref() == Some(place) && !is_back {
+    /// Records the session's current location, and schedules the session at the previous one to be ended. It
+    /// is kept if both locations appear to be addresses of one broker.
+    fn note_location(&mut self, now: Instant, session_present: bool) {
+        let (location, SessionValue { location: known, left, .. }) = (&self.location, &mut self.value);
+        let is_back = left.iter().any(|left| left.is_same(location));
+        if known.as_ref() == Some(location) && !is_back {
             return;
         }
-        let before = known_place.replace(place.clone());
-        let is_here =
-            |before: &Place| before.is_same(place) || session_present && before.client_id == place.client_id;
+        let before = known.replace(location.clone());
+        let is_here = |before: &Location| {
+            before.is_same(location) || session_present && before.client_id == location.client_id
+        };
         left.extend(before.filter(|before| !is_here(before)));
-        left.retain(|left| !left.is_same(place));
+        left.retain(|left| !left.is_same(location));
         self.due = Some(now);
     }
 
@@ -128,7 +129,7 @@ impl Identity {
     }
 
     /// Returns the former locations at which to end the session, once per process.
-    pub(super) fn poll_leave(&mut self) -> Option<Vec<Place>> {
+    pub(super) fn poll_leave(&mut self) -> Option<Vec<Location>> {
         let is_due = !self.value.left.is_empty() && !std::mem::replace(&mut self.is_leaving, true);
         is_due.then(|| self.value.left.clone())
     }

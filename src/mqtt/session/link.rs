@@ -137,23 +137,23 @@ impl Session {
             self.lose_connection(now);
             return;
         }
-        self.on_cut(now, reason == SESSION_TAKEN_OVER);
+        self.on_connection_lost(now, reason == SESSION_TAKEN_OVER);
     }
 
     /// Handles a connection closed by the broker or the network. The cause may be a record, another client
     /// with the same id, or something unrelated.
-    pub(super) fn on_cut(&mut self, now: Instant, is_taken_over: bool) {
+    pub(super) fn on_connection_lost(&mut self, now: Instant, is_taken_over: bool) {
         let gives_way = match self.link {
             Link::Listening { .. } => true,
             Link::Ready { since, .. } => {
-                let is_for_record = !is_taken_over && self.outbound.on_cut(&mut self.wire);
+                let is_for_record = !is_taken_over && self.outbound.on_connection_lost(&mut self.wire);
                 if is_for_record {
                     self.backoff.reset();
                     self.tenure.on_explained();
                 }
-                !is_for_record && self.tenure.on_cut(now - since, is_taken_over)
+                !is_for_record && self.tenure.on_connection_lost(now - since, is_taken_over)
             }
-            Link::Preparing { .. } => self.tenure.on_cut(Duration::MIN, is_taken_over),
+            Link::Preparing { .. } => self.tenure.on_connection_lost(Duration::MIN, is_taken_over),
             Link::Greeting { .. } if self.config.broker.protocol == Protocol::V5 => {
                 self.wire.error("connect-refused", CONNECT_UNANSWERED);
                 false

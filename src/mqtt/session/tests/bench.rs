@@ -16,8 +16,8 @@ pub(super) struct Bench {
     pub(super) refused: Vec<String>,
     pub(super) events: Vec<&'static str>,
     pub(super) log: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// The places at which the session asked to be ended.
-    pub(super) left: Vec<Place>,
+    /// The locations at which the session asked to be ended.
+    pub(super) left: Vec<Location>,
     pub(super) closed: bool,
     pub(super) stopped: bool,
     pub(super) epoch: u64,
@@ -82,7 +82,7 @@ impl Bench {
                 SessionOutput::Refused { reason, .. } => self.refused.push(reason),
                 SessionOutput::GiveWay { until } => assert!(self.now < until),
                 SessionOutput::Event(event) => self.events.push(event.kind),
-                SessionOutput::Leave { places } => self.left = places,
+                SessionOutput::Leave { locations } => self.left = locations,
                 SessionOutput::Stopped => self.stopped = true,
             }
         }

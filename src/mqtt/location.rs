@@ -7,7 +7,7 @@ use super::config::{Broker, Protocol, SessionConfig};
 /// The broker and client id that identify a session, and how to connect to it.
 #[derive(Encode, Decode, Clone, PartialEq, Debug)]
 #[cbor(map)]
-pub struct Place {
+pub struct Location {
     #[n(0)]
     pub client_id: String,
     #[n(1)]
@@ -20,8 +20,8 @@ pub struct Place {
     pub has_tls: bool,
 }
 
-impl Place {
-    /// Returns the place of `config`, whose client id must have its placeholder filled in.
+impl Location {
+    /// Returns the location of `config`, whose client id must have its placeholder filled in.
     pub(super) fn of(config: &SessionConfig) -> Self {
         let Broker { host, port, protocol, tls } = &config.broker;
         Self {
