@@ -1,14 +1,11 @@
 //! An accept loop that runs one task per client, and rejects clients beyond a bound.
 
 use std::fmt::Display;
-use std::io::{self, Write};
-use std::net::{Shutdown, TcpStream};
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use smol::{Async, LocalExecutor, Task};
-
-use crate::http::server::TURNED_AWAY;
+use smol::{LocalExecutor, Task};
 
 /// The pause after `accept` fails, for example because the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
@@ -51,10 +48,4 @@ pub(in crate::host) fn serve_clients<S: 'static, F: Future + 'static>(
         }
     };
     executor.spawn(accept_all)
-}
-
-/// Answers an HTTP client beyond the bound with 503, without waiting, and closes its connection.
-pub(in crate::host) fn turn_away(stream: Async<TcpStream>) {
-    let mut stream = stream.get_ref();
-    let _best_effort = stream.write(TURNED_AWAY).and_then(|_| stream.shutdown(Shutdown::Write));
 }

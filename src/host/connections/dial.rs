@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use rustls::ClientConfig;
-use smol::{Async, Timer};
+use smol::Async;
 
 use super::stream::Stream;
+use super::timeout::timeout;
 use super::tls;
 use crate::host::process::last_addresses;
 use crate::remote::url::Server;
@@ -24,10 +25,6 @@ pub(in crate::host) async fn open(
     tls: impl Future<Output = io::Result<Option<Arc<ClientConfig>>>>,
     time_max: Duration,
 ) -> io::Result<Stream> {
-    let late = async {
-        Timer::after(time_max).await;
-        Err(io::Error::new(ErrorKind::TimedOut, format!("no connection within {time_max:?}")))
-    };
     let opened = async {
         let config = tls.await?;
         let (socket, host) = match server {
@@ -39,7 +36,8 @@ pub(in crate::host) async fn open(
         let secured = Stream::secured(socket, tls::connection(config, host)?).await;
         secured.map_err(|error| io::Error::new(error.kind(), format!("TLS: {}", tls::cause(&error))))
     };
-    smol::future::or(opened, late).await
+    let late = || Err(io::Error::new(ErrorKind::TimedOut, format!("no connection within {time_max:?}")));
+    timeout(time_max, opened).await.unwrap_or_else(late)
 }
 
 pub(in crate::host) async fn unix(path: &Path) -> io::Result<Async<TcpStream>> {
@@ -80,12 +78,9 @@ async fn any_of(addresses: &[SocketAddr], until: Instant) -> io::Result<Async<Tc
     let mut failure = io::Error::new(ErrorKind::NotFound, "no address");
     for (untried, address) in (1..=addresses.len()).rev().zip(addresses) {
         let left = until.saturating_duration_since(Instant::now());
-        let late = async {
-            let shares = u32::try_from(untried).unwrap_or(u32::MAX);
-            Timer::after(left / shares).await;
-            Err(io::Error::new(ErrorKind::TimedOut, "connection timed out"))
-        };
-        match smol::future::or(Async::<TcpStream>::connect(*address), late).await {
+        let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
+        let late = || Err(io::Error::new(ErrorKind::TimedOut, "connection timed out"));
+        match timeout(share, Async::<TcpStream>::connect(*address)).await.unwrap_or_else(late) {
             Ok(socket) => {
                 socket.get_ref().set_nodelay(true)?;
                 return Ok(socket);
@@ -108,12 +103,8 @@ mod tests {
         let living = TcpListener::bind("127.0.0.1:0").unwrap();
         let addresses = [dead.local_addr().unwrap(), living.local_addr().unwrap()];
         let time_max = Duration::from_secs(2);
-        let too_slow = async {
-            Timer::after(time_max).await;
-            Err(io::Error::from(ErrorKind::TimedOut))
-        };
         let reached =
-            smol::block_on(smol::future::or(any_of(&addresses, Instant::now() + time_max), too_slow));
+            smol::block_on(timeout(time_max, any_of(&addresses, Instant::now() + time_max))).unwrap();
         assert_eq!(reached.unwrap().get_ref().peer_addr().unwrap(), addresses[1]);
     }
 

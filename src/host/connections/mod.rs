@@ -1,9 +1,10 @@
-//! Sockets and TLS: connections to brokers and remote functions, and the HTTP server for records.
+//! Sockets and TLS: connections to brokers and remote functions, and the HTTP server.
 
 pub(super) mod clients;
 pub(super) mod dial;
 pub(super) mod farewells;
 pub mod http;
+pub(super) mod http_server;
 pub mod network;
 pub mod programs;
 pub mod reactor;
@@ -11,6 +12,7 @@ pub(super) mod rivals;
 pub mod serve;
 pub mod server;
 pub(super) mod stream;
+pub(super) mod timeout;
 pub mod tls;
 
 use server::{Server, ServerStart};

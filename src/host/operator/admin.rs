@@ -78,7 +78,6 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
         if line.is_empty() {
             return Ok(());
         }
-        let (answer, answered) = smol::channel::bounded(1);
         let mut text = match AdminRequest::decode(&line) {
             Ok(AdminRequest::Snapshot) => {
                 drop(lines);
@@ -88,14 +87,20 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
                 return Ok(());
             }
             Ok(question) => {
-                inbox.push(Event::Admin { question, answer });
-                answered.recv().await.map_or_else(|_| error_line("the node is stopping"), encode)
+                request(inbox, question).await.map_or_else(|| error_line("the node is stopping"), encode)
             }
             Err(error) => error_line(&format!("invalid request: {error}")),
         };
         text.push('\n');
         (&stream).write_all(text.as_bytes()).await?;
     }
+}
+
+/// Asks the node of this process. Returns `None` if it stops without an answer.
+pub(in crate::host) async fn request(inbox: &Inbox<Event>, question: AdminRequest) -> Option<AdminAnswer> {
+    let (answer, answered) = smol::channel::bounded(1);
+    inbox.push(Event::Admin { question, answer });
+    answered.recv().await.ok()
 }
 
 fn error_line(text: &str) -> String {

@@ -1,26 +1,26 @@
 //! Metrics for Prometheus: `GET /metrics` on its own port, served on thread 0. `mqtt` publishes them to a
 //! broker.
 //!
-//! The server is minimal: one request per connection, at most [`CLIENTS_MAX`] clients, a bounded head and a
-//! bounded time. It has no login and is read-only. It is off by default, and listens on loopback unless an
-//! address is given.
+//! The port has no login and is read-only. It is off by default, and listens on loopback unless an address is
+//! given.
 
-use std::io;
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use smol::io::{AsyncReadExt, AsyncWriteExt};
+use hyper::{Method, Request, Response, StatusCode};
 use smol::{Async, LocalExecutor};
 
+use super::admin;
 use crate::admin::metrics::{self, HostSensors};
 use crate::admin::{AdminAnswer, AdminRequest, Status};
-use crate::host::connections::clients::{serve_clients, turn_away};
+use crate::host::connections::http_server::{RequestsPerConnection, ResponseBody, Server};
+use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors;
-use crate::http::server::HEAD_TOO_LARGE;
+use crate::http::server::answer;
 
 pub(in crate::host) mod mqtt;
 mod topics;
@@ -29,19 +29,10 @@ pub use mqtt::node_name;
 pub use topics::root;
 
 /// Concurrent clients. Further connections get 503.
-pub const CLIENTS_MAX: usize = 4;
-/// Longest head of a request, in bytes; a longer one gets 431.
-pub const HEAD_BYTES_MAX: usize = 8 * 1024;
-/// The time limit from accepting a connection to the end of the response. Scrapers wait 10 s.
-pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// The node's status and the board's sensors; `None` if the node is about to end.
-async fn measured(inbox: &Inbox<Event>) -> Option<(Box<Status>, HostSensors)> {
-    let (answer, answered) = smol::channel::bounded(1);
-    inbox.push(Event::Admin { question: AdminRequest::Status, answer });
-    let AdminAnswer::Status(status) = answered.recv().await.ok()? else { return None };
-    Some((status, smol::unblock(sensors::read).await))
-}
+const CLIENTS_MAX: usize = 4;
+/// How long the node may take to report its status. Scrapers wait 10 s.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 pub(in crate::host) fn listen(
     address: SocketAddr,
@@ -51,81 +42,78 @@ pub(in crate::host) fn listen(
     let listener = Async::<TcpListener>::bind(address);
     let listener = listener.map_err(|error| format!("metrics at {address}: {error}"))?;
     log::info!("metrics at http://{}/metrics", listener.get_ref().local_addr().unwrap_or(address));
-    let inbox = Arc::clone(inbox);
-    let serve = move |stream| {
-        let inbox = Arc::clone(&inbox);
-        async move {
-            let too_slow = async {
-                smol::Timer::after(ANSWER_TIME_MAX).await;
-                Err(io::ErrorKind::TimedOut.into())
-            };
-            smol::future::or(serve(&stream, &inbox), too_slow).await
-        }
-    };
-    let accept = async move || listener.accept().await.map(|(stream, _)| stream);
-    serve_clients("metrics", &Rc::default(), CLIENTS_MAX, executor, accept, serve, turn_away).detach();
+    let (server, inbox) = (Server::new(CLIENTS_MAX, RequestsPerConnection::One, inbox), Arc::clone(inbox));
+    server.serve("metrics", listener, executor, async move |request| respond(&inbox, request).await).detach();
     Ok(())
 }
 
-async fn serve(mut stream: &Async<TcpStream>, inbox: &Inbox<Event>) -> io::Result<()> {
-    let mut head = Vec::new();
-    let mut chunk = [0; 1024];
-    while !head.windows(4).any(|four| four == b"\r\n\r\n") {
-        let count = stream.read(&mut chunk).await?;
-        head.extend_from_slice(chunk.get(..count).unwrap_or_default());
-        if HEAD_BYTES_MAX < head.len() {
-            stream.write_all(HEAD_TOO_LARGE).await?;
-            return stream.get_ref().shutdown(Shutdown::Write);
-        }
-        if count == 0 {
-            return Ok(());
-        }
-    }
-    let (status, body) = match asked_for(&head) {
-        Asked::Metrics => {
-            let (status, board) = measured(inbox).await.unwrap_or_default();
-            ("200 OK", metrics::page(&status, &board))
-        }
-        Asked::AnotherPath => ("404 Not Found", "metrics are at /metrics\n".to_owned()),
-        Asked::AnotherMethod => ("405 Method Not Allowed", "only GET\n".to_owned()),
+async fn respond<B>(inbox: &Inbox<Event>, request: Request<B>) -> Response<ResponseBody> {
+    let (status, body) = match (request.method(), request.uri().path()) {
+        (&Method::GET, "/metrics") => match timeout(ANSWER_TIME_MAX, measured(inbox)).await {
+            Some(measured) => {
+                let (status, board) = measured.unwrap_or_default();
+                (StatusCode::OK, metrics::page(&status, &board))
+            }
+            None => (StatusCode::SERVICE_UNAVAILABLE, "the node does not answer\n".to_owned()),
+        },
+        (&Method::GET, _) => (StatusCode::NOT_FOUND, "metrics are at /metrics\n".to_owned()),
+        _ => (StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned()),
     };
-    let length = body.len();
-    let head = format!(
-        "HTTP/1.1 {status}\r\ncontent-type: text/plain; version=0.0.4; charset=utf-8\r\n\
-         content-length: {length}\r\nconnection: close\r\n\r\n"
-    );
-    stream.write_all(head.as_bytes()).await?;
-    stream.write_all(body.as_bytes()).await?;
-    stream.close().await
+    answer::whole(status, Some(CONTENT_TYPE), body.into()).map(ResponseBody::Whole)
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Asked {
-    Metrics,
-    AnotherPath,
-    AnotherMethod,
-}
-
-fn asked_for(head: &[u8]) -> Asked {
-    let line = head.split(|&byte| byte == b'\r').next().unwrap_or_default();
-    let mut words = line.split(|&byte| byte == b' ');
-    match (words.next(), words.next()) {
-        (Some(b"GET"), Some(path)) if path == b"/metrics" || path.starts_with(b"/metrics?") => Asked::Metrics,
-        (Some(b"GET"), Some(_)) => Asked::AnotherPath,
-        _ => Asked::AnotherMethod,
-    }
+/// The node's status and the board's sensors; `None` if the node is about to end.
+async fn measured(inbox: &Inbox<Event>) -> Option<(Box<Status>, HostSensors)> {
+    let AdminAnswer::Status(status) = admin::request(inbox, AdminRequest::Status).await? else { return None };
+    Some((status, smol::unblock(sensors::read).await))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+    use std::net::{Shutdown, TcpStream};
+
+    use smol::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
 
+    /// Sends `request`, closes the sending side as `nc -N` does, and reads until the server closes.
+    fn response(request: &str) -> String {
+        let (executor, inbox) = (Rc::new(LocalExecutor::new()), Arc::new(Inbox::default()));
+        let listener = Async::<TcpListener>::bind(([127, 0, 0, 1], 0)).unwrap();
+        let (address, node) = (listener.get_ref().local_addr().unwrap(), Arc::clone(&inbox));
+        let server = Server::new(CLIENTS_MAX, RequestsPerConnection::One, &inbox);
+        let handler = async move |request| respond(&inbox, request).await;
+        let _listener = server.serve("metrics", listener, &executor, handler);
+        let client = async {
+            let (mut stream, mut text) = (Async::<TcpStream>::connect(address).await.unwrap(), String::new());
+            stream.write_all(request.as_bytes()).await.unwrap();
+            stream.get_ref().shutdown(Shutdown::Write).unwrap();
+            stream.read_to_string(&mut text).await.unwrap();
+            text
+        };
+        // A node that drops every request is about to end, and gets a page of zeros.
+        let node = async {
+            loop {
+                node.take(&mut VecDeque::new());
+                smol::Timer::after(Duration::from_millis(1)).await;
+            }
+        };
+        smol::block_on(executor.run(smol::future::or(client, node)))
+    }
+
     #[test]
-    fn a_request_is_told_by_its_first_line() {
-        assert_eq!(asked_for(b"GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n"), Asked::Metrics);
-        assert_eq!(asked_for(b"GET /metrics?x=1 HTTP/1.0\r\n\r\n"), Asked::Metrics);
-        assert_eq!(asked_for(b"GET /metricsx HTTP/1.1\r\n\r\n"), Asked::AnotherPath);
-        assert_eq!(asked_for(b"POST /metrics HTTP/1.1\r\n\r\n"), Asked::AnotherMethod);
-        assert_eq!(asked_for(b"\xff"), Asked::AnotherMethod);
+    fn only_a_get_of_the_metrics_is_served() {
+        for (line, status, body) in [
+            ("GET /metrics HTTP/1.1", "200 OK", "\nfogfun_serving 0\n"),
+            ("GET /metrics?x=1 HTTP/1.0", "200 OK", "\nfogfun_serving 0\n"),
+            ("GET /metricsx HTTP/1.1", "404 Not Found", "metrics are at /metrics\n"),
+            ("POST /metrics HTTP/1.1", "405 Method Not Allowed", "only GET\n"),
+        ] {
+            let text = response(&format!("{line}\r\n\r\n"));
+            assert!(text.lines().next().is_some_and(|first| first.ends_with(status)), "{line}: {text}");
+            assert!(text.contains(CONTENT_TYPE) && text.contains(body), "{line}: {text}");
+        }
+        assert!(response("nonsense\r\n\r\n").starts_with("HTTP/1.1 400"));
     }
 }

@@ -85,7 +85,7 @@ fn applied(mut response: Response<Whole>, wait: Option<Duration>) -> Response<Wh
     response
 }
 
-fn whole(status: StatusCode, content_type: Option<&'static str>, body: Bytes) -> Response<Whole> {
+pub(crate) fn whole(status: StatusCode, content_type: Option<&'static str>, body: Bytes) -> Response<Whole> {
     let mut response = Response::new(Whole((!body.is_empty()).then_some(body)));
     *response.status_mut() = status;
     let content_type = content_type.map(|name| (CONTENT_TYPE, HeaderValue::from_static(name)));

@@ -1,7 +1,6 @@
 //! The HTTP server's logic: interprets requests, builds responses, and bounds what clients may use.
 //!
-//! This module does no I/O. [`host::connections::serve`](crate::host::connections::serve) has the sockets and
-//! the clock.
+//! This module does no I/O. `host::connections::http_server` has the sockets and the clock.
 
 use std::time::Duration;
 
@@ -10,8 +9,8 @@ pub(crate) mod body;
 pub(crate) mod queues;
 pub(crate) mod request;
 
-/// Open connections over all ports. The server answers a further one with 503 and closes it. Each costs about
-/// 20 KiB while a request is read.
+/// Open connections over all of the module's ports. The server answers a further one with 503 and closes it.
+/// Each costs about 20 KiB while a request is read.
 pub(crate) const CONNECTIONS_MAX: usize = if cfg!(test) { 4 } else { 64 };
 /// Requests that workers have not answered yet; further ones get 503. This exceeds the bound on connections
 /// because a client may disconnect early.
@@ -46,7 +45,7 @@ impl Default for Times {
 }
 
 /// The response to a connection beyond the bound.
-pub(crate) const TURNED_AWAY: &[u8] =
+pub(crate) const TOO_MANY_CONNECTIONS: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 1\r\nconnection: close\r\n\
 content-type: text/plain; charset=utf-8\r\ncontent-length: 27\r\n\r\nall connections are in use\n";
 

@@ -36,7 +36,7 @@ use smol::{LocalExecutor, Timer};
 
 pub(in crate::host) use self::once::ask_once;
 use self::pool::Pool;
-pub(in crate::host) use self::socket::{READ_BYTES, Scratch, Socket, Traffic};
+pub(in crate::host) use self::socket::{READ_BYTES, Scratch, Socket};
 use super::programs::Programs;
 use crate::admin::status::HttpStatus;
 use crate::host::event::Event;

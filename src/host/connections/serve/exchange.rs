@@ -1,12 +1,10 @@
 //! Handles one request: passes its record to a worker, and responds with the first result or a timeout.
 
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use smol::Timer;
 use smol::channel::{Receiver, Sender};
@@ -111,8 +109,7 @@ async fn take(
     let begin = Instant::now();
     let (method, uri, headers) = (request.method(), request.uri(), request.headers());
     let asked = request::read(ingress, &*shared.application, method, uri, headers)?;
-    let bytes_max = ingress.payload_bytes_max;
-    let body = within(shared, collect(shared, request.body_mut(), bytes_max)).await?;
+    let body = shared.server.read_body(request.body_mut(), ingress.payload_bytes_max).await?;
     let wait = asked.wait;
     let (waiting, answers) = hand_over(shared, port, asked, body)?;
     let outcome = outcome(shared, &answers, begin, wait).await;
@@ -135,34 +132,6 @@ async fn take(
     }
 }
 
-/// Runs `reading` until the body timeout expires or the node stops.
-async fn within<T>(shared: &Shared, reading: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
-    let body_max = shared.times.body;
-    let late = async {
-        Timer::after(body_max).await;
-        let text = format!("the request body did not arrive within {body_max:?}");
-        Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, text))
-    };
-    let stop = async {
-        shared.until_stop().await;
-        Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"))
-    };
-    smol::future::or(reading, smol::future::or(late, stop)).await
-}
-
-async fn collect(shared: &Shared, body: &mut Incoming, bytes_max: usize) -> Result<Partial, Refusal> {
-    let mut taken = Partial::new(&shared.body_bytes, body.size_hint().lower(), bytes_max)?;
-    while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
-        let broken =
-            |error| Refusal::new(StatusCode::BAD_REQUEST, format!("the request body is incomplete: {error}"));
-        // Ignore trailers.
-        if let Ok(data) = frame.map_err(broken)?.into_data() {
-            taken.take(&data)?;
-        }
-    }
-    Ok(taken)
-}
-
 /// Passes a record to its worker. Dropping the [`Waiting`] cancels the wait for an answer.
 fn hand_over(
     shared: &Rc<Shared>,
@@ -173,7 +142,7 @@ fn hand_over(
     let unavailable = |text: &str| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let Asked { target, body: body_type, headers, idempotency, wait } = asked;
     let value = body_type.value(body.bytes())?;
-    if shared.is_stopping() {
+    if shared.server.is_stopping() {
         return Err(unavailable("the node is stopping"));
     }
     if REQUESTS_MAX <= shared.under_way.borrow().len() {
@@ -205,7 +174,8 @@ async fn outcome(
 ) -> Answer {
     let mut is_accepted = false;
     loop {
-        let until = if is_accepted { begin + wait.unwrap_or_default() } else { begin + shared.times.commit };
+        let until =
+            if is_accepted { begin + wait.unwrap_or_default() } else { begin + shared.server.times.commit };
         let came = async { answers.recv().await.ok() };
         let late = async {
             Timer::at(until).await;
@@ -216,7 +186,7 @@ async fn outcome(
                 // Workers commit before they stop.
                 std::future::pending::<()>().await;
             }
-            shared.until_stop().await;
+            shared.server.until_stop().await;
             None
         };
         match smol::future::or(came, smol::future::or(late, stop)).await {

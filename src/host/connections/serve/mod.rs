@@ -1,4 +1,4 @@
-//! The HTTP/1.1 servers that receive records on the module's ports. They run on thread 0.
+//! The module's HTTP ports, which receive records: handlers of one HTTP server, on thread 0.
 //!
 //! ```text
 //! socket ─→ head ─→ body, bounded ─→ parcel `Take` ─→ worker ─┬─ `Taken`, once committed ─→ 202, or 503
@@ -9,38 +9,31 @@
 //! - A record gets 202 only after the worker has reported it as durable. After any other response, or none,
 //!   the client may resend the record; with the same idempotency key it still counts once.
 //! - Connections, requests in flight and their body bytes are bounded. Any excess gets 503 and is counted.
-//! - A slow client cannot hold a connection: sending the head, sending the body and reading the response each
-//!   have a timeout.
 //!
-//! TLS and authentication are left to a proxy. HTTP/2 and compression are not supported. `http::server`
-//! parses requests and builds responses, without sockets.
+//! Authentication is left to a proxy, and compression is not supported. `http::server` parses requests and
+//! builds responses, without sockets.
 
-mod connection;
 mod exchange;
 mod parcels;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use smol::channel::{Receiver, Sender};
 use smol::{Async, LocalExecutor, Task};
 
-pub(in crate::host) use connection::Timers;
-
-use super::clients::{serve_clients, turn_away};
-use super::http::{Counters, READ_BYTES, Scratch};
+use super::http::Counters;
+use super::http_server::{RequestsPerConnection, ResponseBody, Server};
 use crate::admin::status::HttpServerStatus;
 use crate::connector::{REPLY_TYPE, Taken};
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::http::config::{HttpConfig, HttpRole};
+use crate::http::server::CONNECTIONS_MAX;
 use crate::http::server::queues::Queues;
-use crate::http::server::{CONNECTIONS_MAX, Times};
 use crate::module::Application;
 use crate::value::{Address, TypedValue};
 
@@ -65,24 +58,17 @@ impl HttpServer {
             HttpRole::Ingress(_) => None,
         });
         let queues = Queues::new(topics.unwrap_or_default());
-        let (stop, stopped) = smol::channel::bounded(1);
         let shared = Shared {
             ports: application.of_kind(),
             application,
             boot,
-            times: Times::default(),
+            server: Server::new(CONNECTIONS_MAX, RequestsPerConnection::Many, &inbox),
             executor: Rc::downgrade(executor),
             inbox,
-            scratch: Rc::new(RefCell::new(vec![0; READ_BYTES])),
-            sockets: Rc::new(Counters::default()),
-            clients: Rc::default(),
             counters: ServedCounters::default(),
             records: Cell::new(0),
             under_way: RefCell::new(BTreeMap::new()),
-            body_bytes: Rc::default(),
             queues: RefCell::new(queues),
-            stop,
-            stopped,
         };
         Self { shared: Rc::new(shared), listeners: Vec::new() }
     }
@@ -100,16 +86,10 @@ impl HttpServer {
     fn serve(&mut self, config: Arc<HttpConfig>, listener: Async<TcpListener>) {
         log::info!("{}: listening on {}", config.name, config.listen);
         let Some(executor) = self.shared.executor.upgrade() else { return };
-        let name = config.name.clone();
-        let (shared, refusing) = (Rc::clone(&self.shared), Rc::clone(&self.shared));
-        let accept = async move || listener.accept().await.map(|(stream, _)| stream);
-        let serve = move |stream| connection::serve(Rc::clone(&shared), Arc::clone(&config), stream);
-        let on_full = move |stream: Async<TcpStream>| {
-            Counters::add(&refusing.counters.connections_refused, 1);
-            turn_away(stream);
-        };
-        let clients = &self.shared.clients;
-        let listener = serve_clients(name, clients, CONNECTIONS_MAX, &executor, accept, serve, on_full);
+        let (name, shared) = (config.name.clone(), Rc::clone(&self.shared));
+        let handler =
+            async move |request| exchange::answer(&shared, &config, request).await.map(ResponseBody::Whole);
+        let listener = self.shared.server.serve(name.as_str(), listener, &executor, handler);
         self.listeners.push(listener);
     }
 
@@ -134,26 +114,21 @@ impl HttpServer {
     /// Stops accepting connections and requests. Requests in flight are still answered.
     pub fn stop(&mut self) {
         self.listeners.clear();
-        self.shared.stop.close();
+        self.shared.server.stop();
     }
 
     /// After [`stop`](Self::stop), returns whether a response is still pending. [`Event::Served`] signals a
     /// change.
     pub fn is_busy(&self) -> bool {
-        0 < self.shared.connections_open()
+        0 < self.shared.server.status().connections_open
     }
 
     pub fn status(&self) -> HttpServerStatus {
-        let Shared { counters, sockets, under_way, body_bytes, queues, .. } = &*self.shared;
+        let Shared { server, counters, under_way, queues, .. } = &*self.shared;
         let (fetchable, fetchable_bytes, fetchable_dropped) = queues.borrow().status();
         HttpServerStatus {
-            connections_open: self.shared.connections_open(),
-            connections_opened: sockets.opened.get(),
-            connections_refused: counters.connections_refused.get(),
-            connections_closed_for_not_reading: counters.connections_stalled.get(),
             requests: counters.requests.get(),
             requests_under_way: under_way.borrow().len(),
-            body_bytes_under_way: body_bytes.get(),
             accepted: counters.accepted.get(),
             repeated: counters.repeated.get(),
             replied: counters.replied.get(),
@@ -165,8 +140,7 @@ impl HttpServer {
             fetchable,
             fetchable_bytes,
             fetchable_dropped,
-            bytes_sent: sockets.bytes_sent.get(),
-            bytes_received: sockets.bytes_received.get(),
+            ..server.status()
         }
     }
 }
@@ -177,39 +151,19 @@ struct Shared {
     ports: Vec<(usize, Arc<HttpConfig>)>,
     application: Arc<Application>,
     boot: u64,
-    times: Times,
+    server: Rc<Server>,
     /// Weak, because the executor owns the tasks that hold this struct.
     executor: Weak<LocalExecutor<'static>>,
     inbox: Arc<Inbox<Event>>,
-    scratch: Scratch,
-    sockets: Rc<Counters>,
-    /// The weak count is the number of connected clients, on all ports.
-    clients: Rc<()>,
     counters: ServedCounters,
     /// The number of records passed to workers since the start, which is also the next record's number.
     records: Cell<u64>,
     /// The requests in flight, by record number.
     under_way: RefCell<BTreeMap<u64, exchange::UnderWay>>,
-    body_bytes: Rc<Cell<usize>>,
     queues: RefCell<Queues>,
-    /// Closed when the node stops; nothing is ever sent.
-    stop: Sender<Infallible>,
-    stopped: Receiver<Infallible>,
 }
 
 impl Shared {
-    fn connections_open(&self) -> u64 {
-        self.sockets.opened.get() - self.sockets.closed.get()
-    }
-
-    fn is_stopping(&self) -> bool {
-        self.stopped.is_closed()
-    }
-
-    async fn until_stop(&self) {
-        let _closed = self.stopped.recv().await;
-    }
-
     /// Returns the address to which functions reply for a request. `None` only if the id were too long.
     fn waiter_of(&self, request: u64) -> Option<Address> {
         Address::new(REPLY_TYPE, &format!("{:016x}-{request}", self.boot)).ok()
@@ -238,8 +192,6 @@ struct ServedCounters {
     answers_unheard: Cell<u64>,
     /// Replies for which no client was waiting.
     replies_unclaimed: Cell<u64>,
-    connections_refused: Cell<u64>,
-    connections_stalled: Cell<u64>,
 }
 
 fn bind(listen: SocketAddr) -> io::Result<Async<TcpListener>> {

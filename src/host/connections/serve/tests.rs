@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io::Read;
 use std::io::Write;
+use std::net::TcpStream;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use smol::Timer;
 use super::*;
 use crate::function::testing::Nothing;
 use crate::http::connector::{Take, TakenRecord};
-use crate::http::server::HEAD_BYTES_MAX;
+use crate::http::server::{HEAD_BYTES_MAX, Times};
 use crate::module::{Module, Specification};
 
 const YAML: &str = "\
@@ -47,7 +48,7 @@ impl Rig {
         let (executor, inbox) = (Rc::new(LocalExecutor::new()), Arc::new(Inbox::default()));
         let mut server = HttpServer::new(Arc::clone(&application), 7, &executor, Arc::clone(&inbox));
         let shared = Rc::get_mut(&mut server.shared).unwrap();
-        shared.times = times;
+        Rc::get_mut(&mut shared.server).unwrap().times = times;
         let mut ports = Vec::new();
         for config in &application.http {
             let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();

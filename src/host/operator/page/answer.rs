@@ -1,27 +1,24 @@
 //! Handles one HTTP request to the live page.
 
-use std::convert::Infallible;
-use std::future::poll_fn;
 use std::io::Read;
-use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
 };
 use hyper::{HeaderMap, Request, Response, StatusCode};
 use serde_json::{Value, json};
-use smol::Timer;
+use smol::stream::StreamExt;
 
-use super::watch::{Watched, Watcher};
-use super::{CLIENT_TIME_MAX, Shared, unexpected};
+use super::watch::Watcher;
+use super::{Shared, unexpected};
 use crate::admin::{AdminReply, AdminRequest, AdminValue, Lacks, StateFilter};
-use crate::http::Whole;
+use crate::host::connections::http_server::ResponseBody;
+use crate::http::server::answer::whole;
 use crate::http::server::request::Refusal;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::web::asked::{Asked, ENTRIES_MAX, StateChange, StatePlace};
@@ -45,43 +42,7 @@ const SECURITY: [(&str, &str); 4] = [
     ("cross-origin-resource-policy", "same-origin"),
 ];
 
-pub(super) enum Answer {
-    Whole(Whole),
-    Events(Watched),
-}
-
-impl Body for Answer {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        match self.get_mut() {
-            Self::Whole(whole) => Pin::new(whole).poll_frame(context),
-            Self::Events(events) => {
-                events.poll_next(context).map(|event| event.map(|bytes| Ok(Frame::data(bytes))))
-            }
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match self {
-            Self::Whole(whole) => whole.is_end_stream(),
-            Self::Events(_) => false,
-        }
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            Self::Whole(whole) => whole.size_hint(),
-            Self::Events(_) => SizeHint::default(),
-        }
-    }
-}
-
-pub(super) async fn answer(shared: &Rc<Shared>, mut request: Request<Incoming>) -> Response<Answer> {
+pub(super) async fn answer(shared: &Rc<Shared>, mut request: Request<Incoming>) -> Response<ResponseBody> {
     let mut response = match serve(shared, &mut request).await {
         Ok(response) => response,
         Err(refusal) => {
@@ -99,12 +60,15 @@ pub(super) async fn answer(shared: &Rc<Shared>, mut request: Request<Incoming>) 
     response
 }
 
-async fn serve(shared: &Rc<Shared>, request: &mut Request<Incoming>) -> Result<Response<Answer>, Refusal> {
+async fn serve(
+    shared: &Rc<Shared>,
+    request: &mut Request<Incoming>,
+) -> Result<Response<ResponseBody>, Refusal> {
     let user = shared.door.admit(request.headers()).await?;
     // The access check comes first: a refused client's body is not read, and its request is not validated.
     let is_change = !request.method().is_safe();
     access::check(&shared.board, &shared.token, request.uri(), request.headers(), is_change)?;
-    let body = collect(request.body_mut()).await?;
+    let body = shared.server.read_body(request.body_mut(), BODY_BYTES_MAX).await?.bytes();
     let headers = request.headers();
     let value = match Asked::read(request.method(), request.uri(), &body)? {
         Asked::File(file) => return file_answer(file, headers),
@@ -291,52 +255,23 @@ fn entries(reply: AdminReply) -> Result<Vec<crate::admin::StateEntry>, Refusal> 
     }
 }
 
-fn watch(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Response<Answer>, Refusal> {
-    let watcher = Watcher::new(shared, state)?;
-    let mut response = Response::new(Answer::Events(Watched::new(watcher)));
+fn watch(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Response<ResponseBody>, Refusal> {
+    let events = smol::stream::unfold(Watcher::new(shared, state)?, Watcher::next);
+    let mut response = Response::new(ResponseBody::Chunks(events.boxed_local()));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }
 
-/// Reads a body within [`CLIENT_TIME_MAX`].
-async fn collect(body: &mut Incoming) -> Result<Vec<u8>, Refusal> {
-    let late = async {
-        Timer::after(CLIENT_TIME_MAX).await;
-        let text = format!("the body did not come within {CLIENT_TIME_MAX:?}");
-        Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, text))
-    };
-    smol::future::or(collect_all(body), late).await
-}
-
-async fn collect_all(body: &mut Incoming) -> Result<Vec<u8>, Refusal> {
-    let mut taken = Vec::new();
-    while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
-        let broken =
-            |error| Refusal::new(StatusCode::BAD_REQUEST, format!("the body is incomplete: {error}"));
-        if let Ok(data) = frame.map_err(broken)?.into_data() {
-            if BODY_BYTES_MAX - taken.len() < data.len() {
-                let text = format!("the body is longer than {BODY_BYTES_MAX} bytes");
-                return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
-            }
-            taken.extend_from_slice(&data);
-        }
-    }
-    Ok(taken)
-}
-
-fn json_answer(status: StatusCode, value: &Value) -> Response<Answer> {
-    let mut response = Response::new(Answer::Whole(Whole(Some(value.to_string().into()))));
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
+fn json_answer(status: StatusCode, value: &Value) -> Response<ResponseBody> {
+    let mut response = whole(status, Some("application/json"), value.to_string().into());
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.map(ResponseBody::Whole)
 }
 
 /// Sends the file compressed, as it is embedded, if the client accepts gzip.
-fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<Answer>, Refusal> {
+fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<ResponseBody>, Refusal> {
     let mut accepted = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     let takes_gzip = accepted.any(|value| value.contains("gzip"));
     let bytes = if takes_gzip {
@@ -347,9 +282,8 @@ fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<Answer>,
         read.map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
         plain.into()
     };
-    let mut response = Response::new(Answer::Whole(Whole(Some(bytes))));
+    let mut response = whole(StatusCode::OK, Some(file.content_type), bytes).map(ResponseBody::Whole);
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(file.content_type));
     // After an upgrade, the same names have different content.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     if takes_gzip {

@@ -14,33 +14,27 @@ mod door;
 mod watch;
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
-use hyper::server::conn::http1::Builder;
-use hyper::service::service_fn;
 use serde_json::Value;
 use smol::channel::Receiver;
 use smol::{Async, LocalExecutor, Timer};
 
+use super::admin;
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, Status};
-use crate::host::connections::clients::{serve_clients, turn_away};
-use crate::host::connections::http::{Counters, READ_BYTES, Scratch, Socket};
-use crate::host::connections::serve::Timers;
-use crate::host::connections::stream::Stream;
+use crate::host::connections::http_server::{RequestsPerConnection, Server};
+use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::clock::{self, Clock};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors;
 use crate::http::server::request::Refusal;
-use crate::http::server::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
 use crate::module::Application;
 use crate::web::flow::{Place, first_message, places};
 use crate::web::now::{self, History, SAMPLE_MS, Surroundings};
@@ -55,8 +49,6 @@ pub(crate) const PAGE_WORDS: &str = "the page is at ";
 const PORTS_TRIED: u16 = 20;
 /// Concurrent clients. Further connections get 503. A browser opens up to six.
 const CLIENTS_MAX: usize = 32;
-/// The time limit for a client to send its next head, to send the body, and to read on in a response.
-const CLIENT_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the node may take to answer: a change is answered when it is durable.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -86,8 +78,7 @@ struct Shared {
     history: RefCell<History>,
     /// Has a weak reference for each client that watches.
     watchers: Rc<()>,
-    scratch: Scratch,
-    sockets: Rc<Counters>,
+    server: Rc<Server>,
 }
 
 /// Serves until the executor is dropped. Logs a warning if the page cannot be served.
@@ -118,6 +109,7 @@ pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<
         );
     }
     let application = start.application;
+    let server = Server::new(CLIENTS_MAX, RequestsPerConnection::Many, start.inbox);
     let shared = Rc::new(Shared {
         inbox: Arc::clone(start.inbox),
         clock: Arc::clone(start.clock),
@@ -131,13 +123,12 @@ pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<
         first_message: first_message(application),
         history: RefCell::default(),
         watchers: Rc::default(),
-        scratch: Rc::new(RefCell::new(vec![0; READ_BYTES])),
-        sockets: Rc::default(),
+        server: Rc::clone(&server),
     });
     executor.spawn(sample(Rc::clone(&shared), start.stirred)).detach();
-    let accept = async move || listener.accept().await.map(|(stream, _)| stream);
-    let serve = move |stream| serve(Rc::clone(&shared), stream);
-    serve_clients("page", &Rc::default(), CLIENTS_MAX, executor, accept, serve, turn_away).detach();
+    server
+        .serve("page", listener, executor, async move |request| answer::answer(&shared, request).await)
+        .detach();
 }
 
 /// Binds the first free port from `wanted` on.
@@ -154,28 +145,6 @@ fn bind(wanted: SocketAddr) -> io::Result<Async<TcpListener>> {
             bound => return bound,
         }
     }
-}
-
-async fn serve(shared: Rc<Shared>, stream: Async<TcpStream>) {
-    let _late_at_worst = stream.get_ref().set_nodelay(true);
-    let socket = Socket::new(Stream::plain(stream), Rc::clone(&shared.scratch), Rc::clone(&shared.sockets));
-    let traffic = socket.traffic();
-    let service = service_fn(|request| {
-        let shared = Rc::clone(&shared);
-        async move { Ok::<_, Infallible>(answer::answer(&shared, request).await) }
-    });
-    let connection = Builder::new()
-        .timer(Timers)
-        .header_read_timeout(CLIENT_TIME_MAX)
-        .max_buf_size(CONNECTION_BUFFER_BYTES)
-        .max_header_size(HEAD_BYTES_MAX)
-        .auto_date_header(false)
-        .serve_connection(socket, service);
-    let connection = pin!(connection);
-    let conversation = async {
-        let _ended = connection.await;
-    };
-    smol::future::or(conversation, traffic.stalled(CLIENT_TIME_MAX)).await;
 }
 
 /// Samples the counters every few seconds while the node commits.
@@ -215,13 +184,7 @@ impl Shared {
     }
 
     async fn request(&self, question: AdminRequest) -> Result<AdminAnswer, Refusal> {
-        let (answer, answered) = smol::channel::bounded(1);
-        self.inbox.push(Event::Admin { question, answer });
-        let late = async {
-            Timer::after(ANSWER_TIME_MAX).await;
-            None
-        };
-        let answer = smol::future::or(async { answered.recv().await.ok() }, late).await;
+        let answer = timeout(ANSWER_TIME_MAX, admin::request(&self.inbox, question)).await.flatten();
         let text = "the node does not answer: it is stopping, or its storage hangs";
         answer.ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text))
     }

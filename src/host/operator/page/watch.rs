@@ -3,9 +3,7 @@
 //! The next event is made only after the socket has taken the last one. A slow client therefore skips updates
 //! and delays nothing.
 
-use std::pin::Pin;
 use std::rc::{Rc, Weak};
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -44,7 +42,7 @@ impl Watcher {
     }
 
     /// Waits for a change. Returns `None`, which ends the stream, if the node no longer answers.
-    async fn next(mut self) -> Option<(Self, Bytes)> {
+    pub(super) async fn next(mut self) -> Option<(Bytes, Self)> {
         loop {
             if self.told_at.is_some() {
                 Timer::after(INTERVAL).await;
@@ -59,7 +57,7 @@ impl Watcher {
             }
             if !events.is_empty() {
                 self.told_at = Some(Instant::now());
-                return Some((self, events.into()));
+                return Some((events.into(), self));
             }
         }
     }
@@ -75,24 +73,5 @@ impl Watcher {
             self.told[place] = hash;
             events.push_str(&format!("event: {name}\ndata: {value}\n\n"));
         }
-    }
-}
-
-/// One client's events, produced when its socket can take them.
-pub(super) struct Watched {
-    next: Pin<Box<dyn Future<Output = Option<(Watcher, Bytes)>>>>,
-}
-
-impl Watched {
-    pub(super) fn new(watcher: Watcher) -> Self {
-        Self { next: Box::pin(watcher.next()) }
-    }
-
-    pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        self.next.as_mut().poll(context).map(|event| {
-            let (watcher, bytes) = event?;
-            self.next = Box::pin(watcher.next());
-            Some(bytes)
-        })
     }
 }

@@ -1,0 +1,282 @@
+//! The HTTP/1.1 server behind the module's ports, the live page and the metrics. It runs on thread 0.
+//!
+//! ```text
+//! accept ─→ head ─→ handler, which may `read_body` ─→ response ─→ the next head, or the end
+//!    └─ too many connections: 503
+//! ```
+//! Invariants:
+//! - Connections, heads and the bytes of bodies are bounded. Each server has its own account of them.
+//! - A slow client cannot hold a connection: sending the head, sending the body and reading the response each
+//!   have a timeout.
+//!
+//! Routes and logins are the handler's. TLS is left to a proxy, and HTTP/2 is not supported.
+
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io::Write;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::rt::Sleep;
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use smol::channel::{Receiver, Sender};
+use smol::future::{FutureExt, or};
+use smol::stream::StreamExt;
+use smol::{Async, LocalExecutor, Task, Timer};
+
+use super::clients::serve_clients;
+use super::http::{Counters, READ_BYTES, Scratch, Socket};
+use super::stream::Stream;
+use super::timeout::timeout;
+use crate::admin::status::HttpServerStatus;
+use crate::host::event::Event;
+use crate::host::process::inbox::Inbox;
+use crate::http::Whole;
+use crate::http::server::body::Partial;
+use crate::http::server::request::Refusal;
+use crate::http::server::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Times};
+
+/// A server for any number of ports, which share its bounds.
+pub(in crate::host) struct Server {
+    connections_max: usize,
+    requests: RequestsPerConnection,
+    pub(super) times: Times,
+    inbox: Arc<Inbox<Event>>,
+    scratch: Scratch,
+    /// The weak count is the number of connected clients.
+    clients: Rc<()>,
+    body_bytes: Rc<Cell<usize>>,
+    sockets: Rc<Counters>,
+    refused: Cell<u64>,
+    stalled: Cell<u64>,
+    /// Closed when the server stops; nothing is ever sent.
+    stop: (Sender<Infallible>, Receiver<Infallible>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::host) enum RequestsPerConnection {
+    /// The client may close its sending side after the request.
+    One,
+    /// A client that closes its sending side has left, which cancels its request.
+    Many,
+}
+
+/// Boxed, so that the binary has hyper's server only once.
+type Handler = dyn Fn(Request<Incoming>) -> smol::future::BoxedLocal<Response<ResponseBody>>;
+
+impl Server {
+    pub(in crate::host) fn new(
+        connections_max: usize,
+        requests: RequestsPerConnection,
+        inbox: &Arc<Inbox<Event>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            connections_max,
+            requests,
+            times: Times::default(),
+            inbox: Arc::clone(inbox),
+            scratch: Rc::new(RefCell::new(vec![0; READ_BYTES])),
+            clients: Rc::default(),
+            body_bytes: Rc::default(),
+            sockets: Rc::default(),
+            refused: Cell::new(0),
+            stalled: Cell::new(0),
+            stop: smol::channel::bounded(1),
+        })
+    }
+
+    /// Answers the requests at `listener` with `handler`, until the returned task is dropped.
+    pub(in crate::host) fn serve(
+        self: &Rc<Self>,
+        name: &str,
+        listener: Async<TcpListener>,
+        executor: &Rc<LocalExecutor<'static>>,
+        handler: impl AsyncFn(Request<Incoming>) -> Response<ResponseBody> + Clone + 'static,
+    ) -> Task<()> {
+        let handler: Rc<Handler> = Rc::new(move |request| {
+            let handler = handler.clone();
+            async move { handler(request).await }.boxed_local()
+        });
+        let (server, full) = (Rc::clone(self), Rc::clone(self));
+        let accept = async move || listener.accept().await.map(|(stream, _)| stream);
+        let serve = move |stream| Rc::clone(&server).serve_connection(stream, Rc::clone(&handler));
+        let refuse = move |stream: Async<TcpStream>| full.refuse(stream.get_ref());
+        serve_clients(name.to_owned(), &self.clients, self.connections_max, executor, accept, serve, refuse)
+    }
+
+    /// Reads a request's body of at most `bytes_max` bytes.
+    pub(in crate::host) async fn read_body(
+        &self,
+        body: &mut Incoming,
+        bytes_max: usize,
+    ) -> Result<Partial, Refusal> {
+        let read = async {
+            let mut partial = Partial::new(&self.body_bytes, body.size_hint().lower(), bytes_max)?;
+            while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
+                let frame = frame.map_err(|error| {
+                    Refusal::new(StatusCode::BAD_REQUEST, format!("the request body is incomplete: {error}"))
+                })?;
+                // Ignore trailers.
+                frame.data_ref().map_or(Ok(()), |data| partial.take(data))?;
+            }
+            Ok(partial)
+        };
+        let stop = async {
+            self.until_stop().await;
+            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"))
+        };
+        timeout(self.times.body, or(read, stop)).await.unwrap_or_else(|| {
+            let text = format!("the request body did not arrive within {:?}", self.times.body);
+            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, text))
+        })
+    }
+
+    /// Closes idle connections, and the others after their response. Each posts [`Event::Served`].
+    pub(super) fn stop(&self) {
+        self.stop.0.close();
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stop.0.is_closed()
+    }
+
+    pub(super) async fn until_stop(&self) {
+        let _closed = self.stop.1.recv().await;
+    }
+
+    /// The counters of connections and bytes. Those of requests are left at zero.
+    pub(super) fn status(&self) -> HttpServerStatus {
+        HttpServerStatus {
+            connections_open: self.sockets.opened.get() - self.sockets.closed.get(),
+            connections_opened: self.sockets.opened.get(),
+            connections_refused: self.refused.get(),
+            connections_closed_for_not_reading: self.stalled.get(),
+            body_bytes_under_way: self.body_bytes.get(),
+            bytes_sent: self.sockets.bytes_sent.get(),
+            bytes_received: self.sockets.bytes_received.get(),
+            ..HttpServerStatus::default()
+        }
+    }
+
+    /// Answers a client beyond the bound with 503, without waiting, and closes its connection.
+    fn refuse(&self, mut stream: &TcpStream) {
+        Counters::add(&self.refused, 1);
+        let _best_effort = stream.write(TOO_MANY_CONNECTIONS).and_then(|_| stream.shutdown(Shutdown::Write));
+    }
+
+    async fn serve_connection(self: Rc<Self>, stream: Async<TcpStream>, handler: Rc<Handler>) {
+        // If this fails, at worst the connection's last response is delayed.
+        let _late_at_worst = stream.get_ref().set_nodelay(true);
+        let socket = Socket::new(Stream::plain(stream), Rc::clone(&self.scratch), Rc::clone(&self.sockets));
+        let traffic = socket.traffic();
+        let stalled = async {
+            traffic.stalled(self.times.write).await;
+            Counters::add(&self.stalled, 1);
+        };
+        or(self.serve_requests(socket, &*handler), stalled).await;
+        if self.is_stopping() {
+            self.inbox.push(Event::Served);
+        }
+    }
+
+    async fn serve_requests(&self, socket: Socket, handler: &Handler) {
+        let (traffic, is_answering) = (socket.traffic(), Cell::new(false));
+        let service = service_fn(|request| async {
+            is_answering.set(true);
+            traffic.begin();
+            let response = handler(request).await;
+            is_answering.set(false);
+            Ok::<_, Infallible>(response)
+        });
+        let connection = Builder::new()
+            .timer(Timers)
+            .header_read_timeout(self.times.head)
+            .max_buf_size(CONNECTION_BUFFER_BYTES)
+            .max_header_size(HEAD_BYTES_MAX)
+            .keep_alive(self.requests == RequestsPerConnection::Many)
+            .half_close(self.requests == RequestsPerConnection::One)
+            // The board's clock may not be synchronised, and clients do not need the date.
+            .auto_date_header(false)
+            .serve_connection(socket, service);
+        let mut connection = pin!(connection);
+        let must_finish = async {
+            self.until_stop().await;
+            is_answering.get()
+        };
+        // hyper has already reported a client's error to it, as far as HTTP allows.
+        let ended = async {
+            let _ended = connection.as_mut().await;
+            false
+        };
+        if or(ended, must_finish).await {
+            connection.as_mut().graceful_shutdown();
+            let _ended = connection.await;
+        }
+    }
+}
+
+pub(in crate::host) enum ResponseBody {
+    Whole(Whole),
+    /// The next chunk is requested only after the socket has taken the previous one.
+    Chunks(smol::stream::BoxedLocal<Bytes>),
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        match self.get_mut() {
+            Self::Whole(whole) => Pin::new(whole).poll_frame(context),
+            Self::Chunks(chunks) => chunks.poll_next(context).map(|chunk| chunk.map(Frame::data).map(Ok)),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(self, Self::Whole(whole) if whole.is_end_stream())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Whole(whole) => whole.size_hint(),
+            Self::Chunks(_) => SizeHint::default(),
+        }
+    }
+}
+
+/// smol's timers, for hyper.
+struct Timers;
+
+impl hyper::rt::Timer for Timers {
+    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
+        Box::pin(Sleeping(Timer::after(duration)))
+    }
+
+    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
+        Box::pin(Sleeping(Timer::at(deadline)))
+    }
+}
+
+struct Sleeping(Timer);
+
+impl Future for Sleeping {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        Pin::new(&mut self.0).poll(context).map(drop)
+    }
+}
+
+impl Sleep for Sleeping {}

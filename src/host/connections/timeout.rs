@@ -1,0 +1,14 @@
+//! A time limit for a future.
+
+use std::time::Duration;
+
+use smol::Timer;
+
+/// Runs `future` for at most `time_max`. Returns `None` if it has not finished by then.
+pub(in crate::host) async fn timeout<T>(time_max: Duration, future: impl Future<Output = T>) -> Option<T> {
+    let late = async {
+        Timer::after(time_max).await;
+        None
+    };
+    smol::future::or(async { Some(future.await) }, late).await
+}
