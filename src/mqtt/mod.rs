@@ -7,6 +7,7 @@
 
 pub mod codec;
 pub mod config;
+mod connect;
 pub mod connector;
 pub mod farewell;
 mod finished;
@@ -19,7 +20,7 @@ pub mod metrics;
 mod outbound;
 mod progress;
 pub(crate) mod reason;
-mod reconnect;
+pub(crate) mod reconnect;
 pub mod record;
 pub mod session;
 mod subscriptions;

@@ -3,7 +3,7 @@
 use super::config::Protocol;
 
 /// Formats a reason code, for example `the broker says 0x87, not authorized`.
-pub(super) fn broker_says(reason: u8) -> String {
+pub(crate) fn broker_says(reason: u8) -> String {
     match meaning(reason) {
         "" => format!("the broker says 0x{reason:02X}"),
         meaning => format!("the broker says 0x{reason:02X}, {meaning}"),

@@ -36,17 +36,8 @@ impl Client {
             received: Vec::new(),
             is_reading: true,
         };
-        client.send(&Packet::Connect(Connect {
-            protocol: Protocol::V5,
-            client_id: client_id.to_owned(),
-            clean_start: false,
-            keep_alive_seconds: 0,
-            session_expiry_seconds: u32::MAX,
-            receive_maximum: u16::MAX,
-            packet_bytes_max: None,
-            topic_alias_maximum: 0,
-            login: None,
-        }));
+        let connect = Connect::new(Protocol::V5, client_id.to_owned()).resuming(std::time::Duration::MAX);
+        client.send(&Packet::Connect(Connect { keep_alive_seconds: 0, ..connect }));
         client
     }
 

@@ -1,7 +1,7 @@
 //! Records in the terminal of `dev`: typed lines are published, and records at the brokers are printed.
 
 use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::time::Instant;
 use std::{io, thread};
 
@@ -11,7 +11,7 @@ use crate::cli::broker::BuiltInBroker;
 use crate::cli::load::is_this_machine;
 use crate::cli::{complain, say};
 use crate::host::operator::console::Console;
-use crate::module::Specification;
+use crate::module::{Declared, Specification};
 use crate::mqtt::codec::Publish;
 use crate::mqtt::config::{Broker, Format, Level, Role, SessionConfig, Subscription, TopicPattern};
 use crate::mqtt::topic::check_topic_name;
@@ -47,7 +47,7 @@ impl Records {
     pub(super) fn connect(&mut self, specification: &Specification) -> Result<(), String> {
         self.connections.clear();
         self.is_prompt_due = true;
-        let mut rest: Vec<_> = specification.sessions.iter().map(|session| &session.config).collect();
+        let mut rest: Vec<_> = specification.sessions.iter().collect();
         while let Some(&first) = rest.first() {
             let sessions: Vec<_>;
             (sessions, rest) =
@@ -109,8 +109,8 @@ impl Records {
     /// Watches the topics of `sessions`, which share a broker, with the login of `first`.
     fn connect_to(
         &mut self,
-        first: &Arc<SessionConfig>,
-        sessions: &[&Arc<SessionConfig>],
+        first: &Declared<SessionConfig>,
+        sessions: &[&Declared<SessionConfig>],
     ) -> Result<(), String> {
         let (mut subscriptions, mut labels) = (Vec::new(), Vec::new());
         for session in sessions {
@@ -139,7 +139,7 @@ impl Records {
             ));
         });
         let (sender, records) = smol::channel::bounded(WAITING_MAX);
-        let console = Console { session: Arc::clone(first), filters, records, on_record };
+        let console = Console { session: first.clone(), filters, records, on_record };
         self.connections.push(Connection { subscriptions, records: sender });
         spawn(Box::new(move || console.run()))
     }

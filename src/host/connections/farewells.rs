@@ -1,28 +1,45 @@
-//! Ends the broker sessions that module.yaml no longer names. Each name gets a task with one socket, driven
-//! by a [state machine](crate::mqtt::farewell).
+//! Ends the broker sessions that module.yaml no longer names, each by a login with a clean start.
+//!
+//! If a current session has the same client id at another address, both addresses may belong to one broker,
+//! and a clean start would destroy the live session. So the client first connects without a clean start, and
+//! waits to see whether another client takes the client id back.
+//!
+//! Failed attempts are retried with backoff for at most `TIME_MAX`, and again after the node's next start.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
-use std::future::pending;
-use std::io;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use smol::{LocalExecutor, Task, Timer};
 
-use super::network::open;
-use super::stream::Stream;
+use super::mqtt_client::{ClientError, Dialer};
 use crate::admin::status::FormerSessionStatus;
+use crate::backoff::Backoff;
 use crate::host::event::Event;
-use crate::host::process::clock::Clock;
 use crate::host::process::inbox::Inbox;
-use crate::mqtt::farewell::{Farewell, FarewellInput, FarewellOutput, Former, Outcome};
+use crate::module::{Application, Specification};
+use crate::mqtt::farewell::Former;
 use crate::worker::io::{Leaving, WorkerIndex};
 
-/// The read buffer size. The only expected packet is CONNACK.
-const READ_BYTES: usize = 1024;
+/// The timeout from opening the socket to CONNACK.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+/// How long to wait for another client to take the id back. A disconnected session reconnects much sooner.
+const TAKEN_BACK_WITHIN: Duration = Duration::from_millis(if cfg!(test) { 200 } else { 10_000 });
+/// The waits between attempts (chosen to suit a restarting broker and a removed one).
+const RETRY: Backoff = Backoff::millis(if cfg!(test) { 1 } else { 1_000 }, 600_000);
+/// The attempts end after failing for this long (chosen).
+const TIME_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 24 * 3_600 });
+
+#[derive(Debug, PartialEq)]
+enum Outcome {
+    Ended,
+    /// The address belongs to a broker that the module names under another address, so the session is kept.
+    InUse,
+    /// All attempts failed for too long.
+    GivenUp,
+}
 
 #[derive(Default)]
 pub(in crate::host) struct Farewells {
@@ -38,16 +55,17 @@ impl Farewells {
         &mut self,
         worker: WorkerIndex,
         leaving: Box<Leaving>,
-        clock: &Arc<Clock>,
+        module: &Arc<Application>,
         executor: &Rc<LocalExecutor<'static>>,
         inbox: &Arc<Inbox<Event>>,
     ) {
-        let (failing, clock, inbox) = (Rc::clone(&self.failing), Arc::clone(clock), Arc::clone(inbox));
+        let (failing, module, inbox) = (Rc::clone(&self.failing), Arc::clone(module), Arc::clone(inbox));
         let task = async move {
             for former in leaving.formers.get::<Vec<Former>>().into_iter().flatten() {
                 let key = (former.name.clone(), former.broker.place());
-                let tell = |text: String| drop(failing.borrow_mut().insert(key.clone(), text));
-                let outcome = end(former, &clock, tell).await;
+                let on_error =
+                    |error: ClientError| drop(failing.borrow_mut().insert(key.clone(), error.to_string()));
+                let outcome = end(former, &module, on_error).await;
                 failing.borrow_mut().remove(&key);
                 let (name, broker) = (&former.name, former.broker.place());
                 match outcome {
@@ -84,76 +102,93 @@ impl Farewells {
     }
 }
 
-async fn end(former: &Former, clock: &Clock, tell: impl Fn(String)) -> Outcome {
-    let mut farewell = Farewell::new(former.clone(), clock.now());
-    let mut stream: Option<Stream> = None;
+async fn end(former: &Former, module: &Specification, mut on_error: impl FnMut(ClientError)) -> Outcome {
+    // The login is that of the module's first session at this broker.
+    let neighbour = module.sessions.iter().find(|session| session.broker.place() == former.broker.place());
+    let password_file = neighbour.and_then(|session| session.password_file());
+    let dialer = Dialer { broker: &former.broker, password_file, answer_time_max: ANSWER_TIME_MAX };
+    let (begin, mut failures) = (Instant::now(), 0);
+    if former.is_shared {
+        // Give the session with the same client id time to connect first.
+        Timer::after(TAKEN_BACK_WITHIN).await;
+    }
     loop {
-        while let Some(output) = farewell.poll_output() {
-            let heard = match output {
-                FarewellOutput::Connect => match open(&former.broker).await {
-                    Ok(opened) => {
-                        stream = Some(opened);
-                        Ok(FarewellInput::Connected)
-                    }
-                    Err(error) => Err(error),
-                },
-                FarewellOutput::Transmit(bytes) => match &stream {
-                    Some(stream) => match stream.write_all(&mut VecDeque::from([bytes])).await {
-                        Ok(()) => continue,
-                        Err(error) => Err(error),
-                    },
-                    None => continue,
-                },
-                FarewellOutput::Close => {
-                    if let Some(stream) = stream.take() {
-                        stream.finish();
-                    }
-                    continue;
-                }
-                FarewellOutput::Failed { text } => {
-                    tell(text);
-                    continue;
-                }
-                FarewellOutput::Over(outcome) => return outcome,
-            };
-            farewell.handle_input(clock.now(), heard.unwrap_or_else(disconnected));
+        match attempt(former, dialer).await {
+            Ok(outcome) => return outcome,
+            Err(_) if TIME_MAX <= begin.elapsed() => return Outcome::GivenUp,
+            Err(error) => on_error(error),
         }
-        let due = farewell
-            .poll_timeout()
-            .map(|due| Duration::from_micros(due.as_micros().saturating_sub(clock.now().as_micros())));
-        let timer = async {
-            match due {
-                Some(due) => drop(Timer::after(due).await),
-                None => pending().await,
-            }
-            None
-        };
-        let read = async {
-            match &stream {
-                Some(stream) => Some(read(stream).await),
-                None => pending().await,
-            }
-        };
-        match smol::future::or(timer, read).await {
-            None => farewell.handle_timeout(clock.now()),
-            Some(heard) => {
-                if heard.is_err() {
-                    stream = None;
-                }
-                farewell.handle_input(clock.now(), heard.unwrap_or_else(disconnected));
-            }
-        }
+        failures += 1;
+        Timer::after(RETRY.nth(failures).into()).await;
     }
 }
 
-async fn read(stream: &Stream) -> io::Result<FarewellInput> {
-    let mut buffer = [0; READ_BYTES];
-    match stream.read(&mut buffer).await? {
-        0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed by the broker")),
-        count => Ok(FarewellInput::Received(Bytes::copy_from_slice(buffer.get(..count).unwrap_or_default()))),
+async fn attempt(former: &Former, dialer: Dialer<'_>) -> Result<Outcome, ClientError> {
+    if former.is_shared
+        && dialer.connect(former.connect()).await?.0.wait_for_takeover(TAKEN_BACK_WITHIN).await
+    {
+        return Ok(Outcome::InUse);
     }
+    dialer.end_session(former.connect()).await.map(|()| Outcome::Ended)
 }
 
-fn disconnected(error: io::Error) -> FarewellInput {
-    FarewellInput::Disconnected { cause: error.to_string() }
+#[cfg(test)]
+mod tests {
+    use smol::future::{or, zip};
+
+    use super::*;
+    use crate::host::connections::mqtt_client::tests::{ACCEPTED, MockBroker, NOT_AUTHORIZED, RESUMED, run};
+    use crate::mqtt::config::Protocol;
+    use crate::value::credentials::Secret;
+
+    fn former(mock: &MockBroker) -> Former {
+        let (broker, login) = (mock.broker.clone(), Some(("me".into(), Secret("old".into()))));
+        Former { name: "a/old".into(), broker, client_id: "old".into(), login, is_shared: false }
+    }
+
+    #[test]
+    fn a_session_is_ended_by_a_clean_start_with_the_current_password() {
+        for mock in [Protocol::V5, Protocol::V311].map(MockBroker::new) {
+            let (former, module) = (former(&mock), mock.module(&["me"]));
+            let (connect, outcome) = run(zip(mock.short_login(ACCEPTED), end(&former, &module, drop)));
+            assert_eq!((&*connect.client_id, connect.login), ("old", Some(("me".into(), "new".into()))));
+            assert_eq!(
+                (connect.clean_start, connect.session_expiry_seconds, outcome),
+                (true, 0, Outcome::Ended)
+            );
+        }
+    }
+
+    #[test]
+    fn a_broker_that_refuses_or_closes_is_asked_ever_more_rarely_until_the_time_is_over() {
+        let (mock, begin, mut failures) = (MockBroker::new(Protocol::V5), Instant::now(), 0);
+        let broker = async {
+            loop {
+                mock.answer(NOT_AUTHORIZED).await;
+                mock.accept().await;
+            }
+        };
+        let outcome = run(or(broker, end(&former(&mock), &mock.module(&["me"]), |_| failures += 1)));
+        assert_eq!(outcome, Outcome::GivenUp);
+        assert!(failures <= 10 && TIME_MAX <= begin.elapsed(), "{failures}");
+    }
+
+    #[test]
+    fn a_session_that_lives_at_another_address_of_its_broker_is_left_alone() {
+        let mock = MockBroker::new(Protocol::V5);
+        let (former, module) = (Former { is_shared: true, ..former(&mock) }, mock.module(&["me"]));
+        // The connection closes at once: the session's owner takes the client id back.
+        let (connect, outcome) =
+            run(zip(async { mock.answer(RESUMED).await.1 }, end(&former, &module, drop)));
+        assert_eq!((connect.clean_start, outcome), (false, Outcome::InUse));
+    }
+
+    #[test]
+    fn a_client_id_that_is_not_taken_back_is_free() {
+        let mock = MockBroker::new(Protocol::V311);
+        let (former, module) = (Former { is_shared: true, ..former(&mock) }, mock.module(&["me"]));
+        let broker = async { [mock.short_login(RESUMED).await, mock.short_login(ACCEPTED).await] };
+        let (connects, outcome) = run(zip(broker, end(&former, &module, drop)));
+        assert_eq!((connects.map(|connect| connect.clean_start), outcome), ([false, true], Outcome::Ended));
+    }
 }

@@ -257,7 +257,7 @@ impl Shell {
             }
             if let Some(broker) = &application.metrics {
                 let (sessions, boot) = (&application.sessions, self.config.boot);
-                metrics::mqtt::publish(broker, data, sessions, boot, &self.clock, &executor, inbox)?;
+                metrics::mqtt::publish(broker, data, sessions, boot, &executor, inbox)?;
             }
             self.servers.iter_mut().try_for_each(|server| server.listen())?;
             if let Some(address) = self.config.page {
@@ -499,7 +499,13 @@ impl Shell {
             }
             ShellRequest::Call(call) if self.config.data.is_some() => self.http.call(worker, call),
             ShellRequest::Leave(leaving) if self.config.data.is_some() => {
-                self.farewells.begin(worker, leaving, &self.clock, &self.executor, &self.paths.main);
+                self.farewells.begin(
+                    worker,
+                    leaving,
+                    &self.config.application,
+                    &self.executor,
+                    &self.paths.main,
+                );
             }
             // An offline command has no network, so these requests never complete.
             ShellRequest::Call(_) | ShellRequest::Leave(_) => {}

@@ -1,7 +1,6 @@
 //! Probes whether a board of a cluster can use the module's brokers and endpoints.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +8,9 @@ use crate::admin::judgement::obstacles::{NO_BROKER, NO_FUNCTIONS};
 use crate::cluster::peer_info::Fault;
 use crate::host::connections::dial;
 use crate::host::operator::examine;
-use crate::module::Application;
+use crate::module::{Application, Declared};
 use crate::mqtt::config::SessionConfig;
 use crate::remote::url::Server;
-use crate::value::credentials::Secret;
 
 /// Probes all brokers in the background, then calls `tell` with the number of sessions that this board could
 /// serve. `board` makes the client ids unique.
@@ -46,20 +44,19 @@ pub(super) fn find_obstacles(
 
 /// Probes each broker once per login. Returns the failures, each with the number of sessions that it affects.
 fn refusals(module: &Application, name: &str) -> Vec<(usize, Fault)> {
-    let mut logins = Vec::<(SessionConfig, usize)>::new();
-    for declared in &module.sessions {
-        let mut session = SessionConfig::clone(&declared.config);
-        // A session rereads its password for each connection too.
-        let corrected = declared.password_file().and_then(|file| Secret::of_file(std::fs::read(file).ok()?));
-        session.password = corrected.or(session.password);
-        let login = |of: &SessionConfig| (of.broker.clone(), of.user.clone(), of.password.clone());
-        match logins.iter_mut().find(|(other, _)| login(other) == login(&session)) {
+    let mut logins = Vec::<(&Declared<SessionConfig>, usize)>::new();
+    for session in &module.sessions {
+        let is_same = |other: &Declared<SessionConfig>| {
+            (&other.broker, &other.user, other.password_file())
+                == (&session.broker, &session.user, session.password_file())
+        };
+        match logins.iter_mut().find(|(other, _)| is_same(other)) {
             Some((_, count)) => *count += 1,
             None => logins.push((session, 1)),
         }
     }
     failures(logins, |(session, count)| {
-        let error = examine::log_in(&session, name).err()?;
+        let error = examine::log_in(session, name).err()?;
         let what = format!("There is no connection to the broker {}", session.broker.place());
         Some((count, obstacle(NO_BROKER, &what, &error)))
     })
@@ -85,7 +82,7 @@ fn failures<P: Send, F: Send>(
     })
 }
 
-fn obstacle(kind: &str, what: &str, error: &io::Error) -> Fault {
+fn obstacle(kind: &str, what: &str, error: &dyn std::error::Error) -> Fault {
     let error = error.to_string();
     let cause = error.split_once(" (os error").map_or(&*error, |(cause, _)| cause);
     Fault::new(kind, &format!("{what}: {cause}"))

@@ -40,6 +40,22 @@ pub struct PublishRef<'a> {
 }
 
 impl Publish {
+    /// A PUBLISH without properties. Its packet id is 1, which suffices with one in flight at a time.
+    pub fn new(topic: impl Into<Bytes>, payload: impl Into<Bytes>, qos: Qos) -> Self {
+        Self {
+            dup: false,
+            qos,
+            retain: false,
+            id: u16::from(qos != Qos::AtMostOnce),
+            topic: topic.into(),
+            alias: None,
+            payload: payload.into(),
+            response_topic: None,
+            correlation_data: None,
+            user_properties: Vec::new(),
+        }
+    }
+
     pub fn borrowed(&self) -> PublishRef<'_> {
         PublishRef {
             dup: self.dup,

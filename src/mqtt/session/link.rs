@@ -33,21 +33,9 @@ impl Session {
         self.link = Link::Greeting { connection, since: now };
         let config = &self.config;
         self.wire.send(&Packet::Connect(Connect {
-            protocol: config.broker.protocol,
-            client_id: config.client_id.clone(),
             clean_start: self.clean_start && !self.listens_first,
-            keep_alive_seconds: u16::try_from(config.keep_alive.as_secs()).unwrap_or(u16::MAX),
-            session_expiry_seconds: u32::try_from(config.session_expiry.as_secs()).unwrap_or(u32::MAX),
-            receive_maximum: config.receive_maximum,
-            // Mosquitto silently drops a packet above the client's maximum but never frees its in-flight
-            // slot, so after Receive Maximum such packets nothing arrives any more. The session therefore
-            // announces no maximum, and skips oversized payloads itself.
-            packet_bytes_max: None,
             topic_alias_maximum: TOPIC_ALIAS_MAXIMUM,
-            login: config.user.clone().map(|user| {
-                let password = self.password.as_ref().map_or(String::new(), |secret| secret.0.clone());
-                (user, password)
-            }),
+            ..Connect::of_session(config, config.client_id.clone()).with_password(self.password.as_ref())
         }));
     }
 

@@ -1,36 +1,50 @@
-//! Publishes metrics to a broker: a task on thread 0 that drives a [`MetricsPublisher`] over one socket.
+//! Publishes metrics to a broker, over a connection of their own: a task on thread 0.
 //!
-//! The node never waits for this task, which requests the status like any client and writes without blocking.
-//! However the node ends, the socket closes without a DISCONNECT, so the broker publishes the will.
+//! Some brokers refuse topics that begin with `$`, so the first connection is only a test. It has no will,
+//! and publishes `offline` to the status topic without retain. If the broker refuses that, the next
+//! connection tries `fogfun/<node>/status`, and the two alternate.
+//!
+//! `$fogfun/<node>/status` is `online` after CONNACK, and `offline` is the will. However the node ends, the
+//! socket closes without a DISCONNECT, so the broker publishes the will.
+//!
+//! Invariants:
+//! - The node never waits for this task, which requests the status like any client.
+//! - The publisher shares nothing with a session. It has its own client id, starts clean, and uses QoS 0
+//!   except for the status, whose PUBACK shows whether publishing is allowed.
+//! - Values are read at most once per interval, even across reconnects, and not while the previous ones are
+//!   unwritten. So at most one reading waits for the broker.
+//! - No PUBLISH or will is retained before the broker has accepted the topics, and none under `fogfun/…`
+//!   before that choice is durable.
+//! - A new connection publishes every value once, then only changes.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::future::pending;
-use std::io::{self, ErrorKind};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use smol::{LocalExecutor, Timer};
 
+use super::topics::remember_plain;
 use crate::admin::metrics;
+use crate::backoff::Decorrelated;
 use crate::connector::io::Notice;
-use crate::host::connections::network::{open, read_password};
-use crate::host::connections::stream::Stream;
+use crate::host::connections::mqtt_client::{Client, ClientError, Dialer};
 use crate::host::event::Event;
-use crate::host::process::clock::Clock;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors;
 use crate::module::Declared;
-use crate::mqtt::config::{MetricsConfig, SessionConfig};
-use crate::mqtt::metrics::{MetricsInput, MetricsOutput, MetricsPublisher, client_id, is_node_name, prefix};
+use crate::mqtt::codec::{Packet, Publish, Will};
+use crate::mqtt::config::{MetricsConfig, MetricsRoot, Qos, SessionConfig};
+use crate::mqtt::metrics::{Published, RootChoice, VALUES_MAX, connect, is_node_name, prefix, status_topic};
+use crate::mqtt::reconnect::RECONNECT;
 use crate::worker::io::Broadcast;
 
-use super::topics::remember_plain;
-
-/// Bytes per read. A client without subscriptions receives little.
-const READ_BYTES: usize = 1024;
+/// The timeout for CONNACK, and for the PUBACK of a test. A longer one tolerates an overloaded broker; a
+/// shorter one retries sooner.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const DISCONNECTED: &str = "metrics-disconnected";
+const REFUSED: &str = "metrics-refused";
 
 /// Publishes until the executor is dropped. Fails if the node's name is not a valid topic level, or if a
 /// session has the same client id at the same broker.
@@ -39,13 +53,12 @@ pub(in crate::host) fn publish(
     data: &Path,
     sessions: &[Declared<SessionConfig>],
     seed: u64,
-    clock: &Arc<Clock>,
     executor: &Rc<LocalExecutor<'static>>,
     inbox: &Arc<Inbox<Event>>,
 ) -> Result<(), String> {
     let config = &declared.config;
     let node = node_name(config)?;
-    let client_id = client_id(config, &node);
+    let client_id = connect(config, &node).client_id;
     let is_same = |session: &SessionConfig| {
         session.client_id == client_id
             && (&session.broker.host, session.broker.port) == (&config.broker.host, config.broker.port)
@@ -57,20 +70,10 @@ pub(in crate::host) fn publish(
         ));
     }
     log::info!("metrics at {} under {}", config.broker.place(), prefix(config.root, &node));
-    let publisher = MetricsPublisher::new(Arc::clone(config), &node, seed, clock.now());
-    let (config, clock, inbox) = (Arc::clone(config), Arc::clone(clock), Arc::clone(inbox));
-    let task = Task {
-        config,
-        data: data.to_owned(),
-        password_file: declared.password_file().map(Path::to_owned),
-        clock,
-        inbox,
-        publisher,
-        stream: None,
-        outgoing: VecDeque::new(),
-        is_unwritten: false,
-    };
-    executor.spawn(task.run()).detach();
+    let (publisher, inbox) = (Publisher::new(declared, node, data, seed, inbox), Arc::clone(inbox));
+    let read =
+        async move || super::measured(&inbox).await.map(|(status, board)| metrics::values(&status, &board));
+    executor.spawn(publisher.run(read)).detach();
     Ok(())
 }
 
@@ -85,145 +88,167 @@ pub fn node_name(config: &MetricsConfig) -> Result<String, String> {
     ))
 }
 
-struct Task {
-    config: Arc<MetricsConfig>,
+struct Publisher {
+    config: Declared<MetricsConfig>,
+    node: String,
     data: PathBuf,
-    password_file: Option<PathBuf>,
-    clock: Arc<Clock>,
     inbox: Arc<Inbox<Event>>,
-    publisher: MetricsPublisher,
-    stream: Option<Stream>,
-    outgoing: VecDeque<Bytes>,
-    /// Whether the publisher still awaits [`MetricsInput::Written`].
-    is_unwritten: bool,
+    choice: RootChoice,
+    backoff: Decorrelated,
+    /// The earliest time of the next reading.
+    read_due: Instant,
 }
 
-impl Task {
-    async fn run(mut self) {
-        while self.do_outputs().await {
-            self.wait().await;
-        }
-    }
+/// The event that reports why a connection has ended.
+struct Failure {
+    kind: &'static str,
+    text: String,
+}
 
-    /// Returns false if the node no longer answers.
-    async fn do_outputs(&mut self) -> bool {
-        while let Some(output) = self.publisher.poll_output() {
-            match output {
-                MetricsOutput::Connect => {
-                    let input = self.connect().await;
-                    self.publisher.handle_input(self.clock.now(), input);
-                }
-                MetricsOutput::Transmit(bytes) => {
-                    self.outgoing.push_back(bytes);
-                    self.is_unwritten = true;
-                }
-                MetricsOutput::Close => self.forget(),
-                MetricsOutput::Read => {
-                    let Some(values) = self.read().await else { return false };
-                    self.publisher.handle_input(self.clock.now(), MetricsInput::Values(values));
-                }
-                MetricsOutput::Settle => {
-                    let input = self.settle().await;
-                    self.publisher.handle_input(self.clock.now(), input);
-                }
-                MetricsOutput::Event { kind, text } => self.inbox.push(Event::Happened { kind, text }),
-            }
-        }
-        true
-    }
-
-    async fn connect(&mut self) -> MetricsInput {
-        match open(&self.config.broker).await {
-            Ok(stream) => {
-                if let Some(password) = read_password(self.password_file.clone()).await {
-                    self.publisher.handle_input(self.clock.now(), MetricsInput::Password(password));
-                }
-                self.stream = Some(stream);
-                MetricsInput::Connected
-            }
-            Err(error) => MetricsInput::Disconnected { cause: error.to_string() },
-        }
-    }
-
-    async fn settle(&self) -> MetricsInput {
-        let (data, config) = (self.data.clone(), Arc::clone(&self.config));
-        match smol::unblock(move || remember_plain(&data, &config.broker)).await {
-            Ok(()) => {
-                self.inbox.push(Event::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
-                MetricsInput::Settled
-            }
-            Err(error) => MetricsInput::Disconnected { cause: format!("{}: {error}", self.data.display()) },
-        }
-    }
-
-    async fn read(&self) -> Option<BTreeMap<String, f64>> {
-        let (status, board) = super::measured(&self.inbox).await?;
-        Some(metrics::values(&status, &board))
-    }
-
-    /// Waits for the socket or for the publisher's timeout.
-    async fn wait(&mut self) {
-        let due = self.publisher.poll_timeout();
-        let now = self.clock.now();
-        let timer = async {
-            match due {
-                Some(at) => {
-                    let micros = at.as_micros().saturating_sub(now.as_micros());
-                    Timer::after(Duration::from_micros(micros)).await;
-                    None
-                }
-                None => pending().await,
-            }
-        };
-        let (stream, outgoing, is_unwritten) = (&self.stream, &mut self.outgoing, &mut self.is_unwritten);
-        let moved = async {
-            match stream {
-                Some(stream) => Some(move_bytes(stream, outgoing, is_unwritten).await),
-                None => pending().await,
-            }
-        };
-        // The timer goes first, so that a broker that keeps sending cannot starve it.
-        let moved = smol::future::or(timer, moved).await;
-        let now = self.clock.now();
-        match moved {
-            None => self.publisher.handle_timeout(now),
-            Some(Ok(input)) => self.publisher.handle_input(now, input),
-            Some(Err(error)) => {
-                self.forget();
-                self.publisher.handle_input(now, MetricsInput::Disconnected { cause: error.to_string() });
-            }
-        }
-    }
-
-    fn forget(&mut self) {
-        self.stream = None;
-        self.outgoing.clear();
-        self.is_unwritten = false;
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        let kind = if matches!(error, ClientError::Refused(..)) { REFUSED } else { DISCONNECTED };
+        Self { kind, text: error.to_string() }
     }
 }
 
-/// Writes and reads until everything is written or some bytes have arrived.
-async fn move_bytes(
-    stream: &Stream,
-    outgoing: &mut VecDeque<Bytes>,
-    is_unwritten: &mut bool,
-) -> io::Result<MetricsInput> {
-    let mut buffer = [0; READ_BYTES];
-    let write = async {
-        if !*is_unwritten {
-            pending::<()>().await;
+impl Publisher {
+    fn new(
+        config: &Declared<MetricsConfig>,
+        node: String,
+        data: &Path,
+        seed: u64,
+        inbox: &Arc<Inbox<Event>>,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            node,
+            data: data.to_owned(),
+            inbox: Arc::clone(inbox),
+            choice: RootChoice::new(config.root),
+            backoff: RECONNECT.decorrelated(seed),
+            read_due: Instant::now(),
         }
-        stream.write_all(outgoing).await?;
-        *is_unwritten = false;
-        Ok(MetricsInput::Written)
+    }
+
+    /// Publishes the values that `read` returns, until it returns `None`.
+    async fn run(mut self, read: impl AsyncFn() -> Option<BTreeMap<String, f64>>) {
+        while self.config.root == MetricsRoot::Dollar
+            && let Err(failure) = self.choose_root().await
+        {
+            self.pause(failure).await;
+        }
+        if self.choice.root() == MetricsRoot::Plain {
+            let text =
+                format!("the broker refuses topics that begin with `$`: metrics are under {}", self.prefix());
+            self.event("metrics-moved", text);
+        }
+        while let Err(error) = self.publish(&read).await {
+            self.pause(error.into()).await;
+        }
+    }
+
+    /// Tests the current root on one connection. Succeeds once it is accepted, and stored if it is new.
+    async fn choose_root(&mut self) -> Result<(), Failure> {
+        let topic = self.status_topic();
+        let (client, qos) = self.connect(None).await.inspect_err(|_| self.choice.on_unreachable())?;
+        if let Err(error) = test_topic(client, topic.clone(), qos).await {
+            let is_refused = match error {
+                ClientError::Reason(reason) => self.choice.on_rejected(Some(reason)),
+                ClientError::Closed | ClientError::Io(_) => self.choice.on_rejected(None),
+                _ => false,
+            };
+            let text = format!("cannot publish to {topic} ({error}); trying {}", self.status_topic());
+            return Err(if is_refused { Failure { kind: REFUSED, text } } else { error.into() });
+        }
+        if self.choice.root() == MetricsRoot::Plain {
+            let (data, broker) = (self.data.clone(), self.config.broker.clone());
+            smol::unblock(move || remember_plain(&data, &broker)).await.map_err(|error| Failure {
+                kind: DISCONNECTED,
+                text: format!("{}: {error}", self.data.display()),
+            })?;
+            self.inbox.push(Event::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
+        }
+        Ok(())
+    }
+
+    /// Publishes on one connection, until it fails or `read` returns `None`.
+    async fn publish(
+        &mut self,
+        read: &impl AsyncFn() -> Option<BTreeMap<String, f64>>,
+    ) -> Result<(), ClientError> {
+        let (topic, prefix, mut published) = (self.status_topic(), self.prefix(), Published::default());
+        let (mut client, qos) = self.connect(Some(Will { topic: &topic, payload: b"offline" })).await?;
+        client.send(&[retained(topic.clone(), "online".to_owned(), qos)]).await?;
+        loop {
+            while let Some(packet) = client.receive_until(self.read_due).await? {
+                if let Packet::PubAck { reason: reason @ 0x80.., .. } = packet {
+                    self.event(
+                        REFUSED,
+                        format!("the broker refuses {topic} (0x{reason:02X}); check its access list"),
+                    );
+                }
+            }
+            let Some(values) = read().await else { return Ok(()) };
+            self.read_due = Instant::now() + self.config.interval;
+            if VALUES_MAX < values.len() {
+                let all = values.len();
+                let text = format!(
+                    "only {VALUES_MAX} of {all} metrics are published over MQTT; Prometheus gets all"
+                );
+                self.event("metrics-left-out", text);
+            }
+            let packet = |(name, payload)| retained(format!("{prefix}{name}"), payload, Qos::AtMostOnce);
+            self.backoff.reset();
+            client.send(&published.update(values).into_iter().map(packet).collect::<Vec<_>>()).await?;
+        }
+    }
+
+    /// Returns a connection, and the QoS for the status topic.
+    async fn connect(&self, will: Option<Will<'_>>) -> Result<(Client, Qos), ClientError> {
+        let (broker, password_file) = (&self.config.broker, self.config.password_file());
+        let dialer = Dialer { broker, password_file, answer_time_max: ANSWER_TIME_MAX };
+        let (client, ack) = dialer.connect_with_will(connect(&self.config, &self.node), will).await?;
+        Ok((client, ack.qos_max.min(Qos::AtLeastOnce)))
+    }
+
+    async fn pause(&mut self, failure: Failure) {
+        self.event(failure.kind, failure.text);
+        Timer::after(self.backoff.pause().into()).await;
+    }
+
+    fn event(&self, kind: &'static str, text: String) {
+        self.inbox.push(Event::Happened { kind, text });
+    }
+
+    fn prefix(&self) -> String {
+        prefix(self.choice.root(), &self.node)
+    }
+
+    fn status_topic(&self) -> String {
+        status_topic(self.choice.root(), &self.node)
+    }
+}
+
+/// Publishes `offline` without retain, and waits until the broker has accepted it.
+async fn test_topic(mut client: Client, topic: String, qos: Qos) -> Result<(), ClientError> {
+    client.send(&[Packet::Publish(Publish::new(topic, "offline", qos))]).await?;
+    if qos == Qos::AtMostOnce {
+        // QoS 0 has no PUBACK, so PINGRESP serves as the answer.
+        client.send(&[Packet::PingReq]).await?;
+    }
+    let answer = |packet| match packet {
+        Packet::PubAck { reason: ..0x80, .. } => Some(Ok(())),
+        Packet::PubAck { reason, .. } => Some(Err(ClientError::Reason(reason))),
+        Packet::PingResp if qos == Qos::AtMostOnce => Some(Ok(())),
+        _ => None,
     };
-    let read = async {
-        match stream.read(&mut buffer).await? {
-            0 => Err(io::Error::new(ErrorKind::UnexpectedEof, "closed by the broker")),
-            count => {
-                Ok(MetricsInput::Received(Bytes::copy_from_slice(buffer.get(..count).unwrap_or_default())))
-            }
-        }
-    };
-    smol::future::or(write, read).await
+    client.wait_for(answer).await?
 }
+
+fn retained(topic: String, payload: String, qos: Qos) -> Packet {
+    Packet::Publish(Publish { retain: true, ..Publish::new(topic, payload, qos) })
+}
+
+#[cfg(test)]
+mod tests;
