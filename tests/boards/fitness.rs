@@ -84,6 +84,51 @@ fn a_standby_with_a_wrong_password_is_reported_until_it_is_corrected() {
 }
 
 #[test]
+fn a_probe_keeps_the_leaders_session_if_the_broker_takes_the_user_name_as_the_client_id() {
+    let Some(mut broker) = Mosquitto::start(Tuning::Tuned) else { return };
+    let port = free_port();
+    broker.stop();
+    broker.configure(&format!("listener {port} 127.0.0.1\nuse_username_as_clientid true\n"));
+    broker.start_again();
+    let module = module(port)
+        .replace("  topics:", "  user: in\n  topics:")
+        .replace("  topic: out", "  user: out\n  topic: out");
+    let mut boards = cluster(&module);
+    boards.iter_mut().for_each(Node::start);
+    let leader = serving(&boards, None);
+    let standby = (leader + 1) % 3;
+    let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
+    // The incarnation of each session, once both are connected. A session that is lost begins a new one.
+    let incarnations = |board: &Node| {
+        let mut found = Vec::new();
+        wait_until("both sessions are connected", PATIENCE, || {
+            let (status, _) = board.status();
+            let workers = status["workers"].as_array().unwrap().iter();
+            let sessions = workers.flat_map(|worker| worker["sessions"].as_array().unwrap());
+            let connected = sessions.filter(|session| session["connection"] == "connected");
+            found = connected.map(|session| session["incarnation"].as_u64().unwrap()).collect();
+            found.len() == 2
+        });
+        found
+    };
+    wait_until("the ingress is subscribed", PATIENCE, || broker.has_subscription("in", "in/+"));
+    wait_until_well(&boards);
+    boards[standby].kill();
+    let before = incarnations(&boards[leader]);
+
+    // A board probes when it starts.
+    let warnings = |board: &Node| board.log().matches("by the user name").count();
+    let earlier = warnings(&boards[standby]);
+    boards[standby].start();
+    wait_until("the standby notices both logins", PATIENCE, || earlier + 2 <= warnings(&boards[standby]));
+    publish(Pace::new(broker.port, 100), vec![trouble::message("kitchen", "x")]).join().unwrap();
+    assert_eq!(subscriber.wait_for(1, PATIENCE, Duration::ZERO).len(), 1, "{}", boards::logs(&boards));
+    assert_eq!(incarnations(&boards[leader]), before, "{}", boards::logs(&boards));
+    wait_until_well(&boards);
+    boards.iter_mut().for_each(Node::kill);
+}
+
+#[test]
 fn a_damaged_board_gets_a_copy_every_time_and_the_alarm_ends() {
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
     let mut boards = cluster(&module(broker.port));

@@ -167,7 +167,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         },
     };
     let cleared = Arc::clone(&ground.notes);
-    let (own, probed, module) = (recovered.identity, Arc::clone(&orders), Arc::clone(&application));
+    let (probed, prober) = (Arc::clone(&orders), trial::Prober::new(&application));
     let followed = clock_file::Follower::new(&data);
     let emit = move |report| match report {
         Report::Member(MemberOutput::Runtime { cluster, runtime }) => followed.follow(cluster, runtime),
@@ -177,14 +177,12 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         Report::Member(MemberOutput::MayStop) => main.push(Event::Stop),
         Report::Member(MemberOutput::ProbeBrokers { asked_ms }) => {
             let probed = Arc::clone(&probed);
-            trial::count_sessions(&module, own, move |sessions| {
-                probed.input(MemberInput::Probed { asked_ms, sessions })
-            });
+            prober.count_sessions(move |sessions| probed.input(MemberInput::Probed { asked_ms, sessions }));
         }
         Report::Member(MemberOutput::Probe { with_brokers }) => {
             let probed = Arc::clone(&probed);
-            let tell = move |obstacles| probed.input(MemberInput::Unreachable(obstacles));
-            trial::find_obstacles(&module, with_brokers.then_some(own), tell);
+            let report = move |obstacles| probed.input(MemberInput::Unreachable(obstacles));
+            prober.find_obstacles(with_brokers, report);
         }
         Report::Member(MemberOutput::Restart(restart)) => note_restart(&directory, restart),
         Report::Member(MemberOutput::SuspectsCleared) => cleared.clear_suspects(),

@@ -1,78 +1,129 @@
 //! Probes whether a board of a cluster can use the module's brokers and endpoints.
+//!
+//! A broker may replace every client id by the user name, as Mosquitto does with `use_username_as_clientid`.
+//! A probe's login then takes over the leader's session, and a clean start would destroy it. Such a broker
+//! gives itself away: it has a session for a client id that was never used. The leader takes its session
+//! back, and from then on this board only opens a socket to that broker.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::admin::judgement::obstacles::{NO_BROKER, NO_FUNCTIONS};
 use crate::cluster::peer_info::Fault;
-use crate::host::connections::dial;
-use crate::host::operator::examine;
-use crate::module::{Application, Declared};
+use crate::host::connections::mqtt_client::{ClientError, Dialer};
+use crate::host::connections::{dial, network};
+use crate::module::{Declared, Specification};
+use crate::mqtt::codec::Connect;
 use crate::mqtt::config::SessionConfig;
 use crate::remote::url::Server;
 
-/// Probes all brokers in the background, then calls `tell` with the number of sessions that this board could
-/// serve. `board` makes the client ids unique.
-pub(super) fn count_sessions(
-    module: &Arc<Application>,
-    board: u64,
-    tell: impl FnOnce(usize) + Send + 'static,
-) {
-    let module = Arc::clone(module);
-    let count = move || {
-        let refused = refusals(&module, &format!("trial-{board:016x}"));
-        tell(module.sessions.len() - refused.iter().map(|(sessions, _)| sessions).sum::<usize>());
-    };
-    smol::unblock(count).detach();
+/// The brokers and endpoints that a board probes.
+pub(super) struct Prober {
+    logins: Vec<Login>,
+    servers: BTreeSet<Server>,
 }
 
-/// Probes all endpoints in the background, and all brokers if `board` is given. Then calls `tell` with those
-/// that this board cannot use.
-pub(super) fn find_obstacles(
-    module: &Arc<Application>,
-    board: Option<u64>,
-    tell: impl FnOnce(Vec<Fault>) + Send + 'static,
-) {
-    let module = Arc::clone(module);
-    let find = move || {
-        let refused = board.into_iter().flat_map(|board| refusals(&module, &format!("ready-{board:016x}")));
-        tell(refused.map(|(_, obstacle)| obstacle).chain(unreachable_endpoints(&module)).collect());
-    };
-    smol::unblock(find).detach();
+/// A login at a broker, which is probed once for all sessions that use it.
+struct Login {
+    first: Declared<SessionConfig>,
+    sessions: usize,
+    /// Whether the broker is known to replace the client id.
+    replaces_id: AtomicBool,
 }
 
-/// Probes each broker once per login. Returns the failures, each with the number of sessions that it affects.
-fn refusals(module: &Application, name: &str) -> Vec<(usize, Fault)> {
-    let mut logins = Vec::<(&Declared<SessionConfig>, usize)>::new();
-    for session in &module.sessions {
-        let is_same = |other: &Declared<SessionConfig>| {
-            (&other.broker, &other.user, other.password_file())
-                == (&session.broker, &session.user, session.password_file())
-        };
-        match logins.iter_mut().find(|(other, _)| is_same(other)) {
-            Some((_, count)) => *count += 1,
-            None => logins.push((session, 1)),
+impl Prober {
+    pub(super) fn new(module: &Specification) -> Arc<Self> {
+        let mut logins = Vec::<Login>::new();
+        for session in &module.sessions {
+            let wanted = (&session.broker, &session.user, session.password_file());
+            match logins
+                .iter_mut()
+                .find(|it| (&it.first.broker, &it.first.user, it.first.password_file()) == wanted)
+            {
+                Some(login) => login.sessions += 1,
+                None => logins.push(Login { first: session.clone(), sessions: 1, replaces_id: false.into() }),
+            }
         }
+        Arc::new(Self {
+            logins,
+            servers: module.endpoints.iter().filter_map(|it| it.config.url.server()).collect(),
+        })
     }
-    failures(logins, |(session, count)| {
-        let error = examine::log_in(session, name).err()?;
-        let what = format!("There is no connection to the broker {}", session.broker.place());
-        Some((count, obstacle(NO_BROKER, &what, &error)))
-    })
+
+    /// Probes all brokers in the background, then calls `report` with the number of sessions that this board
+    /// could serve.
+    pub(super) fn count_sessions(self: &Arc<Self>, report: impl FnOnce(usize) + Send + 'static) {
+        let prober = Arc::clone(self);
+        let served = |login: &Login| smol::block_on(login.probe("trial")).ok().map(|()| login.sessions);
+        smol::unblock(move || report(concurrently(&prober.logins, served).iter().sum())).detach();
+    }
+
+    /// Probes all endpoints in the background, and the brokers if asked. Then calls `report` with those that
+    /// this board cannot use.
+    pub(super) fn find_obstacles(
+        self: &Arc<Self>,
+        with_brokers: bool,
+        report: impl FnOnce(Vec<Fault>) + Send + 'static,
+    ) {
+        let prober = Arc::clone(self);
+        let find = move || {
+            let brokers = concurrently(prober.logins.iter().filter(|_| with_brokers), Login::obstacle);
+            report([brokers, concurrently(&prober.servers, endpoint_obstacle)].concat());
+        };
+        smol::unblock(find).detach();
+    }
 }
 
-/// Connects once to each server of an endpoint's URL, and sends nothing.
-fn unreachable_endpoints(module: &Application) -> Vec<Fault> {
-    let servers: BTreeSet<Server> = module.endpoints.iter().filter_map(|it| it.config.url.server()).collect();
-    failures(servers, |server| {
-        let error = smol::block_on(dial::open(&server, async { Ok(None) }, CONNECT_TIME_MAX)).err()?;
-        Some(obstacle(NO_FUNCTIONS, "Functions do not answer", &error))
-    })
+impl Login {
+    fn obstacle(&self) -> Option<Fault> {
+        let error = smol::block_on(self.probe("ready")).err()?;
+        let what = format!("There is no connection to the broker {}", self.first.broker.place());
+        Some(obstacle(NO_BROKER, &what, &error))
+    }
+
+    /// Logs in with the session's client id, `name` and a random number, and leaves no session behind.
+    async fn probe(&self, name: &str) -> Result<(), ClientError> {
+        let session = &self.first;
+        if self.replaces_id.load(Ordering::Relaxed) {
+            network::open(&session.broker).await?.finish();
+            return Ok(());
+        }
+        let client_id = format!("{}-{name}-{:016x}", session.client_id_of(0), fastrand::u64(..));
+        let (dialer, connect) = (Dialer::of(session), Connect::of_session(session, client_id));
+        if !self.may_be_client_id() {
+            return dialer.end_session(connect).await;
+        }
+        if let Some(client) = dialer.take_over(connect).await? {
+            client.disconnect().await;
+            self.replaces_id.store(true, Ordering::Relaxed);
+            log::warn!(
+                "the broker {} replaces the client id of `{}` by the user name, so a login disconnects the \
+                 active board. This board now only checks that it reaches the broker, and not its password",
+                session.broker.place(),
+                session.name
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether the broker could use this login as the client id. It does not if sessions share the login,
+    /// since they would disconnect each other. The name in a certificate may serve as the user name.
+    fn may_be_client_id(&self) -> bool {
+        let has_certificate = self.first.broker.tls.as_ref().is_some_and(|tls| tls.client.is_some());
+        self.sessions == 1 && (self.first.user.is_some() || has_certificate)
+    }
+}
+
+/// Connects once to the server of an endpoint's URL, and sends nothing.
+fn endpoint_obstacle(server: &Server) -> Option<Fault> {
+    let error = smol::block_on(dial::open(server, async { Ok(None) }, CONNECT_TIME_MAX)).err()?;
+    Some(obstacle(NO_FUNCTIONS, "Functions do not answer", &error))
 }
 
 /// Runs all probes at the same time, since each may wait for a timeout.
-fn failures<P: Send, F: Send>(
+fn concurrently<P: Send, F: Send>(
     probes: impl IntoIterator<Item = P>,
     run: impl Fn(P) -> Option<F> + Sync,
 ) -> Vec<F> {
@@ -90,3 +141,48 @@ fn obstacle(kind: &str, what: &str, error: &dyn std::error::Error) -> Fault {
 
 /// Shorter than a leader waits before it hands over, so that a standby knows by then of an outage they share.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(4);
+
+#[cfg(test)]
+mod tests {
+    use smol::future::zip;
+
+    use super::*;
+    use crate::host::connections::mqtt_client::tests::{ACCEPTED, MockBroker, RESUMED, run};
+    use crate::mqtt::config::Protocol;
+
+    #[test]
+    fn a_login_that_sessions_share_is_probed_once_with_the_current_password() {
+        let mock = MockBroker::new(Protocol::V5);
+        let prober = Prober::new(&mock.module(&["me", "me"]));
+        let [login] = &prober.logins[..] else { panic!("one login") };
+        let (connect, probed) = run(zip(mock.short_login(ACCEPTED), login.probe("ready")));
+        assert!(probed.is_ok() && connect.clean_start && connect.client_id.starts_with("out0-ready-"));
+        assert_eq!(connect.login, Some(("me".into(), "new".into())));
+    }
+
+    #[test]
+    fn a_probe_removes_the_session_that_it_has_created() {
+        let mock = MockBroker::new(Protocol::V5);
+        let prober = Prober::new(&mock.module(&["me"]));
+        let client_id = || {
+            let broker = async { [mock.short_login(ACCEPTED).await, mock.short_login(ACCEPTED).await] };
+            let ([first, second], probed) = run(zip(broker, prober.logins[0].probe("ready")));
+            assert!(probed.is_ok() && !first.clean_start);
+            assert_eq!(second, first.clean());
+            second.client_id
+        };
+        assert_ne!(client_id(), client_id());
+    }
+
+    #[test]
+    fn a_broker_that_replaces_the_client_id_gets_one_login_that_keeps_the_session() {
+        let mock = MockBroker::new(Protocol::V5);
+        let prober = Prober::new(&mock.module(&["me"]));
+        let login = &prober.logins[0];
+        let (connect, probed) = run(zip(mock.short_login(RESUMED), login.probe("ready")));
+        assert!(probed.is_ok() && !connect.clean_start && connect.packet_bytes_max.is_none());
+        assert_eq!(u64::from(connect.session_expiry_seconds), login.first.session_expiry.as_secs());
+        let (packet, probed) = run(zip(async { mock.accept().await.receive().await }, login.probe("ready")));
+        assert!(probed.is_ok() && packet.is_none());
+    }
+}

@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-pub use broker::{Broker, broker, log_in};
+pub use broker::{Broker, broker};
 
 /// How long the storage test writes and syncs pages.
 pub const SYNC_TIME: Duration = Duration::from_secs(2);

@@ -41,12 +41,6 @@ pub fn broker(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> 
     })
 }
 
-/// Fails unless the broker accepts a connection from this board. Uses the session's client id with `name`
-/// appended, and leaves no session behind.
-pub fn log_in(session: &Declared<SessionConfig>, name: &str) -> Result<(), ClientError> {
-    smol::block_on(Dialer::of(session).end_session(connect(session, name)))
-}
-
 async fn examine(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> {
     let dialer = Dialer::of(session);
     let (mut client, ack) = dialer.connect(Connect { clean_start: true, ..connect(session, DOCTOR) }).await?;
