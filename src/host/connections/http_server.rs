@@ -33,7 +33,7 @@ use smol::future::{FutureExt, or};
 use smol::stream::StreamExt;
 use smol::{Async, LocalExecutor, Task, Timer};
 
-use super::clients::serve_clients;
+use super::accept::serve_clients;
 use super::http::{Counters, READ_BYTES, Scratch, Socket};
 use super::stream::Stream;
 use super::timeout::timeout;
@@ -46,7 +46,7 @@ use crate::http::server::request::Refusal;
 use crate::http::server::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Times};
 
 /// A server for any number of ports, which share its bounds.
-pub(in crate::host) struct Server {
+pub(in crate::host) struct HttpServer {
     connections_max: usize,
     requests: RequestsPerConnection,
     pub(super) times: Times,
@@ -73,7 +73,7 @@ pub(in crate::host) enum RequestsPerConnection {
 /// Boxed, so that the binary has hyper's server only once.
 type Handler = dyn Fn(Request<Incoming>) -> smol::future::BoxedLocal<Response<ResponseBody>>;
 
-impl Server {
+impl HttpServer {
     pub(in crate::host) fn new(
         connections_max: usize,
         requests: RequestsPerConnection,

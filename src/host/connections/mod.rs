@@ -1,6 +1,6 @@
 //! Sockets and TLS: connections to brokers and remote functions, and the HTTP server.
 
-pub(super) mod clients;
+pub(super) mod accept;
 pub(super) mod dial;
 pub(super) mod farewells;
 pub mod http;

@@ -18,7 +18,7 @@ use std::time::Duration;
 use embassy_time::Instant;
 use smol::{LocalExecutor, Timer};
 
-use super::shell::{Joined, common_status, listen_to_people, to_ticks};
+use super::shell::{Joined, common_status, open_signals_and_admin, to_ticks};
 use super::snapshot::{self, Source};
 use super::start::{self, Ground, Start, entropy, no_thread};
 use super::threads::{self, StoreJob, StorePath};
@@ -129,7 +129,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         notified.extend();
         leaving.input(MemberInput::Leave);
     };
-    listen_to_people(&data, &executor, &ground.paths, stop, &supervisor, reload.as_ref())?;
+    open_signals_and_admin(&data, &executor, &ground.paths, stop, &supervisor, reload.as_ref())?;
     let (main, answered) = (Arc::clone(&ground.paths.main), Arc::clone(&orders));
     let answer = move |event| answered.input(ReplicatedInput::Store(event));
     threads::spawn_store(store, Some(&reader), path.clone(), Arc::clone(&main), answer).map_err(no_thread)?;

@@ -117,7 +117,7 @@ pub struct Shell {
     programs: Programs,
     servers: Vec<Box<dyn Server>>,
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
-    stirred: Sender<()>,
+    page_commits: Sender<()>,
     executor: Rc<LocalExecutor<'static>>,
     questions: BTreeMap<u64, Question>,
     questions_asked: u64,
@@ -203,7 +203,7 @@ impl Shell {
             http,
             programs,
             servers,
-            stirred: smol::channel::bounded(1).0,
+            page_commits: smol::channel::bounded(1).0,
             executor,
             questions: BTreeMap::new(),
             questions_asked: 0,
@@ -262,9 +262,9 @@ impl Shell {
             self.servers.iter_mut().try_for_each(|server| server.listen())?;
             if let Some(address) = self.config.page {
                 let (clock, data) = (&self.clock, data.clone());
-                let (stir, stirred) = smol::channel::bounded(1);
-                self.stirred = stir;
-                page::listen(PageStart { address, application, data, clock, inbox, stirred }, &executor);
+                let (committed, commits) = smol::channel::bounded(1);
+                self.page_commits = committed;
+                page::listen(PageStart { address, application, data, clock, inbox, commits }, &executor);
             }
             if self.config.is_embedded {
                 admin::listen(data, &executor, inbox).map_err(|error| format!("admin socket: {error}"))?;
@@ -272,7 +272,7 @@ impl Shell {
                 let (supervisor, reload) = (&self.config.supervisor, self.config.reload.as_ref());
                 let main = Arc::clone(&self.paths.main);
                 let stop = move || main.push(Event::Stop);
-                listen_to_people(data, &executor, &self.paths, stop, supervisor, reload)?;
+                open_signals_and_admin(data, &executor, &self.paths, stop, supervisor, reload)?;
             }
         }
         Ok(())
@@ -479,7 +479,7 @@ impl Shell {
         match delivery {
             Delivery::Worker(to, input) => self.paths.inbox_of(to).push(input),
             Delivery::EveryWorker(broadcast) => {
-                let _pending_or_no_page = self.stirred.try_send(());
+                let _pending_or_no_page = self.page_commits.try_send(());
                 self.paths.workers.iter().for_each(|inbox| inbox.push(WorkerInput::Broadcast(broadcast)));
             }
             Delivery::Node(_) => unreachable!("the node lives on this thread"),
@@ -639,7 +639,7 @@ impl Shell {
 
 /// Installs the signal handlers, then opens the admin socket. In this order, a client may signal the node as
 /// soon as the socket answers.
-pub(in crate::host) fn listen_to_people(
+pub(in crate::host) fn open_signals_and_admin(
     data: &Path,
     executor: &Rc<LocalExecutor<'static>>,
     paths: &Paths,

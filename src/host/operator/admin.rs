@@ -13,7 +13,7 @@ use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use smol::{Async, LocalExecutor};
 
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
-use crate::host::connections::clients::serve_clients;
+use crate::host::connections::accept::serve_clients;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 

@@ -15,7 +15,7 @@ use smol::{Async, LocalExecutor};
 use super::admin;
 use crate::admin::metrics::{self, HostSensors};
 use crate::admin::{AdminAnswer, AdminRequest, Status};
-use crate::host::connections::http_server::{RequestsPerConnection, ResponseBody, Server};
+use crate::host::connections::http_server::{HttpServer, RequestsPerConnection, ResponseBody};
 use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
@@ -42,7 +42,8 @@ pub(in crate::host) fn listen(
     let listener = Async::<TcpListener>::bind(address);
     let listener = listener.map_err(|error| format!("metrics at {address}: {error}"))?;
     log::info!("metrics at http://{}/metrics", listener.get_ref().local_addr().unwrap_or(address));
-    let (server, inbox) = (Server::new(CLIENTS_MAX, RequestsPerConnection::One, inbox), Arc::clone(inbox));
+    let (server, inbox) =
+        (HttpServer::new(CLIENTS_MAX, RequestsPerConnection::One, inbox), Arc::clone(inbox));
     server.serve("metrics", listener, executor, async move |request| respond(&inbox, request).await).detach();
     Ok(())
 }
@@ -82,7 +83,7 @@ mod tests {
         let (executor, inbox) = (Rc::new(LocalExecutor::new()), Arc::new(Inbox::default()));
         let listener = Async::<TcpListener>::bind(([127, 0, 0, 1], 0)).unwrap();
         let (address, node) = (listener.get_ref().local_addr().unwrap(), Arc::clone(&inbox));
-        let server = Server::new(CLIENTS_MAX, RequestsPerConnection::One, &inbox);
+        let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::One, &inbox);
         let handler = async move |request| respond(&inbox, request).await;
         let _listener = server.serve("metrics", listener, &executor, handler);
         let client = async {

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use smol::{Async, LocalExecutor, Task};
 
 use super::http::Counters;
-use super::http_server::{RequestsPerConnection, ResponseBody, Server};
+use super::http_server::{HttpServer, RequestsPerConnection, ResponseBody};
 use crate::admin::status::HttpServerStatus;
 use crate::connector::{REPLY_TYPE, Taken};
 use crate::host::event::Event;
@@ -39,12 +39,12 @@ use crate::value::{Address, TypedValue};
 
 pub use parcels::start;
 
-pub struct HttpServer {
+pub struct HttpPorts {
     shared: Rc<Shared>,
     listeners: Vec<Task<()>>,
 }
 
-impl HttpServer {
+impl HttpPorts {
     /// Creates a server that is not listening yet. `boot` distinguishes this start's requests from earlier
     /// ones.
     pub fn new(
@@ -62,7 +62,7 @@ impl HttpServer {
             ports: application.of_kind(),
             application,
             boot,
-            server: Server::new(CONNECTIONS_MAX, RequestsPerConnection::Many, &inbox),
+            server: HttpServer::new(CONNECTIONS_MAX, RequestsPerConnection::Many, &inbox),
             executor: Rc::downgrade(executor),
             inbox,
             counters: ServedCounters::default(),
@@ -151,7 +151,7 @@ struct Shared {
     ports: Vec<(usize, Arc<HttpConfig>)>,
     application: Arc<Application>,
     boot: u64,
-    server: Rc<Server>,
+    server: Rc<HttpServer>,
     /// Weak, because the executor owns the tasks that hold this struct.
     executor: Weak<LocalExecutor<'static>>,
     inbox: Arc<Inbox<Event>>,

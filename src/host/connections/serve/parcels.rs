@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::HttpServer;
+use super::HttpPorts;
 use crate::admin::status::HostStatus;
 use crate::connector::io::Parcel;
 use crate::host::connections::server::{Server, ServerStart};
@@ -12,10 +12,10 @@ use crate::value::TypedValue;
 use crate::worker::io::SessionIndex;
 
 pub fn start(node: &ServerStart<'_>) -> Box<dyn Server> {
-    Box::new(HttpServer::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox)))
+    Box::new(HttpPorts::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox)))
 }
 
-impl Server for HttpServer {
+impl Server for HttpPorts {
     fn listen(&mut self) -> Result<(), String> {
         self.open_ports()
     }

@@ -34,7 +34,7 @@ const PATIENT: Times = Times { head: LONG, body: LONG, write: LONG, commit: LONG
 struct Rig {
     executor: Rc<LocalExecutor<'static>>,
     inbox: Arc<Inbox<Event>>,
-    server: HttpServer,
+    server: HttpPorts,
     ports: Vec<u16>,
     events: VecDeque<Event>,
 }
@@ -46,7 +46,7 @@ impl Rig {
         let linked = specification.and_then(|specification| Application::link(module, specification));
         let application = Arc::new(linked.unwrap_or_else(|errors| panic!("{errors}")));
         let (executor, inbox) = (Rc::new(LocalExecutor::new()), Arc::new(Inbox::default()));
-        let mut server = HttpServer::new(Arc::clone(&application), 7, &executor, Arc::clone(&inbox));
+        let mut server = HttpPorts::new(Arc::clone(&application), 7, &executor, Arc::clone(&inbox));
         let shared = Rc::get_mut(&mut server.shared).unwrap();
         Rc::get_mut(&mut shared.server).unwrap().times = times;
         let mut ports = Vec::new();

@@ -64,7 +64,7 @@ async fn serve(
     shared: &Rc<Shared>,
     request: &mut Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let user = shared.door.admit(request.headers()).await?;
+    let user = shared.authenticator.authenticate(request.headers()).await?;
     // The access check comes first: a refused client's body is not read, and its request is not validated.
     let is_change = !request.method().is_safe();
     access::check(&shared.board, &shared.token, request.uri(), request.headers(), is_change)?;
@@ -133,13 +133,13 @@ impl Shared {
                         ids.splice(0..0, exact);
                     }
                     let reply = std::mem::replace(reply, AdminReply::Done { count: 0 });
-                    return Ok(with_lacks(self.told(&question, reply)?, &lacks));
+                    return Ok(with_lacks(self.to_json(&question, reply)?, &lacks));
                 }
             }
         }
     }
 
-    fn told(&self, question: &AdminRequest, reply: AdminReply) -> Result<Value, Refusal> {
+    fn to_json(&self, question: &AdminRequest, reply: AdminReply) -> Result<Value, Refusal> {
         let mut answer = answers::answer(question, reply, self.time())?;
         if matches!(question, AdminRequest::IdList { .. }) {
             answer["types"] = self.function_types.clone().into();

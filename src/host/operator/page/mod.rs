@@ -10,7 +10,7 @@
 //! - An idle node stays idle: a sample is taken only after a commit.
 
 mod answer;
-mod door;
+mod auth;
 mod watch;
 
 use std::cell::RefCell;
@@ -28,7 +28,7 @@ use smol::{Async, LocalExecutor, Timer};
 
 use super::admin;
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, Status};
-use crate::host::connections::http_server::{RequestsPerConnection, Server};
+use crate::host::connections::http_server::{HttpServer, RequestsPerConnection};
 use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::clock::{self, Clock};
@@ -39,7 +39,7 @@ use crate::module::Application;
 use crate::web::flow::{Place, first_message, places};
 use crate::web::now::{self, History, SAMPLE_MS, Surroundings};
 
-pub use door::{remove_user, set_user};
+pub use auth::{remove_user, set_user};
 
 /// The page's default address.
 pub const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8094);
@@ -59,7 +59,7 @@ pub(in crate::host) struct PageStart<'a> {
     pub(in crate::host) clock: &'a Arc<Clock>,
     pub(in crate::host) inbox: &'a Arc<Inbox<Event>>,
     /// Signals that an epoch was committed since the last receive.
-    pub(in crate::host) stirred: Receiver<()>,
+    pub(in crate::host) commits: Receiver<()>,
 }
 
 /// What the page's tasks share; all of them run on thread 0.
@@ -71,20 +71,20 @@ struct Shared {
     board: String,
     /// The token that requests need in order to change something. Each start creates a new one.
     token: String,
-    door: door::Door,
+    authenticator: auth::Authenticator,
     places: Vec<Place>,
     function_types: Vec<String>,
     first_message: Option<String>,
     history: RefCell<History>,
     /// Has a weak reference for each client that watches.
     watchers: Rc<()>,
-    server: Rc<Server>,
+    server: Rc<HttpServer>,
 }
 
 /// Serves until the executor is dropped. Logs a warning if the page cannot be served.
 pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>) {
-    let door = door::Door::new(start.data.join(door::USERS_FILE), start.address);
-    let address = door.address();
+    let authenticator = auth::Authenticator::new(start.data.join(auth::USERS_FILE), start.address);
+    let address = authenticator.address();
     let listener = match bind(address) {
         Ok(listener) => listener,
         Err(error) => {
@@ -92,7 +92,7 @@ pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<
             return;
         }
     };
-    let token = match door::token() {
+    let token = match auth::token() {
         Ok(token) => token,
         Err(error) => {
             log::warn!("there is no page: {error}");
@@ -109,7 +109,7 @@ pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<
         );
     }
     let application = start.application;
-    let server = Server::new(CLIENTS_MAX, RequestsPerConnection::Many, start.inbox);
+    let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::Many, start.inbox);
     let shared = Rc::new(Shared {
         inbox: Arc::clone(start.inbox),
         clock: Arc::clone(start.clock),
@@ -117,7 +117,7 @@ pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<
         data: std::path::absolute(&start.data).unwrap_or_else(|_| start.data.clone()),
         board: sensors::host_name(),
         token,
-        door,
+        authenticator,
         places: places(application),
         function_types: application.function_types().map(ToString::to_string).collect(),
         first_message: first_message(application),
@@ -125,7 +125,7 @@ pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<
         watchers: Rc::default(),
         server: Rc::clone(&server),
     });
-    executor.spawn(sample(Rc::clone(&shared), start.stirred)).detach();
+    executor.spawn(sample(Rc::clone(&shared), start.commits)).detach();
     server
         .serve("page", listener, executor, async move |request| answer::answer(&shared, request).await)
         .detach();
@@ -148,12 +148,12 @@ fn bind(wanted: SocketAddr) -> io::Result<Async<TcpListener>> {
 }
 
 /// Samples the counters every few seconds while the node commits.
-async fn sample(shared: Rc<Shared>, stirred: Receiver<()>) {
+async fn sample(shared: Rc<Shared>, commits: Receiver<()>) {
     loop {
         if let Ok(status) = shared.status().await {
             shared.history.borrow_mut().take(shared.uptime_ms(), &status);
         }
-        if stirred.recv().await.is_err() {
+        if commits.recv().await.is_err() {
             return;
         }
         Timer::after(Duration::from_millis(SAMPLE_MS)).await;

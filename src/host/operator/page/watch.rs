@@ -26,9 +26,9 @@ pub(super) struct Watcher {
     /// Function type and id.
     state: Option<(String, String)>,
     /// Hashes of the last events sent: the overview and the id's state.
-    told: [u64; 2],
-    told_at: Option<Instant>,
-    _place: Weak<()>,
+    sent_hashes: [u64; 2],
+    sent_at: Option<Instant>,
+    _slot: Weak<()>,
 }
 
 impl Watcher {
@@ -37,17 +37,17 @@ impl Watcher {
             let text = format!("{WATCHERS_MAX} clients are already watching: poll `/v1/now` instead");
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text));
         }
-        let place = Rc::downgrade(&shared.watchers);
-        Ok(Self { shared: Rc::clone(shared), state, told: [0; 2], told_at: None, _place: place })
+        let slot = Rc::downgrade(&shared.watchers);
+        Ok(Self { shared: Rc::clone(shared), state, sent_hashes: [0; 2], sent_at: None, _slot: slot })
     }
 
     /// Waits for a change. Returns `None`, which ends the stream, if the node no longer answers.
     pub(super) async fn next(mut self) -> Option<(Bytes, Self)> {
         loop {
-            if self.told_at.is_some() {
+            if self.sent_at.is_some() {
                 Timer::after(INTERVAL).await;
             }
-            let is_due = self.told_at.is_none_or(|at| SILENCE_MAX <= at.elapsed());
+            let is_due = self.sent_at.is_none_or(|at| SILENCE_MAX <= at.elapsed());
             let mut events = String::new();
             let now = self.shared.now().await.ok()?;
             self.add(0, "now", &now, is_due, &mut events);
@@ -56,21 +56,21 @@ impl Watcher {
                 self.add(1, "state", &state, false, &mut events);
             }
             if !events.is_empty() {
-                self.told_at = Some(Instant::now());
+                self.sent_at = Some(Instant::now());
                 return Some((events.into(), self));
             }
         }
     }
 
-    fn add(&mut self, place: usize, name: &str, value: &Value, is_due: bool, events: &mut String) {
+    fn add(&mut self, index: usize, name: &str, value: &Value, is_due: bool, events: &mut String) {
         // Fields that change merely with time do not count as a change.
         let mut lasting = value.clone();
         if let Some(fields) = lasting.as_object_mut() {
             fields.retain(|field, _| !["time_ms", "started_ms", "card"].contains(&field.as_str()));
         }
         let hash = xxh3_64(lasting.to_string().as_bytes());
-        if is_due || self.told[place] != hash {
-            self.told[place] = hash;
+        if is_due || self.sent_hashes[index] != hash {
+            self.sent_hashes[index] = hash;
             events.push_str(&format!("event: {name}\ndata: {value}\n\n"));
         }
     }

@@ -30,11 +30,11 @@ pub(in crate::host) fn serve_clients<S: 'static, F: Future + 'static>(
             match accept().await {
                 Ok(stream) if Rc::weak_count(&clients) < clients_max => {
                     // The weak reference counts this client until its task ends.
-                    let (served, place) = (serve(stream), Rc::downgrade(&clients));
+                    let (served, slot) = (serve(stream), Rc::downgrade(&clients));
                     if let Some(spawner) = spawner.upgrade() {
                         let task = async move {
                             let _gone = served.await;
-                            drop(place);
+                            drop(slot);
                         };
                         spawner.spawn(task).detach();
                     }

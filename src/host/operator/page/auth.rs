@@ -28,44 +28,44 @@ pub(super) const USERS_FILE: &str = "users";
 /// Concurrent password checks; each occupies a core. Further ones queue, so guessing locks no user out.
 const CHECKS_MAX: usize = 2;
 /// Delay after a failed login.
-const WRONG_PAUSE: Duration = Duration::from_secs(1);
+const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// Successful logins that are cached.
-const REMEMBERED_MAX: usize = 32;
+const CACHED_MAX: usize = 32;
 
-pub(super) struct Door {
+pub(super) struct Authenticator {
     path: PathBuf,
     address: SocketAddr,
-    known: RefCell<Known>,
+    cache: RefCell<Cache>,
     checks: Arc<Semaphore>,
 }
 
 /// The cached content of the users file.
 #[derive(Default)]
-struct Known {
+struct Cache {
     changed: Option<SystemTime>,
     users: Rc<Users>,
     error: Option<String>,
     /// Hashes of `authorization` headers that were accepted.
-    right: Vec<Vec<u8>>,
+    accepted: Vec<Vec<u8>>,
 }
 
-impl Door {
+impl Authenticator {
     /// Falls back to loopback if there are no users.
     pub(super) fn new(path: PathBuf, wanted: SocketAddr) -> Self {
-        let door = Self {
+        let authenticator = Self {
             path,
             address: wanted,
-            known: RefCell::default(),
+            cache: RefCell::default(),
             checks: Arc::new(Semaphore::new(CHECKS_MAX)),
         };
-        let has_users = door.users().is_ok_and(|users| !users.is_empty());
+        let has_users = authenticator.users().is_ok_and(|users| !users.is_empty());
         if wanted.ip().is_loopback() || has_users {
-            return door;
+            return authenticator;
         }
         log::warn!(
             "the page is served on this board only: to open it from another computer, add a user with `fogfun passwd NAME` and restart the node"
         );
-        Self { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), wanted.port()), ..door }
+        Self { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), wanted.port()), ..authenticator }
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -73,7 +73,7 @@ impl Door {
     }
 
     /// Checks the login. Returns the user's name, or `None` if no login is required.
-    pub(super) async fn admit(&self, headers: &HeaderMap) -> Result<Option<String>, Refusal> {
+    pub(super) async fn authenticate(&self, headers: &HeaderMap) -> Result<Option<String>, Refusal> {
         let users = self.users()?;
         if users.is_empty() && self.address.ip().is_loopback() {
             return Ok(None);
@@ -87,10 +87,10 @@ impl Door {
         let header = headers.get(AUTHORIZATION).ok_or_else(refused)?.as_bytes();
         let (name, password) = credentials(header).ok_or_else(refused)?;
         let hash = digest(&SHA256, header).as_ref().to_vec();
-        if self.known.borrow().right.contains(&hash) {
+        if self.cache.borrow().accepted.contains(&hash) {
             return Ok(Some(name));
         }
-        let place = self.checks.acquire_arc().await;
+        let permit = self.checks.acquire_arc().await;
         // The users may have changed during the wait.
         let users = self.users()?;
         let (checked_users, checked) = (Users::clone(&users), name.clone());
@@ -98,19 +98,19 @@ impl Door {
         let check = move || {
             let is_right = checked_users.verified(&checked, &password);
             if !is_right {
-                thread::sleep(WRONG_PAUSE);
+                thread::sleep(FAILURE_DELAY);
             }
-            drop(place);
+            drop(permit);
             is_right
         };
         if !smol::unblock(check).await {
             return Err(refused());
         }
-        let mut known = self.known.borrow_mut();
+        let mut cache = self.cache.borrow_mut();
         // The users may also have changed during the check.
-        if Rc::ptr_eq(&known.users, &users) {
-            known.right.truncate(REMEMBERED_MAX - 1);
-            known.right.insert(0, hash);
+        if Rc::ptr_eq(&cache.users, &users) {
+            cache.accepted.truncate(CACHED_MAX - 1);
+            cache.accepted.insert(0, hash);
         }
         Ok(Some(name))
     }
@@ -118,18 +118,18 @@ impl Door {
     /// Returns the users, and rereads the file if it has changed.
     fn users(&self) -> Result<Rc<Users>, Refusal> {
         let changed = fs::metadata(&self.path).and_then(|found| found.modified()).ok();
-        let mut known = self.known.borrow_mut();
-        if known.changed != changed {
+        let mut cache = self.cache.borrow_mut();
+        if cache.changed != changed {
             let (users, error) = match read(&self.path) {
                 Ok(users) => (users, None),
                 Err(error) => (Users::default(), Some(error)),
             };
-            *known = Known { changed, users: Rc::new(users), error, right: Vec::new() };
+            *cache = Cache { changed, users: Rc::new(users), error, accepted: Vec::new() };
         }
-        match &known.error {
+        match &cache.error {
             // An unreadable file refuses every client.
             Some(error) => Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.clone())),
-            None => Ok(Rc::clone(&known.users)),
+            None => Ok(Rc::clone(&cache.users)),
         }
     }
 }
@@ -156,12 +156,12 @@ pub(super) fn token() -> Result<String, String> {
 }
 
 fn change(data: &Path, change: impl FnOnce(&mut Users) -> Result<(), String>) -> Result<(), String> {
-    let said = |error: io::Error| format!("{}: {error}", data.join(USERS_FILE).display());
-    create_directory(data).map_err(said)?;
+    let with_path = |error: io::Error| format!("{}: {error}", data.join(USERS_FILE).display());
+    create_directory(data).map_err(with_path)?;
     become_owner(data)?;
     // The lock keeps concurrent commands from overwriting each other's change.
-    let directory = fs::File::open(data).map_err(said)?;
-    directory.lock().map_err(said)?;
+    let directory = fs::File::open(data).map_err(with_path)?;
+    directory.lock().map_err(with_path)?;
     let path = data.join(USERS_FILE);
     let mut users = read(&path)?;
     change(&mut users)?;
@@ -172,15 +172,15 @@ fn change(data: &Path, change: impl FnOnce(&mut Users) -> Result<(), String>) ->
         file.sync_all()?;
         fs::rename(&new, &path)
     };
-    write().map_err(said)
+    write().map_err(with_path)
 }
 
 fn read(path: &Path) -> Result<Users, String> {
-    let said = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     match fs::read_to_string(path) {
-        Ok(text) => Users::read(&text).map_err(|error| said(&error)),
+        Ok(text) => Users::read(&text).map_err(|error| with_path(&error)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Users::default()),
-        Err(error) => Err(said(&error)),
+        Err(error) => Err(with_path(&error)),
     }
 }
 
@@ -200,16 +200,17 @@ mod tests {
     fn a_client_that_disconnects_during_the_check_locks_no_user_out() {
         let data = tempfile::tempdir().unwrap();
         set_user(data.path(), "ada", "secret").unwrap();
-        let door = Door::new(data.path().join(USERS_FILE), crate::host::operator::page::ADDRESS);
+        let authenticator =
+            Authenticator::new(data.path().join(USERS_FILE), crate::host::operator::page::ADDRESS);
         let with = |password: &str| {
             let credentials = BASE64.encode(format!("ada:{password}").as_bytes());
             HeaderMap::from_iter([(AUTHORIZATION, format!("Basic {credentials}").parse().unwrap())])
         };
         for at in 0..CHECKS_MAX {
-            let gone = block_on(poll_once(door.admit(&with(&at.to_string()))));
+            let gone = block_on(poll_once(authenticator.authenticate(&with(&at.to_string()))));
             assert!(gone.is_none(), "it is being checked");
         }
-        assert_eq!(block_on(door.admit(&with("secret"))).unwrap().as_deref(), Some("ada"));
+        assert_eq!(block_on(authenticator.authenticate(&with("secret"))).unwrap().as_deref(), Some("ada"));
     }
 
     #[test]
