@@ -127,8 +127,11 @@ impl Mosquitto {
         let Some(mut child) = self.child.take() else {
             return;
         };
-        let _ = kill_process(Pid::from_child(&child), signal);
-        wait_until("the broker ends", PATIENCE, || child.try_wait().unwrap().is_some());
+        // Mosquitto forgets a signal that arrives after it listens and before its main loop begins.
+        wait_until("the broker ends", PATIENCE, || {
+            let _ = kill_process(Pid::from_child(&child), signal);
+            child.try_wait().unwrap().is_some()
+        });
     }
 
     fn write_configuration(&self, tuning: Tuning) {
