@@ -177,6 +177,11 @@ impl<'a> Key<'a> {
     }
 
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+        Self::decode_damaged(bytes).filter(|key| Some(key.group()) == group_of(bytes))
+    }
+
+    /// Also decodes a key whose id does not belong to its group, as after a flipped bit.
+    pub fn decode_damaged(bytes: &'a [u8]) -> Option<Self> {
         let group = group_of(bytes)?;
         let kind = Kind::from_byte(*bytes.get(2)?)?;
         let mut rest = Reader(&bytes[PREFIX_BYTES..]);
@@ -223,7 +228,27 @@ impl<'a> Key<'a> {
             Kind::Dropped => Key::Dropped { group, of: rest.short()?, kind: rest.short()? },
             Kind::Announced => Key::Announced { id: rest.short()?, topic: rest.number()? },
         };
-        (rest.0.is_empty() && key.group() == group).then_some(key)
+        rest.0.is_empty().then_some(key)
+    }
+
+    /// The address or the MQTT session to which the key belongs, in words.
+    pub fn owner(&self) -> Option<String> {
+        match *self {
+            Key::State { id, function_type, .. }
+            | Key::Mailbox { id, function_type, .. }
+            | Key::Delayed { id, function_type, .. }
+            | Key::AsyncOperation { id, function_type, .. }
+            | Key::DeadLetter { id, function_type, .. } => {
+                Some(format!("{} {}", function_type.escape_debug(), id.escape_debug()))
+            }
+            Key::Session { id }
+            | Key::Progress { id, .. }
+            | Key::Outbox { id, .. }
+            | Key::Accepted { id, .. }
+            | Key::Seen { id, .. }
+            | Key::Announced { id, .. } => Some(format!("MQTT session {}", id.escape_debug())),
+            Key::Counter { .. } | Key::Unsent { .. } | Key::Token { .. } | Key::Dropped { .. } => None,
+        }
     }
 
     pub fn group(&self) -> KeyGroup {
@@ -243,6 +268,27 @@ impl<'a> Key<'a> {
             | Key::Announced { id, .. } => KeyGroup::of(id),
         }
     }
+}
+
+/// Names the entry with this key for an operator. The key may be damaged.
+pub fn describe(bytes: &[u8]) -> String {
+    let Some(key) = Key::decode_damaged(bytes) else { return format!("the key {}", bytes.escape_ascii()) };
+    let what = match key {
+        Key::State { name, .. } => &format!("the state `{}`", name.escape_debug()),
+        Key::Token { id, .. } => &format!("the token of a timer of the id {}", id.escape_debug()),
+        Key::Mailbox { .. } | Key::Unsent { .. } => "a message",
+        Key::Delayed { .. } => "a timer",
+        Key::AsyncOperation { .. } => "an operation",
+        Key::DeadLetter { .. } => "a dead letter",
+        Key::Outbox { .. } => "an unpublished record",
+        Key::Counter { .. } | Key::Dropped { .. } => "a counter",
+        Key::Session { .. }
+        | Key::Progress { .. }
+        | Key::Accepted { .. }
+        | Key::Seen { .. }
+        | Key::Announced { .. } => "an entry",
+    };
+    key.owner().map_or_else(|| what.to_owned(), |owner| format!("{what} of {owner}"))
 }
 
 /// The number in a key's first two bytes, at most that of the last group. An empty key has the first.
@@ -353,3 +399,18 @@ impl<'a> Reader<'a> {
 
 /// Bytes of the key group and the kind.
 pub(crate) const PREFIX_BYTES: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_described_in_words_although_its_id_is_damaged() {
+        let mut key = Key::State { id: "s42", function_type: "home/room", name: "pad", subkey: &[] }.to_vec();
+        assert_eq!(describe(&key), "the state `pad` of home/room s42");
+        key[PREFIX_BYTES + 1] ^= 1;
+        assert_eq!((Key::decode(&key), &describe(&key)[..]), (None, "the state `pad` of home/room r42"));
+        assert_eq!(describe(&Key::Session { id: "a/in" }.to_vec()), "an entry of MQTT session a/in");
+        assert_eq!(describe(&[0, 1, 99]), "the key \\x00\\x01c");
+    }
+}

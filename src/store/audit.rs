@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use crate::limits::KEY_GROUPS;
+use crate::state::key::describe;
 use crate::value::key_group::{KeyGroup, named};
 
 use super::{BaseError, BaseRead};
@@ -72,7 +73,7 @@ pub fn seek_checked(
 }
 
 pub fn fails_checksum(key: &[u8]) -> String {
-    format!("the entry {} fails its checksum", key.escape_ascii())
+    format!("{} fails its checksum", describe(key))
 }
 
 fn checksum(key: &[u8], value: &[u8]) -> u32 {

@@ -19,7 +19,7 @@ use self::plan::Plan;
 use self::tree::{Keys, Leaf};
 use crate::limits::{FOLD_TRANSACTION_BYTES, KEY_GROUPS};
 use crate::state::frame::encode_record;
-use crate::state::key::{Key, group_number};
+use crate::state::key::{Key, describe, group_number};
 use crate::store::audit::unseal;
 use crate::store::part::Part;
 use crate::store::reach::Reach;
@@ -155,24 +155,9 @@ fn describe_hole(keys: &Keys, group: u16) -> String {
     }
 }
 
-fn describe(key: &[u8]) -> String {
-    match (Key::decode(key), address(key)) {
-        (Some(Key::State { name, .. }), Some(address)) => format!("the state `{name}` of {address}"),
-        (_, Some(address)) => format!("a message of {address}"),
-        (_, None) => format!("the key {}", key.escape_ascii()),
-    }
-}
-
-/// The function type and id to which a state or a message belongs.
+/// The address or session to which an entry belongs. A key with a damaged id names none.
 fn address(key: &[u8]) -> Option<String> {
-    match Key::decode(key)? {
-        Key::State { id, function_type, .. }
-        | Key::Mailbox { id, function_type, .. }
-        | Key::Delayed { id, function_type, .. }
-        | Key::AsyncOperation { id, function_type, .. }
-        | Key::DeadLetter { id, function_type, .. } => Some(format!("{function_type} {}", id.escape_debug())),
-        _ => None,
-    }
+    Key::decode(key)?.owner()
 }
 
 const ALL_DOUBTFUL: &str = "all key groups are doubtful: the base's sums are lost, or the base is older than the \
