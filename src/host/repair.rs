@@ -89,7 +89,7 @@ pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, String> {
     };
     let (mut store, _) = opened.map_err(|error| failed(&error))?;
     let lost = store.status().lost();
-    store.accept_degraded().map_err(|error| failed(&error))?;
+    store.forget_damage().and_then(|()| store.accept_degraded()).map_err(|error| failed(&error))?;
     threads::close(&mut store);
     Ok(Accepted { lost, rebuilt })
 }

@@ -270,15 +270,6 @@ impl Base for SimBase {
     fn digest(&self) -> u64 {
         self.content.borrow().audit.digest()
     }
-
-    fn take_out_damaged(&mut self) -> Result<(), BaseError> {
-        let Content { values, audit, .. } = &mut *self.content.borrow_mut();
-        values.retain(|key, sealed| unseal(key, sealed).is_ok());
-        *audit = Audit::default();
-        values.iter().for_each(|(key, sealed)| audit.change(key, None, Some(sealed)));
-        self.checks.borrow_mut().damage = Damage::default();
-        Ok(())
-    }
 }
 
 impl BaseRead for SimBase {

@@ -8,7 +8,7 @@
 //! boards with equal entries have equal sums. The sums detect accidents, not tampering.
 //!
 //! A *check* of a key group reads all of its entries into a [`Tally`] and compares the sum. A wrong sum stays
-//! as it is stored, so every later start finds the damage again until the operator accepts it.
+//! as it is stored, so every later start finds the damage again until the base is replaced.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -131,10 +131,6 @@ pub trait Base {
 
     /// A hash of all keys and values, independent of the order in which they were written.
     fn digest(&self) -> u64;
-
-    /// Removes every entry that fails its checksum, since any read of it would fail, and recomputes the sums.
-    /// This is one durable transaction that reads the whole base.
-    fn take_out_damaged(&mut self) -> Result<(), BaseError>;
 }
 
 /// The position in the log up to which the base is folded.

@@ -91,7 +91,7 @@ pub struct StoreStatus {
     pub folded: Epoch,
     pub write_blocked: Option<(StoreFailure, String)>,
     pub degraded: Option<Degraded>,
-    /// The latest damage that the audit found in the base, until the operator accepts it.
+    /// The latest damage that the audit found in the base, until the base is replaced.
     pub damaged: Option<String>,
     /// A loss that left no trace in log or base, until the operator accepts it.
     pub lacks: Option<String>,
@@ -204,15 +204,11 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
     }
 
-    /// Records that the operator accepts the loss: clears the degraded status and removes damaged entries
-    /// from the base. After an error the status stays degraded, and the call may be repeated.
+    /// Records that the operator accepts what is lost. A damaged base stays on record until it is
+    /// [replaced](Self::forget_damage). After an error the call may be repeated.
     pub fn accept_degraded(&mut self) -> io::Result<()> {
-        if self.manifest.damaged.is_some() {
-            self.base.take_out_damaged().map_err(io::Error::other)?;
-        }
         let mut accepted = self.manifest.clone();
-        (accepted.degraded, accepted.damaged) = (None, None);
-        accepted.lacks = None;
+        (accepted.degraded, accepted.lacks) = (None, None);
         if accepted == self.manifest { Ok(()) } else { self.replace_manifest(accepted) }
     }
 
@@ -229,7 +225,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.replace_manifest(manifest)
     }
 
-    /// Records that a copy has replaced the base, and with it any damage.
+    /// Records that a copy or a rebuilt base has replaced the base, and with it any damage.
     pub fn forget_damage(&mut self) -> io::Result<()> {
         let mut repaired = self.manifest.clone();
         repaired.damaged.take().map_or(Ok(()), |_| self.replace_manifest(repaired))
@@ -253,7 +249,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     /// Audits about `bytes_max` further bytes, and records the damage that the audit or any reader has found.
-    /// Damage stays in the manifest until the operator accepts it.
+    /// Damage stays in the manifest until the base is replaced.
     pub fn audit(&mut self, bytes_max: usize) {
         let damage = match self.base.audit(bytes_max) {
             Ok(damage) => summary(&damage),

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::support::node::PATIENCE;
+use crate::support::mosquitto::free_port;
+use crate::support::node::{PATIENCE, example};
 use crate::support::worn::{BLOCK_BYTES, IDS, Worn, is_listed, key, places};
 use crate::support::{segments, wait_until};
 
@@ -94,4 +95,34 @@ fn a_log_that_loses_its_end_after_a_clean_stop_is_a_loss() {
         code == Some(4) && status["node"]["degraded"].as_str().unwrap().starts_with("lost epochs"),
         "{status}"
     );
+}
+
+#[test]
+fn a_damaged_base_starts_no_cluster_and_a_member_never_removes_entries() {
+    let (mut worn, _) = Worn::after(1);
+    let whole = worn.files();
+    let damage = |file: &mut Vec<u8>| places(file, 7).into_iter().for_each(|at| file[at + 5] ^= 0x11);
+    let key = std::process::Command::new(example("visitors")).args(["cluster", "key"]).output().unwrap();
+    let key = worn.node.write_file("cluster.key", &String::from_utf8(key.stdout).unwrap());
+    let port = free_port().to_string();
+    let peers = format!("127.0.0.1:{port}");
+    worn.node.add_arguments(&["--peers", &peers, "--boards", "3", "--cluster-port", &port]);
+    worn.node.add_arguments(&["--cluster-key", key.to_str().unwrap()]);
+    worn.change_base(damage);
+    worn.node.start_with(&[]);
+    assert_eq!(worn.node.wait_end(PATIENCE).and_then(|status| status.code()), Some(1));
+    assert!(worn.node.log().contains("before this board starts a cluster"), "{}", worn.node.log_tail());
+
+    worn.put(&whole);
+    worn.node.start();
+    worn.node.kill();
+    worn.change_base(damage);
+    worn.node.start();
+    wait_until("the board serves, and finds the damage", PATIENCE, || {
+        let node = &worn.node.status().0["node"];
+        node["serving"] == true && node["degraded"].is_string()
+    });
+    let (code, said) = worn.command(&["doctor", "--accept"]);
+    assert!(code == Some(1) && said.contains("gets a copy from a sound board"), "{said}");
+    assert_eq!(worn.command(&["state", "get", "visitors/greeter", "id-007", "visits"]).0, Some(4));
 }

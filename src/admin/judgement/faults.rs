@@ -17,21 +17,31 @@ pub(super) fn of_faults(cluster: &ClusterStatus) -> Vec<Need> {
     let copies = boards.iter().filter(|board| board.away_ms.is_none() && !keeps_no_copy(board)).count();
     let told = boards.iter().flat_map(|board| board.faults.iter().map(move |fault| (board, fault)));
     let need = |(board, fault): (&BoardStatus, &FaultStatus)| {
-        if fault.kind != DEGRADED || !gets_copy(cluster, board) {
+        if fault.kind != DEGRADED || !is_damaged(board) {
             return of_fault(&board.name, fault, copies.checked_sub(*majority));
         }
-        let text = because(format!("The storage of {} is damaged", board.name), &fault.text);
-        let advice = "Nothing is lost: it gets a copy from another board by itself. If this happens again, replace its disk.";
-        Need::new(DEGRADED, text, advice)
+        let (what, advice) = match gets_copy(cluster, board) {
+            true => ("is damaged", GETS_COPY),
+            false => ("has lost data", NO_SOUND_BOARD),
+        };
+        Need::new(DEGRADED, because(format!("The storage of {} {what}", board.name), &fault.text), advice)
     };
     told.map(need).collect()
 }
 
 /// Whether `board` is damaged, and a sound board is there to repair it.
 pub fn gets_copy(cluster: &ClusterStatus, board: &BoardStatus) -> bool {
-    let is_damaged = |board: &BoardStatus| board.obstacles.iter().any(|obstacle| obstacle.kind == DAMAGED);
     is_damaged(board) && cluster.boards.iter().any(|other| other.away_ms.is_none() && !is_damaged(other))
 }
+
+fn is_damaged(board: &BoardStatus) -> bool {
+    board.obstacles.iter().any(|obstacle| obstacle.kind == DAMAGED)
+}
+
+const GETS_COPY: &str =
+    "Nothing is lost: it gets a copy from another board by itself. If this happens again, replace its disk.";
+const NO_SOUND_BOARD: &str = "Start a sound board, and it gets a copy. If there is none, make a snapshot, \
+    restore it into an empty data directory, and accept the loss there.";
 
 /// Whether the board reports that it cannot write.
 pub(in crate::admin) fn keeps_no_copy(board: &BoardStatus) -> bool {

@@ -317,6 +317,13 @@ fn meet(
         return Ok((open(entropy()?)?, left_behind));
     }
     if !recovered.is_shared {
+        // Only a single board can rebuild its base, and no board can copy a damaged one.
+        store.audit(usize::MAX);
+        if let Some(damage) = store.status().damaged {
+            return Err(format!(
+                "the base is damaged: {damage}; run `fogfun doctor --accept` before this board starts a cluster"
+            ));
+        }
         let members = Members::founder(BoardId(recovered.identity), recovered.entry, seconds(recovered));
         store.share(members.encode().into()).map_err(|error| format!("{}: {error}", data.display()))?;
         log::info!("this board ran alone and now starts a cluster: the other boards will copy its state");

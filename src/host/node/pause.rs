@@ -20,6 +20,11 @@ pub const PAUSES: &str =
 pub const CANNOT_PAUSE: &str =
     "the base is damaged and must be rebuilt: stop the program that runs the node, and repeat this command";
 
+/// The answer of a board of a cluster. A rebuilt base would lack what the other boards still have.
+pub const GETS_COPY: &str = "this board belongs to a cluster, so its damaged base is not rebuilt: it gets a \
+    copy from a sound board by itself. If no board is sound, run `fogfun snapshot create`, restore the snapshot \
+    into an empty data directory, and repeat this command there";
+
 /// Whether a node that owns its process is to start again after its stop.
 #[derive(Clone, Default, Debug)]
 pub struct Pause(Arc<AtomicBool>);

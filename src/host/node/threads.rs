@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use embassy_time::{Duration as Ticks, Instant};
 
-use super::pause::{CANNOT_PAUSE, PAUSES, Pause};
+use super::pause::{CANNOT_PAUSE, GETS_COPY, PAUSES, Pause};
 use super::watchdog::Watchdog;
 use crate::admin::{AdminAnswer, AdminReply};
 use crate::engine::Delivery;
@@ -255,12 +255,9 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
                         let _gone = answer.try_send(AdminAnswer::Reply(reply));
                         main.push(Event::Stop);
                     }
-                    StoreJob::AcceptDegraded { answer }
-                        if path.is_embedded && store.status().damaged.is_some() =>
-                    {
-                        let _gone = answer.try_send(AdminAnswer::Reply(AdminReply::Error {
-                            text: CANNOT_PAUSE.to_owned(),
-                        }));
+                    StoreJob::AcceptDegraded { answer } if store.status().damaged.is_some() => {
+                        let text = if path.is_embedded { CANNOT_PAUSE } else { GETS_COPY }.to_owned();
+                        let _gone = answer.try_send(AdminAnswer::Reply(AdminReply::Error { text }));
                     }
                     StoreJob::AcceptDegraded { answer } => {
                         let reply = accept_degraded(&mut store);
@@ -303,10 +300,10 @@ fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<E
 
 /// Accepts the loss. Replies with the number of lost epochs, plus one for any other loss.
 fn accept_degraded<D: Disk, B: Base>(store: &mut Store<D, B>) -> AdminReply {
-    let StoreStatus { degraded, damaged, lacks, .. } = store.status();
+    let StoreStatus { degraded, lacks, .. } = store.status();
     let epochs = degraded.map_or(0, |lost| lost.last().0 - lost.first().0 + 1);
     match store.accept_degraded() {
-        Ok(()) => AdminReply::Done { count: epochs + u64::from(damaged.or(lacks).is_some()) },
+        Ok(()) => AdminReply::Done { count: epochs + u64::from(lacks.is_some()) },
         Err(error) => AdminReply::Error { text: error.to_string() },
     }
 }

@@ -524,31 +524,6 @@ impl Base for LmdbBase {
     fn digest(&self) -> u64 {
         self.audit.digest()
     }
-
-    fn take_out_damaged(&mut self) -> Result<(), BaseError> {
-        let _guard = Guard::enter();
-        let shared = Arc::clone(&self.shared);
-        let mut transaction = shared.env.write_txn().map_err(base_error)?;
-        let mut audit = Audit::default();
-        shared.thaw(&mut transaction).map_err(base_error)?;
-        let mut entries = shared.values.iter_mut(&mut transaction).map_err(base_error)?;
-        while let Some(entry) = entries.next() {
-            let (key, stored) = entry.map_err(base_error)?;
-            if unseal(key, stored).is_ok() {
-                audit.change(key, None, Some(stored));
-            } else {
-                #[expect(
-                    unsafe_code,
-                    reason = "a search for a key that changed would not find it: the cursor has"
-                )]
-                // SAFETY: neither `key` nor `stored` is used after this call.
-                unsafe { entries.del_current() }.map_err(base_error)?;
-            }
-        }
-        drop(entries);
-        self.write_meta(&mut transaction, &audit, None).map_err(base_error)?;
-        self.commit(transaction, audit).inspect(|()| shared.checks.forget())
-    }
 }
 
 impl Shared {

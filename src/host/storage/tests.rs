@@ -185,7 +185,7 @@ fn filled(directory: &Path) -> (LmdbBase, LmdbReader) {
 }
 
 #[test]
-fn a_flipped_bit_in_a_key_is_told_and_can_be_taken_out() {
+fn a_flipped_bit_in_a_key_is_told() {
     let directory = tempfile::tempdir().unwrap();
     drop(filled(directory.path()));
     flip(directory.path(), b"id-0500");
@@ -202,15 +202,6 @@ fn a_flipped_bit_in_a_key_is_told_and_can_be_taken_out() {
         told.len() == 1 && told[0].starts_with(&format!("key group {}:", key("id-0500").group().number())),
         "{told:?}"
     );
-    base.take_out_damaged().unwrap();
-    assert_eq!(base.audit(usize::MAX).unwrap(), Vec::<String>::new());
-    let mut keys = 0;
-    let mut count = |_: &[u8], _: &[u8]| {
-        keys += 1;
-        ControlFlow::Continue(())
-    };
-    reader.seek(&[], &mut count).unwrap();
-    assert_eq!(keys, 999);
 }
 
 #[test]

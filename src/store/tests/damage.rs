@@ -239,11 +239,12 @@ fn an_unreadable_sector_is_never_a_torn_end() {
 }
 
 #[test]
-fn a_key_that_changes_in_the_base_is_told_until_accepted() {
+fn a_key_that_changes_in_the_base_is_told_until_the_base_is_replaced() {
     for number in 0..200 {
         let (disk, base, mut store) = written(30);
         fold_whole(&mut store);
         assert_eq!(store.status().damaged, None);
+        assert_eq!(base.violation(), None);
         let key = base.rot(number).unwrap();
         base.reopen();
         assert!(base.get(&key, &mut Vec::new()).is_err(), "a lookup is refused");
@@ -256,11 +257,8 @@ fn a_key_that_changes_in_the_base_is_told_until_accepted() {
         let (mut store, _) = open(&disk, &base, 2).unwrap();
         assert_eq!(store.status().damaged, told, "a start does not forget it");
         store.accept_degraded().unwrap();
+        assert_eq!(store.status().damaged, told, "the base is as damaged as before");
+        store.forget_damage().unwrap();
         assert_eq!(store.status().damaged, None);
-        assert!(append(&mut store, vec![frame(32)]));
-        fold_whole(&mut store);
-        fold_whole(&mut store);
-        assert_eq!(store.status().damaged, None, "{number}: what was accepted is not told again");
-        assert_eq!(base.violation(), None);
     }
 }

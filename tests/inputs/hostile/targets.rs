@@ -505,7 +505,4 @@ impl Base for Nothing {
     fn digest(&self) -> u64 {
         0
     }
-    fn take_out_damaged(&mut self) -> Result<(), BaseError> {
-        Ok(())
-    }
 }

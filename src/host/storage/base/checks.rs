@@ -101,13 +101,6 @@ impl Checks {
         }
     }
 
-    /// Forgets all findings, after a repair.
-    pub(super) fn forget(&self) {
-        self.distrust();
-        *self.damage() = Damage::default();
-        self.groups.iter().for_each(|group| group.is_damaged.store(false, Ordering::SeqCst));
-    }
-
     /// Counts a peek into a group, and returns whether peeks are still cheaper than a check.
     pub(super) fn may_peek(&self, group: KeyGroup) -> bool {
         self.groups[group.index()].peeks.fetch_add(1, Ordering::SeqCst) < PEEKS_MAX

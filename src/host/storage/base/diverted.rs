@@ -57,19 +57,6 @@ impl Shared {
         found
     }
 
-    /// Moves the diverted changes into `values`.
-    pub(super) fn thaw(&self, transaction: &mut RwTxn<'_>) -> heed::Result<()> {
-        while let Some((key, stored)) = self.meta.first(transaction)?.filter(|(key, _)| *key < MARK) {
-            let (key, sealed) = (key.to_vec(), change(key, stored).map(<[u8]>::to_vec));
-            match sealed {
-                Some(sealed) => self.values.put(transaction, &key, &sealed)?,
-                None => self.values.delete(transaction, &key).map(drop)?,
-            }
-            self.meta.delete(transaction, &key)?;
-        }
-        Ok(())
-    }
-
     /// The diverted change of a key: a sealed value, or `None` for a delete.
     pub(super) fn diverted<'t>(
         &self,
