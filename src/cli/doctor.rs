@@ -13,6 +13,7 @@ use crate::host::operator::{admin, examine};
 use crate::host::process::{clock, sensors};
 use crate::host::repair::{self, Condition};
 use crate::module::Specification;
+use crate::store::io::WITHOUT_LOG;
 
 pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failure> {
     if arguments.accept {
@@ -45,7 +46,7 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
         judge::node(&Status::decode(answer).unwrap_or_default(), not_serving, &arguments.data)
     };
     // The base comes first, because a request at rest locks the directory until the process ends.
-    let has_data = arguments.data.join("log").is_dir();
+    let has_data = ["log", "base"].iter().any(|name| arguments.data.join(name).is_dir());
     let base = has_data
         .then(|| if running.is_some() { Finding::ok("base", NOT_READ) } else { base(&arguments.data) });
     let mut findings = match &running {
@@ -123,6 +124,7 @@ fn base(data: &Path) -> Finding {
             Finding::fail("base", format!("damaged: {}", losses.join("; ")), advice)
         }
         Ok(Condition::NeedsCopy) => Finding::fail("base", "damaged", repair::advice_for_member(data)),
+        Ok(Condition::LogLost) => Finding::fail("log", "no segment is left", WITHOUT_LOG),
         Err(error) => Finding::fail("base", format!("not read: {error}"), RESTORE),
     }
 }

@@ -1,5 +1,5 @@
-//! `fogfun doctor --accept` on a data directory without a running node: rebuilds a damaged base, and ends the
-//! degraded state.
+//! `fogfun doctor --accept` on a data directory without a running node: rebuilds a damaged base, gives up a
+//! lost log, and ends the degraded state.
 //!
 //! ```text
 //! base/data.mdb ─ salvage ─▶ base.rebuilt/data.mdb ─ rename ─▶ base/data.mdb
@@ -21,7 +21,7 @@ use crate::host::storage::files::{self, DirectoryError, FileDisk, private, sync_
 use crate::host::storage::salvage::{Salvage, SalvageError};
 use crate::module::BoardProfile;
 use crate::store::reach::Reach;
-use crate::store::{Base, Store};
+use crate::store::{Base, Degraded, Store, give_up_log};
 use crate::value::key_group::KeyGroup;
 
 /// What `doctor` finds in the base of a stopped node.
@@ -31,6 +31,8 @@ pub enum Condition {
     Repairable(Vec<String>),
     /// The base is damaged, and the board needs a copy from the other boards.
     NeedsCopy,
+    /// No segment of the log is left.
+    LogLost,
 }
 
 /// What the operator has accepted.
@@ -49,11 +51,15 @@ pub struct Rebuilt {
 
 /// Reads the whole base and changes nothing. No damage can end the process.
 pub fn examine(data: &Path) -> Result<Condition, String> {
+    if !data.join("log").exists() && data.join("base").is_dir() {
+        return Ok(Condition::LogLost);
+    }
     let mut disk = FileDisk::open_read_only(&data.join("log")).map_err(|error| error.to_string())?;
     Ok(match survey(data, &mut disk).map_err(|error| error.to_string())? {
-        (None, _) => Condition::Sound,
-        (Some(_), Boards::Several) => Condition::NeedsCopy,
-        (Some(salvage), Boards::One) => Condition::Repairable(salvage.losses()),
+        Survey { is_log_lost: true, .. } => Condition::LogLost,
+        Survey { salvage: None, .. } => Condition::Sound,
+        Survey { boards: Boards::Several, .. } => Condition::NeedsCopy,
+        Survey { salvage: Some(salvage), .. } => Condition::Repairable(salvage.losses()),
     })
 }
 
@@ -64,13 +70,17 @@ pub fn needs_copy(data: &Path) -> bool {
 
 /// Rebuilds the base if it is damaged, and accepts all losses. Waits up to `wait_max` for a node to stop.
 pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, String> {
-    start::require_data(data)?;
+    if !data.join("base").is_dir() {
+        start::require_data(data)?;
+    }
     files::become_owner(data)?;
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
     let mut disk = lock(data, wait_max).map_err(|error| error.to_string())?;
-    let (salvage, boards) = survey(data, &mut disk).map_err(|error| failed(&error))?;
+    let Survey { salvage, boards, is_log_lost, degraded } =
+        survey(data, &mut disk).map_err(|error| failed(&error))?;
     let rebuilt = match (salvage, boards) {
         (None, _) => None,
+        (Some(_), Boards::Several) if is_log_lost => return Err(failed(&MEMBER_WITHOUT_LOG)),
         (Some(_), Boards::Several) => {
             return Err(format!("the base is damaged; {}", advice_for_member(data)));
         }
@@ -82,13 +92,26 @@ pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, String> {
     let board = BoardProfile::default();
     let opened = LmdbBase::open(&data.join("base"), start::map_bytes(&board));
     let (base, reader) = opened.map_err(|error| failed(&error))?;
+    if is_log_lost {
+        let mark = base.mark().map_err(|error| failed(&error))?.unwrap_or_default();
+        if !mark.members.is_empty() {
+            return Err(failed(&MEMBER_WITHOUT_LOG));
+        }
+        give_up_log(&mut disk, &mark, start::entropy()?).map_err(|error| failed(&error))?;
+    }
     let (limits, entropy) = (start::store_limits(&board, &reader), start::entropy()?);
     let opened = match boards {
         Boards::One => Store::open(disk, base, limits, entropy, &mut |_, _| ()),
         Boards::Several => Store::open_shared(disk, base, limits, entropy),
     };
-    let (mut store, _) = opened.map_err(|error| failed(&error))?;
+    let (mut store, recovered) = opened.map_err(|error| failed(&error))?;
     let lost = store.status().lost();
+    if recovered.degraded != degraded {
+        // No node has started since this loss, so the brokers' sessions are still ahead of the store.
+        let random = files::random().map(u32::from_le_bytes).map_err(|error| failed(&error))?;
+        let renewed = store.fold_all().and_then(|base| renew(base, &reader, KeyGroup::all(), random));
+        renewed.map_err(|error| failed(&error))?;
+    }
     store.forget_damage().and_then(|()| store.accept_degraded()).map_err(|error| failed(&error))?;
     threads::close(&mut store);
     Ok(Accepted { lost, rebuilt })
@@ -99,7 +122,7 @@ pub fn advice_for_member(data: &Path) -> String {
     let data = data.display();
     format!(
         "this board belongs to a cluster: start it on {data} while the other boards run, and it gets a copy \
-         from them by itself"
+         from them by itself. If it does not, start it with an empty data directory"
     )
 }
 
@@ -109,11 +132,21 @@ enum Boards {
     Several,
 }
 
-fn survey(data: &Path, disk: &mut FileDisk) -> Result<(Option<Salvage>, Boards), SalvageError> {
+struct Survey {
+    /// `None` if the base is sound.
+    salvage: Option<Salvage>,
+    boards: Boards,
+    is_log_lost: bool,
+    /// The lost epochs that are on record.
+    degraded: Option<Degraded>,
+}
+
+fn survey(data: &Path, disk: &mut FileDisk) -> Result<Survey, SalvageError> {
     let mut log = Reach::read(disk)?;
     let salvage = Salvage::survey(&data.join("base").join(FILE), &mut log)?;
     let has_members = salvage.as_ref().is_some_and(|salvage| !salvage.mark().members.is_empty());
-    Ok((salvage, if has_members || log.is_shared()? { Boards::Several } else { Boards::One }))
+    let boards = if has_members || log.is_shared()? { Boards::Several } else { Boards::One };
+    Ok(Survey { salvage, boards, is_log_lost: log.is_lost(), degraded: log.degraded().cloned() })
 }
 
 fn lock(data: &Path, wait_max: Duration) -> Result<FileDisk, DirectoryError> {
@@ -169,6 +202,8 @@ fn unless_missing(done: io::Result<()>) -> io::Result<()> {
     done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
+const MEMBER_WITHOUT_LOG: &str = "this board belongs to a cluster, and has lost its log: start it with an empty \
+    data directory, and it gets a copy from the other boards";
 const FILE: &str = "data.mdb";
 const LIST: &str = "lost.txt";
 /// The directory of a base that is being rebuilt.

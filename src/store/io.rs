@@ -92,6 +92,10 @@ impl StoreLimits {
     }
 }
 
+/// What to do about a data directory without a log.
+pub const WITHOUT_LOG: &str = "restore a snapshot, or keep what the base has with `fogfun doctor --accept`; a \
+    board of a cluster gets a copy if it starts with an empty directory";
+
 /// Why a data directory cannot be opened. The directory is unchanged, or as after an interrupted start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -101,12 +105,14 @@ pub enum OpenError {
     Disk(#[from] std::io::Error),
     #[error(transparent)]
     Base(#[from] BaseError),
-    #[error("the data directory has lost its manifest: restore it, or start in an empty directory")]
+    #[error("the data directory has lost its log and its manifest: {WITHOUT_LOG}")]
     ManifestLost,
-    #[error("the data directory's manifest is damaged: restore it, or start in an empty directory")]
+    #[error("the data directory has lost its log, and its manifest is damaged: {WITHOUT_LOG}")]
     ManifestDamaged,
-    #[error("the data directory has lost its log: restore it, or start in an empty directory")]
+    #[error("the data directory has lost its log: {WITHOUT_LOG}")]
     LogLost,
+    #[error("a restore into the data directory was interrupted: empty it, and restore the snapshot again")]
+    RestoreUnfinished,
     #[error(
         "the data directory has lost its base: the log begins after entry {log_follows}, the base ends at \
          {base_entry}; restore it, or keep what is left with `fogfun doctor --accept`"

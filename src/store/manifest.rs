@@ -151,8 +151,19 @@ impl Manifest {
         let Some(manifest) = copies.next() else {
             return Ok((Self::rebuild(disk, listing)?.ok_or(OpenError::ManifestDamaged)?, false));
         };
+        if manifest.ready && number == SET_ASIDE && listing.logs.is_empty() {
+            return Err(OpenError::RestoreUnfinished);
+        }
         let is_whole = copies.next().as_ref() == Some(&manifest);
         Ok((manifest.understood()?, is_whole))
+    }
+
+    /// Like [`load`](Self::load); `None` if neither a manifest nor a segment's header can be read.
+    pub(super) fn load_if_any<D: Disk>(disk: &mut D, listing: &Listing) -> Result<Option<Self>, OpenError> {
+        match Self::load(disk, listing) {
+            Err(OpenError::ManifestLost | OpenError::ManifestDamaged) => Ok(None),
+            loaded => Ok(Some(loaded?.0)),
+        }
     }
 
     /// Makes a manifest from the newest segment whose header can be read.
@@ -194,16 +205,26 @@ pub fn identity<D: Disk>(disk: &mut D) -> Result<u64, OpenError> {
     Ok(Manifest::load(disk, &listing)?.0.identity)
 }
 
-/// Reserves an empty directory for a base from elsewhere. Until [`found`], the directory looks as if it had
-/// lost its log, so every start refuses it.
+/// Reserves an empty directory for a base from elsewhere. Until [`found`], every start and repair refuses it.
 pub fn set_aside<D: Disk>(disk: &mut D, identity: u64) -> io::Result<()> {
-    Manifest { ready: true, ..Manifest::new(identity) }.save(disk, 1)
+    Manifest { ready: true, ..Manifest::new(identity) }.save(disk, SET_ASIDE)
 }
 
 /// Declares the base complete and durable. The next start continues after its mark, and reports what
 /// the base `lacks` as a loss.
 pub fn found<D: Disk>(disk: &mut D, identity: u64, lacks: Option<String>) -> io::Result<()> {
-    Manifest { lacks, ..Manifest::new(identity) }.save(disk, 2)
+    Manifest { lacks, ..Manifest::new(identity) }.save(disk, SET_ASIDE + 1)
+}
+
+/// Lets a directory that has lost its log continue after the base's `mark`, with the later epochs on record
+/// as lost. `entropy` replaces an identity that is lost too.
+pub fn give_up_log<D: Disk>(disk: &mut D, mark: &Mark, entropy: u64) -> Result<(), OpenError> {
+    let listing = Listing::read(disk)?;
+    let mut manifest = Manifest::load_if_any(disk, &listing)?.unwrap_or_else(|| Manifest::new(entropy));
+    let last = manifest.stopped.take().map_or(mark.epoch, |stopped| stopped.synced().epoch);
+    let lost = Degraded::new(mark.epoch.next(), last, "the log is lost".to_owned());
+    (manifest.degraded, manifest.ready) = (Some(lost.merged(manifest.degraded.take())), false);
+    Ok(manifest.save(disk, listing.manifests.last().map_or(SET_ASIDE, |last| *last) + 1)?)
 }
 
 pub(super) fn manifest_name(number: u64) -> String {
@@ -212,6 +233,8 @@ pub(super) fn manifest_name(number: u64) -> String {
 }
 
 const MAGIC: [u8; 8] = *b"FOGFUNMF";
+/// The number of the manifest during a restore. The first manifest of any other directory is not `ready`.
+const SET_ASIDE: u64 = 1;
 /// How an id becomes a key group.
 const HASH: &str = "xxh3-64";
 const REBUILT: &str = "the manifest could not be read and was rebuilt; it holds no state, but the record of \

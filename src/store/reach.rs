@@ -7,7 +7,7 @@ use super::entry::Content;
 use super::manifest::{Manifest, Stopped};
 use super::recovery::{Scan, Visit, scan};
 use super::segment::{Listing, SegmentHeader};
-use super::{Ballot, Disk, Mark, OpenError};
+use super::{Ballot, Degraded, Disk, Mark, OpenError};
 use crate::state::epoch::Epoch;
 
 /// A log that is read without its base. Nothing is written.
@@ -17,17 +17,17 @@ pub struct Reach<'d, D> {
     /// The entries that the segments follow, ascending.
     beginnings: Vec<u64>,
     has_voted: bool,
+    is_lost: bool,
     stopped: Option<Stopped>,
+    degraded: Option<Degraded>,
 }
 
 impl<'d, D: Disk> Reach<'d, D> {
     pub fn read(disk: &'d mut D) -> Result<Self, OpenError> {
         let listing = Listing::read(disk)?;
-        let is_new = listing.manifests.is_empty() && listing.logs.is_empty();
-        let manifest = if is_new { Manifest::default() } else { Manifest::load(disk, &listing)?.0 };
-        if listing.logs.is_empty() && manifest.ready {
-            return Err(OpenError::LogLost);
-        }
+        let manifest = Manifest::load_if_any(disk, &listing)?;
+        let is_lost = manifest.as_ref().is_none_or(|manifest| manifest.ready && listing.logs.is_empty());
+        let Manifest { stopped, degraded, .. } = manifest.unwrap_or_default();
         let (mut beginnings, mut has_voted) = (Vec::new(), false);
         for &number in &listing.logs {
             let header = SegmentHeader::read(disk, number)?;
@@ -35,7 +35,17 @@ impl<'d, D: Disk> Reach<'d, D> {
             has_voted |= header.is_some_and(|header| header.ballot.is_some());
         }
         beginnings.sort_unstable();
-        Ok(Self { disk, numbers: listing.logs, beginnings, has_voted, stopped: manifest.stopped })
+        Ok(Self { disk, numbers: listing.logs, beginnings, has_voted, is_lost, stopped, degraded })
+    }
+
+    /// Whether a start finds no log where there was one.
+    pub fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    /// The lost epochs that an earlier start has found.
+    pub fn degraded(&self) -> Option<&Degraded> {
+        self.degraded.as_ref()
     }
 
     /// Whether the log has every entry since the directory was created.

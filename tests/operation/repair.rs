@@ -126,3 +126,33 @@ fn a_damaged_base_starts_no_cluster_and_a_member_never_removes_entries() {
     assert!(code == Some(1) && said.contains("gets a copy from a sound board"), "{said}");
     assert_eq!(worn.command(&["state", "get", "visitors/greeter", "id-007", "visits"]).0, Some(4));
 }
+
+#[test]
+fn a_directory_without_its_log_continues_from_its_base() {
+    let (mut worn, _) = Worn::after(1);
+    worn.node.start();
+    assert_eq!(worn.visit([7], 10), [Some(2)]);
+    worn.node.stop();
+    let (whole, log) = (worn.files(), worn.node.data().join("log"));
+    let of_segments = || segments::paths(&log).for_each(|path| std::fs::remove_file(path).unwrap());
+    for lose in [&of_segments as &dyn Fn(), &|| std::fs::remove_dir_all(&log).unwrap()] {
+        worn.put(&whole);
+        lose();
+        let (_, said) = worn.command(&["status"]);
+        assert!(said.contains("has lost its log") && said.contains("doctor --accept"), "{said}");
+        let (said, wrong) = accept(&worn, 1);
+        assert!(wrong == 0 && said.contains("lost epochs"), "{said}");
+        worn.node.start();
+        assert_eq!(worn.visit([7], 10), [Some(2)]);
+        worn.node.stop();
+    }
+}
+
+#[test]
+fn a_missing_base_is_named_with_its_repair() {
+    let (worn, _) = Worn::after(1);
+    std::fs::remove_dir_all(worn.node.data().join("base")).unwrap();
+    let (_, said) = worn.command(&["status"]);
+    assert!(said.contains("base/data.mdb in the data directory is missing"), "{said}");
+    assert!(said.contains("doctor --accept") && accept(&worn, 1).0.contains("all key groups are doubtful"));
+}

@@ -435,6 +435,9 @@ pub(in crate::host) fn require_data(data: &Path) -> Result<(), String> {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
             "permission denied: run this as root, or as the node's user"
         }
+        _ if data.join("base").is_dir() => {
+            return Err(format!("{}: {}", data.display(), OpenError::ManifestLost));
+        }
         _ if data.is_dir() => "no node has run in this directory yet: start one, or give another --data",
         _ => "no such directory: give the node's data directory with --data",
     };

@@ -159,9 +159,15 @@ impl LmdbBase {
     /// Opens the environment in `directory` read-only. The caller must exclude writers.
     pub fn open_read_only(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
         let _guard = Guard::enter();
+        let file = std::fs::metadata(directory.join(DATA));
+        let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         // LMDB would try to write a new base into an empty file.
-        if std::fs::metadata(directory.join(DATA)).is_ok_and(|file| file.len() == 0) {
-            return Err(BaseError::Failed(format!("the file is empty; {}", guard::ADVICE)));
+        if is_missing || file.is_ok_and(|file| file.len() == 0) {
+            let what = if is_missing { "missing" } else { "empty" };
+            return Err(BaseError::Failed(format!(
+                "base/{DATA} in the data directory is {what}; restore a snapshot, or keep what the log has with \
+                 `fogfun doctor --accept`; a board of a cluster gets a copy when it starts"
+            )));
         }
         // Without a lock file: it would have to be made and written.
         let flags = EnvFlags::NO_READ_AHEAD | EnvFlags::READ_ONLY | EnvFlags::NO_LOCK;

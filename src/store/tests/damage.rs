@@ -76,7 +76,7 @@ fn a_base_from_elsewhere_begins_a_directory() {
     let mut disk = SimDisk::default();
     set_aside(&mut disk, 77).unwrap();
     for half in [&SimBase::new(&disk), &base] {
-        assert!(matches!(open(&disk, half, 3), Err(OpenError::LogLost)), "half a base is refused");
+        assert!(matches!(open(&disk, half, 3), Err(OpenError::RestoreUnfinished)), "half a base is refused");
     }
     found(&mut disk, 77, None).unwrap();
     let (mut store, seen) = open(&disk, &base, 4).unwrap();

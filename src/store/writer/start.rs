@@ -93,17 +93,22 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// Converts the log of a single board to a shared log. Folds all of it first, so that a joining board
     /// gets a copy of the base, which names the members. A crash leaves the log either unshared or shared.
     pub fn share(&mut self, members: Bytes) -> Result<(), BaseError> {
-        loop {
-            match self.handle(StoreCommand::Fold) {
-                StoreEvent::Folded { complete: true, .. } => break,
-                StoreEvent::NotFolded { text } => return Err(BaseError::Failed(text)),
-                _ => {}
-            }
-        }
+        self.fold_all()?;
         self.mark.members = members;
         self.synced = self.mark.clone();
         self.unfolded = Unfolded::Shared(VecDeque::new());
         self.base.apply(&mut std::iter::empty(), Some(&self.mark))
+    }
+
+    /// Folds the whole log at once, and returns the base, which then has all state.
+    pub fn fold_all(&mut self) -> Result<&mut B, BaseError> {
+        loop {
+            match self.handle(StoreCommand::Fold) {
+                StoreEvent::Folded { complete: true, .. } => return Ok(&mut self.base),
+                StoreEvent::NotFolded { text } => return Err(BaseError::Failed(text)),
+                _ => {}
+            }
+        }
     }
 
     fn open_found(
