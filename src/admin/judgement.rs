@@ -25,6 +25,7 @@ use super::status::{ClusterStatus, HostStatus, SnapshotsStatus};
 use super::wording::{cause_first, split_call};
 use super::{DeadLetterSummary, SessionStatus, Status};
 use boards::of_boards;
+pub use damage::KEY_GROUPS_STOPPED;
 pub(super) use faults::keeps_no_copy;
 pub use faults::{BASE_FULL, DEGRADED, DISK_FULL, DISK_HANGS, READ_ONLY, WRITE_FAILED, gets_copy};
 use faults::{has_own, of_faults, of_other_number};
@@ -83,7 +84,7 @@ impl Need {
         const MISSING: [&str; 2] = ["board-away", "boards-missing"];
         [DISK_FULL, READ_ONLY, WRITE_FAILED, BASE_FULL, DISK_HANGS, DEGRADED].contains(&self.kind)
             || MISSING.contains(&self.kind)
-            || self.kind == damage::KEY_GROUPS_STOPPED
+            || self.kind == KEY_GROUPS_STOPPED
     }
 }
 

@@ -8,6 +8,7 @@ use crate::admin::{AdminReply, AdminRequest, Lacks};
 use crate::host::node::start;
 use crate::host::operator::admin;
 use crate::host::process::logger::printable;
+use crate::host::repair;
 use crate::host::storage::base::under_way;
 use crate::module::BoardProfile;
 
@@ -40,10 +41,11 @@ fn told(error: &std::io::Error) -> String {
 /// Answers from the data directory of a stopped node.
 pub(super) fn at_rest(data: &Path, question: &AdminRequest) -> Result<String, Failure> {
     let answer = start::ask_at_rest(BoardProfile::default(), data, question.clone());
-    Ok(answer.map_err(|error| match under_way(data) {
-        Some(upgrade) => format!("the node is starting: {upgrade} ({error})"),
-        None => error,
-    })?)
+    answer.map_err(|error| match under_way(data) {
+        Some(upgrade) => format!("the node is starting: {upgrade} ({error})").into(),
+        None if repair::is_damaged(data) => Failure(Exit::Degraded, error),
+        None => error.into(),
+    })
 }
 
 /// Returns the decoded reply. An error, or a reply that leaves out damaged data, becomes a failure.

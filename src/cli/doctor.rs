@@ -24,7 +24,7 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
     if arguments.json {
         say(&serde_json::json!({ "worst": worst, "findings": findings }).to_string());
     } else {
-        for Finding { check, verdict, text, advice } in &findings {
+        for Finding { check, verdict, text, advice, .. } in &findings {
             let verdict = match verdict {
                 Verdict::Ok => "ok  ",
                 Verdict::Warn => "warn",
@@ -36,7 +36,11 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
             }
         }
     }
-    Ok(if worst == Verdict::Fail { Exit::Failed } else { Exit::Done })
+    Ok(match worst {
+        _ if findings.iter().any(|finding| finding.is_damage) => Exit::Degraded,
+        Verdict::Fail => Exit::Failed,
+        Verdict::Ok | Verdict::Warn => Exit::Done,
+    })
 }
 
 fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure> {
@@ -54,7 +58,7 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
         None if !has_data => vec![Finding::ok("node", NONE_RUNS)],
         // LMDB may end the process if it reads a damaged page.
         None if base.as_ref().is_some_and(|base| base.verdict == Verdict::Fail) => {
-            vec![Finding::warn("node", "not running; its state was not examined", "see the finding `base`")]
+            vec![Finding::warn("node", "not running; its state was not examined", "see the next finding")]
         }
         // Reports what a start would find.
         None => match start::ask_at_rest(board.clone(), &arguments.data, AdminRequest::Status) {
@@ -115,16 +119,16 @@ fn base(data: &Path) -> Finding {
         Ok(Condition::Sound) => Finding::ok("base", "all checksums match"),
         Ok(Condition::Repairable(losses)) if losses.is_empty() => {
             let advice = format!("replace the storage; `{accept}` rebuilds the base");
-            Finding::fail("base", "damaged, but every entry can be recovered", advice)
+            Finding::damage("base", "damaged, but every entry can be recovered", advice)
         }
         Ok(Condition::Repairable(losses)) => {
             let advice = format!(
                 "replace the storage; restore a snapshot, or keep what can be read: `{accept}` (docs/operating/alarms.md)"
             );
-            Finding::fail("base", format!("damaged: {}", losses.join("; ")), advice)
+            Finding::damage("base", format!("damaged: {}", losses.join("; ")), advice)
         }
-        Ok(Condition::NeedsCopy) => Finding::fail("base", "damaged", repair::advice_for_member(data)),
-        Ok(Condition::LogLost) => Finding::fail("log", "no segment is left", WITHOUT_LOG),
+        Ok(Condition::NeedsCopy) => Finding::damage("base", "damaged", repair::advice_for_member(data)),
+        Ok(Condition::LogLost) => Finding::damage("log", "no segment is left", WITHOUT_LOG),
         Err(error) => Finding::fail("base", format!("not read: {error}"), RESTORE),
     }
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
+use crate::admin::judgement::{DEGRADED, KEY_GROUPS_STOPPED};
 use crate::admin::metrics::{HostSensors, THROTTLED_FLAGS};
 use crate::admin::wording::with_data;
 use crate::admin::{Status, judgement};
@@ -17,6 +18,9 @@ pub(super) struct Finding {
     pub(super) verdict: Verdict,
     pub(super) text: String,
     pub(super) advice: Option<String>,
+    /// Storage has lost or changed data.
+    #[serde(skip)]
+    pub(super) is_damage: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -31,16 +35,25 @@ pub(super) enum Verdict {
 
 impl Finding {
     pub(super) fn ok(check: &str, text: impl Into<String>) -> Self {
-        Self { check: check.to_owned(), verdict: Verdict::Ok, text: text.into(), advice: None }
+        Self {
+            check: check.to_owned(),
+            verdict: Verdict::Ok,
+            text: text.into(),
+            advice: None,
+            is_damage: false,
+        }
     }
 
     pub(super) fn warn(check: &str, text: impl Into<String>, advice: impl Into<String>) -> Self {
-        let advice = Some(advice.into());
-        Self { check: check.to_owned(), verdict: Verdict::Warn, text: text.into(), advice }
+        Self { verdict: Verdict::Warn, advice: Some(advice.into()), ..Self::ok(check, text) }
     }
 
     pub(super) fn fail(check: &str, text: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { verdict: Verdict::Fail, ..Self::warn(check, text, advice) }
+    }
+
+    pub(super) fn damage(check: &str, text: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { is_damage: true, ..Self::fail(check, text, advice) }
     }
 }
 
@@ -142,9 +155,11 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Findi
             Some(command) => format!("{} `{}`", need.advice, with_data(&command, data)),
             None => need.advice.to_owned(),
         };
-        let is_bad = need.halts || matches!(need.kind, "not_folded" | "degraded");
-        let verdict = if is_bad { Verdict::Fail } else { Verdict::Warn };
-        Finding { check: need.kind.to_owned(), verdict, text: need.text, advice: Some(advice) }
+        match need.kind {
+            DEGRADED | KEY_GROUPS_STOPPED => Finding::damage(need.kind, need.text, advice),
+            kind if need.halts || kind == "not_folded" => Finding::fail(kind, need.text, advice),
+            kind => Finding::warn(kind, need.text, advice),
+        }
     }));
     found
 }

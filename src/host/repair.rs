@@ -63,6 +63,11 @@ pub fn examine(data: &Path) -> Result<Condition, String> {
     })
 }
 
+/// Whether the base is damaged, or the log is lost.
+pub fn is_damaged(data: &Path) -> bool {
+    examine(data).is_ok_and(|condition| !matches!(condition, Condition::Sound))
+}
+
 /// Whether the base is damaged, and other boards have the state.
 pub fn needs_copy(data: &Path) -> bool {
     matches!(examine(data), Ok(Condition::NeedsCopy))

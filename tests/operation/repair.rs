@@ -34,7 +34,7 @@ fn doctor_advises_a_repair_that_keeps_all_other_ids() {
     let damaged = worn.change_base(|file| zero_the_blocks_of(file, 7));
     let before = worn.files();
     let (code, said) = worn.command(&["doctor"]);
-    assert!(code == Some(1) && said.contains("FAIL  base: damaged: key group"), "{said}");
+    assert!(code == Some(4) && said.contains("FAIL  base: damaged: key group"), "{said}");
     assert!(said.contains("`fogfun doctor --accept") && worn.files() == before, "{said}");
     let (said, wrong) = accept(&worn, 1);
     assert!((1..IDS / 4).contains(&wrong), "{wrong}: {said}");
@@ -72,6 +72,10 @@ fn a_running_node_pauses_for_the_repair_and_keeps_its_process() {
         worn.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
         worn.node.status().1 == Some(4)
     });
+    let (code, said) = worn.command(&["doctor"]);
+    assert!(code == Some(4) && said.contains("FAIL  degraded: "), "{said}");
+    let stopped = said.lines().skip_while(|line| !line.starts_with("FAIL  key-groups-stopped: "));
+    assert!(stopped.skip(1).take(1).any(|advice| advice.contains("`fogfun doctor --accept")), "{said}");
     let (said, wrong) = accept(&worn, 1);
     assert_eq!(wrong, 1, "{said}");
     assert!(said.contains(&format!("(key group {})", key(7)[1])), "{said}");
@@ -138,8 +142,10 @@ fn a_directory_without_its_log_continues_from_its_base() {
     for lose in [&of_segments as &dyn Fn(), &|| std::fs::remove_dir_all(&log).unwrap()] {
         worn.put(&whole);
         lose();
-        let (_, said) = worn.command(&["status"]);
-        assert!(said.contains("has lost its log") && said.contains("doctor --accept"), "{said}");
+        for (command, words) in [("status", "has lost its log"), ("doctor", "FAIL  log: ")] {
+            let (code, said) = worn.command(&[command]);
+            assert!(code == Some(4) && said.contains(words) && said.contains("doctor --accept"), "{said}");
+        }
         let (said, wrong) = accept(&worn, 1);
         assert!(wrong == 0 && said.contains("lost epochs"), "{said}");
         worn.node.start();
@@ -152,7 +158,7 @@ fn a_directory_without_its_log_continues_from_its_base() {
 fn a_missing_base_is_named_with_its_repair() {
     let (worn, _) = Worn::after(1);
     std::fs::remove_dir_all(worn.node.data().join("base")).unwrap();
-    let (_, said) = worn.command(&["status"]);
-    assert!(said.contains("base/data.mdb in the data directory is missing"), "{said}");
+    let (code, said) = worn.command(&["status"]);
+    assert!(code == Some(4) && said.contains("base/data.mdb in the data directory is missing"), "{said}");
     assert!(said.contains("doctor --accept") && accept(&worn, 1).0.contains("all key groups are doubtful"));
 }

@@ -14,7 +14,9 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
         text += &format!("; {session} does not connect to its broker");
     }
     let advice = "All other ids keep running. The messages are delivered after the repair.";
-    (!groups.is_empty()).then(|| Need::new(KEY_GROUPS_STOPPED, text, advice).with_command("fogfun doctor"))
+    let need = (!groups.is_empty()).then(|| Need::new(KEY_GROUPS_STOPPED, text, advice))?;
+    // A board of a cluster is repaired by a copy.
+    Some(if status.node.cluster.is_none() { need.with_command("fogfun doctor --accept") } else { need })
 }
 
-pub(super) const KEY_GROUPS_STOPPED: &str = "key-groups-stopped";
+pub const KEY_GROUPS_STOPPED: &str = "key-groups-stopped";
