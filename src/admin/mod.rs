@@ -297,6 +297,8 @@ pub struct Stopped {
     pub messages: u64,
     /// The ingresses and egresses that were not opened.
     pub sessions: Vec<String>,
+    /// A lower bound of the records that are stored for those egresses.
+    pub results: u64,
 }
 
 /// Why a worker's sessions and HTTP ports accept no input.

@@ -119,7 +119,8 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     let uptime = duration(node.uptime_ms);
     let written = bytes(node.store.as_ref().map_or(0, |store| store.bytes_written));
     let memory = bytes(status.sum(|worker| worker.memory_bytes));
-    let sessions = count(status.sessions().count() as u64, "MQTT session");
+    let closed = status.sum(|worker| worker.stopped.as_ref().map_or(0, |of| of.sessions.len() as u64));
+    let sessions = count(status.sessions().count() as u64 + closed, "MQTT session");
     let mut rows = vec![
         ("Running", format!("for {uptime}, {connected} of {sessions} connected")),
         (
@@ -136,7 +137,8 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
 
 fn waiting(status: &Status) -> String {
     let results = status.sessions().map(|session| session.outbox_entries).sum::<u64>()
-        + status.sum(|worker| worker.records_without_session);
+        + status.sum(|worker| worker.records_without_session)
+        + status.sum(|worker| worker.stopped.as_ref().map_or(0, |stopped| stopped.results));
     let kinds = [
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
         (results, "result", " for a broker"),

@@ -19,13 +19,14 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 
 use crate::admin::{AdminReply, AdminRequest, Stopped};
-use crate::state::key::Key;
+use crate::state::key::{Key, Kind, address_prefix};
 use crate::store::audit::Visit;
 use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
+use crate::value::{Address, TypeName};
 
 use super::instances::{InstanceIndex, Status};
-use super::{GroupSet, Notes, Worker};
+use super::{GroupSet, Notes, SESSION_TYPE, Worker};
 
 #[derive(Default, Debug)]
 pub(super) struct Trust {
@@ -121,7 +122,37 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let waiting = self.instances.iter().filter(|(_, instance)| self.is_damaged(instance.group));
         let messages: u64 = waiting.map(|(_, instance)| instance.mailbox.count()).sum();
         let messages = messages + self.connectors.backlog_records(|group| self.is_damaged(group));
-        Some(Stopped { groups, messages, sessions: self.connectors.unopened(|group| self.owns(group)) })
+        let sessions = self.connectors.unopened(|group| self.owns(group));
+        let is_egress = |name: &&String| {
+            TypeName::parse(name).is_ok_and(|name| self.config.application.egress(&name).is_some())
+        };
+        let egresses = sessions.iter().filter(is_egress).flat_map(|name| Address::new(SESSION_TYPE, name));
+        let results = egresses.map(|egress| self.count_stored_for(&egress)).sum();
+        Some(Stopped { groups, messages, sessions, results })
+    }
+
+    /// Counts what can be read of the backlog of a session that is not opened.
+    fn count_stored_for(&self, session: &Address) -> u64 {
+        let (prefix, mut count) = (address_prefix(Kind::Mailbox, session, None), 0);
+        let _never_fails = self.overlay.scan(&Glean(&self.base), &prefix, &[], &mut |_, _| {
+            count += 1;
+            if count < COUNTED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        count
+    }
+}
+
+/// What can still be read of a damaged group. A seek takes its first key as a prefix.
+struct Glean<'b, B>(&'b B);
+
+impl<B: BaseRead> BaseRead for Glean<'_, B> {
+    fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
+        self.0.get(key, value)
+    }
+
+    fn seek(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+        self.0.glean(prefix, visit);
+        Ok(())
     }
 }
 
@@ -177,3 +208,5 @@ pub(super) fn unless_damaged<T>(read: Result<T, BaseError>) -> Result<Option<T>,
 
 /// More arrival numbers than one group can be ahead of all others: 13 years of 10 messages a second.
 const ARRIVALS_AHEAD: u64 = 1 << 32;
+/// Each `status` counts a closed session's records anew, up to this many (chosen).
+const COUNTED_MAX: u64 = 100_000;

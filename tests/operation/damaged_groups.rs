@@ -61,6 +61,36 @@ fn a_blank_page_stops_its_ids_alone_through_folds_and_restarts() {
     assert!(rig.node.dead_letters().is_empty());
 }
 
+#[test]
+fn status_counts_an_egress_that_damage_keeps_closed_and_the_results_for_it() {
+    let Some(mut rig) = Rig::start(BOARD) else { return };
+    rig.send(&[("a", "1")]);
+    rig.wait_records("a", &["1 1"]);
+    fold(&rig);
+    rig.node.stop();
+    let path = rig.node.data().join("base/data.mdb");
+    let (mut file, key) = (std::fs::read(&path).unwrap(), Key::Session { id: "counting/out" }.to_vec());
+    let places: Vec<usize> = (0..file.len()).filter(|&at| file[at..].starts_with(&key)).collect();
+    places.into_iter().for_each(|at| file[at + key.len()] ^= 1);
+    std::fs::write(path, file).unwrap();
+
+    rig.node.start();
+    rig.send(&[("a", "2"), ("a", "3")]);
+    // The results are in the log at first, and then in the base.
+    for _ in 0..2 {
+        wait_until("status counts the egress and its results", PATIENCE, || {
+            let (_, text) = rig.command(&["status"]);
+            text.contains("1 of 2 MQTT sessions connected") && text.contains("2 results for a broker")
+        });
+        fold(&rig);
+        rig.node.stop();
+        rig.node.start();
+    }
+    let (code, said) = rig.command(&["doctor", "--accept"]);
+    assert!(code == Some(0) && said.contains("an entry of MQTT session counting/out fails"), "{said}");
+    rig.wait_records("a", &["1 1", "2 2", "3 3"]);
+}
+
 /// The offset of the only page with an id's count, if it is far from the key groups that the test needs.
 fn page_of(file: &[u8], id: &str) -> Option<usize> {
     let group = |id: &str| KeyGroup::of(id).number();

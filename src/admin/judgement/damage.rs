@@ -13,6 +13,10 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
     for session in stopped().flat_map(|stopped| &stopped.sessions) {
         text += &format!("; {session} does not connect to its broker");
     }
+    let results: u64 = stopped().map(|stopped| stopped.results).sum();
+    if 0 < results {
+        text += &format!("; results that are stored meanwhile: at least {results}");
+    }
     let advice = "All other ids keep running. The messages are delivered after the repair.";
     let need = (!groups.is_empty()).then(|| Need::new(KEY_GROUPS_STOPPED, text, advice))?;
     // A board of a cluster is repaired by a copy.

@@ -184,6 +184,15 @@ impl Shared {
         self.with_diverted(&transaction, keys, &mut |visit| walk.entries(roots.values, keys, visit), visit)
     }
 
+    /// Like [`walk_entries`](Self::walk_entries), but damage in the tree does not hide the diverted changes.
+    pub(super) fn walk_readable(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), String> {
+        let _guard = Guard::enter();
+        let (transaction, roots) = self.rooted()?;
+        let mut walk = self.pages.walk(Source::Cache, &roots);
+        let mut of_tree = |visit: &mut Visit<'_>| walk.entries(roots.values, keys, visit).or(Ok(()));
+        self.with_diverted(&transaction, keys, &mut of_tree, visit)
+    }
+
     /// Continues the survey for about `bytes_max`, and returns whether it is over. Fails if the base must not
     /// be written.
     pub(super) fn survey(&self, bytes_max: usize) -> Result<bool, String> {
