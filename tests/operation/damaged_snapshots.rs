@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::support::node::{self, PATIENCE};
-use crate::support::worn::{IDS, Worn, key, places};
+use crate::support::worn::{IDS, Worn, is_listed, key, places};
 use crate::support::{scratch, wait_until};
 
 /// A stopped node with a whole snapshot in `snapshots`, and then a damaged key of id 7.
@@ -22,7 +22,7 @@ fn inspect(file: &Path) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_snapshot_says_what_it_lacks_and_a_restore_repeats_it() {
+fn a_snapshot_says_what_it_lacks_and_a_restore_withholds_it() {
     let snapshots = scratch("snapshots");
     let (worn, whole) = damaged(snapshots.path());
     assert!(matches!(inspect(&whole), (Some(0), said) if said.contains("whole  yes")));
@@ -41,9 +41,14 @@ fn a_snapshot_says_what_it_lacks_and_a_restore_repeats_it() {
     assert!(code == Some(4) && status["node"]["degraded"].as_str().unwrap().contains(&group), "{status}");
     let again = restored.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
     assert!(again.0 == Some(4) && again.1.contains(&group), "{again:?}");
-    assert!(restored.command(&["doctor", "--accept"]).1.contains(&group));
+    let other = (0..IDS).find(|number| key(*number)[1] != key(7)[1]).unwrap();
+    assert_eq!((restored.visit([7], 1), restored.visit([other], 10)), (vec![None], vec![Some(2)]));
+    let (code, said) = restored.command(&["doctor", "--accept"]);
+    assert!(code == Some(0) && is_listed(&said, 7) && !is_listed(&said, other), "{said}");
+    wait_until("the visit that has waited counts", PATIENCE, || restored.counts()[7] == 1);
     let counts = restored.counts();
-    assert!((0..IDS).all(|number| counts[number] == 1 || key(number)[1] == key(7)[1]), "{counts:?}");
+    let is_right = |number: usize| counts[number] == 1 + u64::from(number == other);
+    assert!((0..IDS).all(|number| is_right(number) || key(number)[1] == key(7)[1]), "{counts:?}");
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub struct Head {
     #[cbor(n(3), with = "minicbor::bytes")]
     mark: Vec<u8>,
     #[cbor(n(4), with = "minicbor::bytes")]
-    sums: Vec<u8>,
+    pub sums: Vec<u8>,
     /// In a cluster, the board that wrote the snapshot.
     #[n(5)]
     pub board: Option<u64>,

@@ -27,6 +27,7 @@ use crate::mqtt::session;
 use crate::state::frame::encode_record;
 use crate::state::key::{Key, Kind, kind_prefix};
 use crate::state::value::{decode_counter, encode_counter};
+use crate::store::audit::Audit;
 use crate::store::part::Part;
 use crate::store::{Base, BaseError, BaseRead, Mark, found, set_aside};
 use crate::value::key_group::KeyGroup;
@@ -163,7 +164,8 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
 
 /// Restores a snapshot into a data directory that has no state. No node starts after an interrupted restore.
 ///
-/// Returns what the snapshot lacks. The directory is degraded with that loss until the operator accepts it.
+/// Returns what the snapshot lacks. Until the operator accepts that loss, the directory is degraded, and the
+/// key groups that are not whole count as damaged, so their ids are not invoked.
 pub fn restore(file: &str, data: &Path) -> Result<Option<String>, String> {
     let (place, name) = Place::of(file)?;
     let mut input = place.open(&name)?;
@@ -201,15 +203,19 @@ fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Re
     let failed = |error: BaseError| format!("{}: {error}; is there room?", directory.display());
     let map_bytes = start::map_bytes(&crate::module::BoardProfile::default());
     let (mut base, reader) = LmdbBase::open(directory, map_bytes).map_err(failed)?;
-    let mut of_base = None;
+    let (mut of_base, committed) = (None, Audit::decode(&incoming.head.sums));
     let put = |part: &Part, base: &mut LmdbBase| part.put(base, Some(mark)).map_err(failed);
     let read =
         incoming.read(&mut |_, part| put(part, &mut base).map_err(|error| of_base.insert(error).clone()));
     let lacks = read.map_err(|error| of_base.unwrap_or_else(|| format!("{file}: {error}")))?;
     let random = files::random().map(u32::from_le_bytes).map_err(|error| error.to_string())?;
+    let restored = Audit::decode(&reader.sums().map_err(failed)?);
     renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)?;
+    let sum = |sums: &Option<Audit>, group| sums.as_ref().map(|sums| sums.of(group));
+    base.withhold(KeyGroup::all().filter(|group| sum(&committed, *group) != sum(&restored, *group)));
     // A repair may fall back on the commit before the last, so that one must be complete too.
-    base.apply(&mut std::iter::empty(), Some(mark)).map(|()| lacks).map_err(failed)
+    (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(mark))).map_err(failed)?;
+    Ok(lacks)
 }
 
 /// Advances the message ids of key groups that went back in time, far beyond any that may have been used

@@ -218,6 +218,12 @@ impl LmdbBase {
         }
     }
 
+    /// Makes these key groups count as damaged from the next transaction on: their sums then include an entry
+    /// that the base does not have.
+    pub fn withhold(&mut self, groups: impl Iterator<Item = KeyGroup>) {
+        groups.for_each(|group| self.audit.change(&group.number().to_be_bytes(), None, Some(&[])));
+    }
+
     fn add_up(&mut self, tell: &mut Tell<'_>) -> Result<(), BaseError> {
         if !self.has_sums {
             self.audit = add_up(&self.shared, &*self.shared.env.read_txn().map_err(base_error)?, tell)?;
