@@ -30,6 +30,7 @@ pub use self::patrol::Patrol;
 use self::upgrade::{Progress, remember_first_version};
 pub use self::upgrade::{is_of_first_version, under_way};
 use super::files::{allocate, create_directory, private, sync_directory};
+use super::page::{Page, SIGNED_BYTES};
 use crate::host::process::failpoint::{self, Point};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors::thread_bytes_written;
@@ -425,13 +426,11 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
     env
 }
 
-/// Whether LMDB wrote the file with another word size. Its magic follows a word-sized page number and 8
-/// bytes.
+/// Whether LMDB wrote the file with another word size.
 fn is_of_other_word_size(directory: &Path) -> bool {
-    let other = if size_of::<usize>() == 8 { 4 } else { 8 };
-    let mut bytes = vec![0; other + 8 + LMDB_MAGIC.len()];
+    let mut bytes = [0; SIGNED_BYTES];
     let read = File::open(directory.join(DATA)).and_then(|mut file| file.read_exact(&mut bytes));
-    read.is_ok() && bytes.ends_with(&LMDB_MAGIC)
+    read.is_ok() && Page(&bytes).is_of_other_word_size()
 }
 
 fn of_other_word_size() -> BaseError {
@@ -648,7 +647,6 @@ fn base_error(error: heed::Error) -> BaseError {
     }
 }
 
-const LMDB_MAGIC: [u8; 4] = 0xbeef_c0de_u32.to_ne_bytes();
 /// LMDB's own name for its file.
 const DATA: &str = "data.mdb";
 /// A base that is still being made.

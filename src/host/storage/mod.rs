@@ -4,6 +4,7 @@ pub mod base;
 pub mod clock_file;
 pub mod files;
 pub mod notes;
+mod page;
 pub mod salvage;
 
 #[cfg(test)]

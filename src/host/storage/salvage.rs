@@ -1,6 +1,6 @@
 //! Reads a base that LMDB cannot be trusted with, and copies what is left of it into a new one.
 //!
-//! `pages` parses the file, `tree` walks its commits, and `plan` proves which pages are the committed
+//! `pages` reads the file, `tree` walks its commits, and `plan` proves which pages are the committed
 //! ones. This file copies the entries, and says what is lost.
 //!
 //! - A key group that is not listed has exactly its committed entries, once the log is replayed.

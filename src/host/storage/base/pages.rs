@@ -1,16 +1,4 @@
-//! Reads LMDB's B-trees without trusting them, so that LMDB follows only pages that have been checked.
-//!
-//! LMDB believes every offset in a page and reads through a mapping, so a damaged or unreadable page would
-//! end the process. A [`Walk`] reads with `pread` and checks every bound. *W* is the size of a word:
-//!
-//! | structure | fields |
-//! |---|---|
-//! | page | own number W · unused 2 · kind 2 · end of the offsets 2 · first node 2 · offsets, 2 each |
-//! | first page of a long value | own number W · unused 2 · kind 2 · pages 4 · the value |
-//! | node of a leaf | size of the value 4 · flags 2 · size of the key 2 · key · value, or its page W |
-//! | node of a branch | child page 4, and 2 more if W is 8 · size of the key 2 · the child's first key |
-//! | tree | unused 4 · flags 2 · depth 2 · four counts W · root page W |
-//! | pages 0 and 1 | header · magic 4 · version 4 · 2 W · free list · main tree · last page W · commit W |
+//! Walks LMDB's B-trees with `pread`, so that LMDB follows only pages that have been checked.
 //!
 //! **Invariant.** If a walk over a range of keys succeeds, LMDB's searches in that range reach the entries
 //! that the walk has visited, and its cursor can step to the first entry after them. A fault among other
@@ -22,6 +10,9 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 
+use crate::host::storage::page::{
+    Database, FIRST_PAGE, HEAD_BYTES, Kind, Page, Value, database_name, free_pages,
+};
 use crate::store::audit::Visit;
 
 /// LMDB's file.
@@ -78,21 +69,19 @@ impl Pages {
     pub(super) fn roots(&self, transaction: usize) -> Result<Roots, String> {
         let mut walk = self.walk(Source::Cache, &Roots::default());
         let of_page = |number: usize| {
-            let page = walk.read(number, 1).ok()?;
-            let trees = page.bytes().get(HEADER_BYTES + 8 + 2 * WORD..)?;
-            let (free, main) = (root_of(trees)?, plain_root_of(trees.get(TREE_BYTES..)?)?);
-            let last_page = word_at(trees, 2 * TREE_BYTES)?;
+            let header = walk.read(number, 1).ok()?.page().header()?;
+            let (last_page, main, free) = (header.last_page, header.directory.root, header.free_list.root);
             let roots = Roots { transaction, last_page, main, free, ..Roots::default() };
-            (word_at(trees, 2 * TREE_BYTES + WORD)? == transaction).then_some(roots)
+            (header.commit == transaction && header.directory.is_plain).then_some(roots)
         };
         let roots = of_page(transaction % 2).or_else(|| of_page(1 - transaction % 2));
         let mut roots = roots.ok_or("the first pages do not describe the last transaction")?;
         walk.last_page = roots.last_page;
         let mut is_whole = true;
         walk.entries(roots.main, Keys::default(), &mut |name, tree| {
-            match (name.strip_suffix(&[0]).unwrap_or(name), plain_root_of(tree)) {
-                (b"values", Some(root)) => roots.values = root,
-                (b"meta", Some(root)) => roots.meta = root,
+            match (database_name(name), Database::named(tree).filter(|tree| tree.is_plain)) {
+                (b"values", Some(tree)) => roots.values = tree.root,
+                (b"meta", Some(tree)) => roots.meta = tree.root,
                 _ => is_whole = false,
             }
             ControlFlow::Continue(())
@@ -125,15 +114,13 @@ impl Walk<'_> {
     pub(super) fn free_pages(&mut self, roots: &Roots) -> Result<Vec<usize>, String> {
         let (mut free, mut is_whole) = (Vec::new(), true);
         let Some(root) = roots.free else { return Ok(free) };
-        // A value is a count and that many page numbers. The keys are integers, which do not sort as bytes.
+        // The keys are integers, which do not sort as bytes.
         let place = Place { number: root, depth: 0, holds: Keys::default() };
         let _all = self.descend(place, None, &mut |key, list| {
-            let count = word_at(list, 0).filter(|count| *count < list.len() / WORD);
-            is_whole &= count.is_some() && key.len() == WORD;
-            free.extend((1..=count.unwrap_or(0)).filter_map(|at| word_at(list, at * WORD)));
+            is_whole &= free_pages(key, list).map(|pages| free.extend(pages)).is_some();
             ControlFlow::Continue(())
         })?;
-        is_whole &= free.iter().all(|page| (FIRST_PAGE..=roots.last_page).contains(page));
+        is_whole &= free.iter().all(|page| *page <= roots.last_page);
         is_whole.then_some(free).ok_or_else(|| "it names pages that do not exist".to_owned())
     }
 
@@ -146,16 +133,16 @@ impl Walk<'_> {
     ) -> Result<ControlFlow<()>, String> {
         let Place { number, depth, holds } = place;
         let page = self.page(number)?;
-        let (kind, nodes) =
-            nodes_of(page.bytes()).filter(|_| depth < DEPTH_MAX).ok_or_else(|| malformed(number))?;
+        let nodes = page.page().nodes().filter(|_| depth < DEPTH_MAX).ok_or_else(|| malformed(number))?;
+        let is_branch = page.page().is(Kind::Branch);
         // LMDB ignores the first key of a branch.
-        let compared = nodes.iter().skip(usize::from(kind == BRANCH)).map(|node| node.key);
+        let compared = nodes.iter().skip(usize::from(is_branch)).map(|node| node.key);
         if wanted.is_some_and(|wanted| !is_searchable(compared, wanted, holds)) {
             return Err(format!("page {number} has keys that are out of order, or belong to another page"));
         }
         let keys = wanted.unwrap_or_default();
         for (at, node) in nodes.iter().enumerate() {
-            let flow = if kind == BRANCH {
+            let flow = if is_branch {
                 let next = nodes.get(at + 1).map(|next| next.key);
                 if next.is_some_and(|next| next <= keys.from) {
                     continue;
@@ -166,11 +153,10 @@ impl Walk<'_> {
             } else if node.key < keys.from {
                 continue;
             } else {
-                let value = node.value(self.last_page).ok_or_else(|| malformed(number))?;
-                match value {
+                match node.value().ok_or_else(|| malformed(number))? {
                     _ if keys.is_after(node.key) => ControlFlow::Break(()),
-                    Value::Here(value) => visit(node.key, value),
-                    Value::Long { first, bytes } => self.visit_long(node.key, first, bytes, visit)?,
+                    Value::Here(value) | Value::Database(value) => visit(node.key, value),
+                    Value::Overflow { first, bytes } => self.visit_long(node.key, first, bytes, visit)?,
                 }
             };
             if flow.is_break() {
@@ -188,15 +174,14 @@ impl Walk<'_> {
         visit: &mut Visit<'_>,
     ) -> Result<ControlFlow<()>, String> {
         let head = self.page(first)?;
-        let end = bytes.saturating_add(HEADER_BYTES);
+        let end = bytes.saturating_add(HEAD_BYTES);
         let needed = end.div_ceil(self.pages.page_bytes);
-        let count = u32_at(head.bytes(), WORD + 4)
+        let count = (head.page().overflow_pages())
             .filter(|count| (needed..=self.last_page - first + 1).contains(count))
-            .filter(|_| u16_at(head.bytes(), WORD + 2) == Some(LONG))
             .ok_or_else(|| malformed(first))?;
         self.used.extend(first + 1..first + count);
         let all = if needed == 1 { head } else { self.read(first, needed)? };
-        Ok(visit(key, all.bytes().get(HEADER_BYTES..end).ok_or_else(|| malformed(first))?))
+        Ok(visit(key, all.bytes().get(HEAD_BYTES..end).ok_or_else(|| malformed(first))?))
     }
 
     /// Reads a page that begins with its own number.
@@ -205,7 +190,7 @@ impl Walk<'_> {
             return Err(format!("page {number} does not exist"));
         }
         let page = self.read(number, 1)?;
-        if word_at(page.bytes(), 0) != Some(number) {
+        if page.page().number() != Some(number) {
             return Err(format!("page {number} is blank, or holds the content of another place"));
         }
         self.used.push(number);
@@ -261,76 +246,8 @@ struct Place<'k> {
     holds: Keys<'k>,
 }
 
-struct Node<'p> {
-    /// The size of a leaf's value, or the low bits of a branch's child.
-    size: usize,
-    flags: usize,
-    key: &'p [u8],
-    /// The page from the end of the key on.
-    rest: &'p [u8],
-}
-
-enum Value<'p> {
-    Here(&'p [u8]),
-    Long { first: usize, bytes: usize },
-}
-
-impl<'p> Node<'p> {
-    fn child(&self) -> usize {
-        self.size | self.flags.checked_shl(32).unwrap_or(0)
-    }
-
-    fn value(&self, last_page: usize) -> Option<Value<'p>> {
-        match self.flags {
-            0 | IS_TREE => self.rest.get(..self.size).map(Value::Here),
-            IS_LONG => word_at(self.rest, 0)
-                .filter(|first| *first <= last_page)
-                .map(|first| Value::Long { first, bytes: self.size }),
-            _ => None,
-        }
-    }
-}
-
-/// Returns the kind and the nodes of a branch or a leaf.
-fn nodes_of(page: &[u8]) -> Option<(usize, Vec<Node<'_>>)> {
-    let (kind, lower, upper) = (u16_at(page, WORD + 2)?, u16_at(page, WORD + 4)?, u16_at(page, WORD + 6)?);
-    let node = |offset: &[u8; 2]| {
-        let offset = usize::from(u16::from_ne_bytes(*offset));
-        let node = page.get(offset..).filter(|_| upper <= offset && offset % 2 == 0)?;
-        let (key, rest) = node.get(8..)?.split_at_checked(u16_at(node, 6)?)?;
-        Some(Node { size: u32_at(node, 0)?, flags: u16_at(node, 4)?, key, rest })
-    };
-    let (offsets, odd) = page.get(HEADER_BYTES..lower)?.as_chunks();
-    let is_tree = kind == LEAF && !offsets.is_empty() || kind == BRANCH && 1 < offsets.len();
-    if !is_tree || !odd.is_empty() || upper < lower {
-        return None;
-    }
-    Some((kind, offsets.iter().map(node).collect::<Option<_>>()?))
-}
-
-fn root_of(tree: &[u8]) -> Option<Option<usize>> {
-    word_at(tree, TREE_BYTES - WORD).map(|root| (root != usize::MAX).then_some(root))
-}
-
-/// The root of a tree without flags. A flag would change how LMDB compares the keys.
-fn plain_root_of(tree: &[u8]) -> Option<Option<usize>> {
-    root_of(tree).filter(|_| u16_at(tree, 4) == Some(0))
-}
-
 fn malformed(page: usize) -> String {
     format!("page {page} is malformed")
-}
-
-fn word_at(bytes: &[u8], at: usize) -> Option<usize> {
-    Some(usize::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> Option<usize> {
-    u32::from_ne_bytes(*bytes.get(at..)?.first_chunk()?).try_into().ok()
-}
-
-fn u16_at(bytes: &[u8], at: usize) -> Option<usize> {
-    Some(u16::from_ne_bytes(*bytes.get(at..)?.first_chunk()?).into())
 }
 
 /// Bytes at an aligned address.
@@ -352,28 +269,16 @@ impl Block {
         &self.buffer[self.start..]
     }
 
+    fn page(&self) -> Page<'_> {
+        Page(self.bytes())
+    }
+
     fn bytes_mut(&mut self) -> &mut [u8] {
         &mut self.buffer[self.start..]
     }
 }
 
-const WORD: usize = size_of::<usize>();
-const HEADER_BYTES: usize = WORD + 8;
-const TREE_BYTES: usize = 8 + 5 * WORD;
-/// The first page that a tree may use.
-const FIRST_PAGE: usize = 2;
 /// The depth of LMDB's cursor.
 const DEPTH_MAX: usize = 32;
 /// A direct read needs a buffer that begins at a multiple of the device's block size.
 const DIRECT_ALIGNMENT: usize = 4096;
-
-// Kinds of pages.
-const BRANCH: usize = 1;
-const LEAF: usize = 2;
-const LONG: usize = 4;
-
-// Flags of a leaf's node.
-const IS_LONG: usize = 1;
-const IS_TREE: usize = 2;
-
-const _: () = assert!(cfg!(target_endian = "little"), "a node's two halves are read as one number");

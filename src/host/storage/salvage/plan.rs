@@ -11,8 +11,9 @@
 //! The plan takes the record that proves the most groups. A group that is not proven gets what the newest
 //! tree has of it.
 
-use super::pages::{Header, Pages};
+use super::pages::Pages;
 use super::tree::{Hidden, Keys, Leaf, Meta, NO_SUMS, Record, Roots, Sums, Tree, Version, add_up};
+use crate::host::storage::page::{Header, Kind};
 use crate::limits::KEY_GROUPS;
 use crate::state::key::group_number;
 use crate::store::reach::Reach;
@@ -131,7 +132,9 @@ impl Found {
     fn search(pages: &Pages, headers: &[Header], newest: Version) -> Self {
         let (mut leaves, mut strays, mut roots) = (Vec::new(), Vec::new(), Vec::new());
         for number in 0..pages.count() {
-            let Some(mut page) = pages.page(number).filter(|page| page.is_some_leaf()) else { continue };
+            let Some(mut page) = pages.page(number).filter(|page| page.page().is(Kind::Leaf)) else {
+                continue;
+            };
             roots.extend(Roots::decode(&page));
             let leaf = pages.sealed(&mut page);
             strays.extend(Record::decode(&leaf.entries).map(|record| (number, record)));

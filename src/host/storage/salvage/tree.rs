@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::pages::{Database, Entries, Header, Page, Pages, Sealed, free_pages, is_delete};
+use super::pages::{Block, Entries, Pages, Sealed, is_delete};
 use crate::host::storage::base::decode_mark;
+use crate::host::storage::page::{Database, Header, Kind, Node, Value, database_name, free_pages};
 use crate::limits::KEY_GROUPS;
 use crate::state::key::group_number;
 use crate::store::Mark;
@@ -21,8 +22,8 @@ pub(super) struct Version {
     pub(super) values: Tree,
     pub(super) meta: Meta,
     /// The pages that the commit does not use; `None` if their list is damaged.
-    free: Option<BTreeSet<u64>>,
-    last_page: u64,
+    free: Option<BTreeSet<usize>>,
+    last_page: usize,
     /// LMDB can read and change this commit safely.
     pub(super) is_whole: bool,
 }
@@ -60,14 +61,14 @@ pub(super) struct Tree {
     /// The keys of entries that fail their checksums.
     pub(super) broken: Vec<Vec<u8>>,
     /// Every page that the walk came to.
-    pub(super) pages: BTreeSet<u64>,
+    pub(super) pages: BTreeSet<usize>,
     is_whole: bool,
 }
 
 /// What a leaf adds to the sums. Its entries are read again when they are needed.
 #[derive(Clone)]
 pub(super) struct Leaf {
-    pub(super) page: u64,
+    pub(super) page: usize,
     sums: Vec<(u16, u64)>,
     is_diverted: bool,
     /// The entries of a damaged page.
@@ -102,7 +103,7 @@ impl Version {
     }
 
     /// Whether the commit uses this page; `None` if that is not known.
-    pub(super) fn uses(&self, page: u64) -> Option<bool> {
+    pub(super) fn uses(&self, page: usize) -> Option<bool> {
         self.free.as_ref().map(|free| page <= self.last_page && !free.contains(&page))
     }
 }
@@ -112,11 +113,13 @@ impl Roots {
         Self::decode(&pages.page(header.directory.root?)?)
     }
 
-    pub(super) fn decode(page: &Page) -> Option<Self> {
-        let [meta, values] = &page.leaf()?[..] else { return None };
-        let is_named = |key: &[u8], name: &[u8]| key.strip_suffix(&[0]).unwrap_or(key) == name;
-        let roots = Self { values: values.database()?, meta: meta.database()? };
-        (is_named(meta.key, b"meta") && is_named(values.key, b"values")).then_some(roots)
+    pub(super) fn decode(page: &Block) -> Option<Self> {
+        let [meta, values] = &page.nodes(Kind::Leaf)?[..] else { return None };
+        let database = |node: &Node<'_>, name: &[u8]| match node.value()? {
+            Value::Database(bytes) if database_name(node.key) == name => Database::named(bytes),
+            _ => None,
+        };
+        Some(Self { values: database(values, b"values")?, meta: database(meta, b"meta")? })
     }
 }
 
@@ -160,7 +163,7 @@ impl Tree {
         pages: &Pages,
         database: &Database,
         all: Keys,
-        take: &mut dyn FnMut(u64, Sealed) -> Leaf,
+        take: &mut dyn FnMut(usize, Sealed) -> Leaf,
     ) -> Self {
         let mut tree = Self { is_whole: true, ..Self::default() };
         let mut count = 0;
@@ -172,7 +175,7 @@ impl Tree {
                 leaf.entries.retain(|key, _| !leaf.is_whole && keys.contains(key));
                 (leaf.is_whole, leaf.is_complete) = (false, false);
             }
-            count += leaf.entries.len() as u64;
+            count += leaf.entries.len();
             tree.is_whole &= leaf.is_whole;
             tree.holes.extend((!leaf.is_complete).then(|| keys.clone()));
             tree.broken.extend(leaf.broken.drain(..).filter(|_| leaf.is_complete));
@@ -180,7 +183,7 @@ impl Tree {
             tree.leaves.push(take(number, leaf));
         });
         tree.pages.extend(reached);
-        tree.is_whole &= is_even && database.size == (tree.pages.len() as u64, count);
+        tree.is_whole &= is_even && database.size == (tree.pages.len(), count);
         tree
     }
 
@@ -190,7 +193,7 @@ impl Tree {
 }
 
 impl Leaf {
-    pub(super) fn new(page: u64, mut leaf: Sealed, hidden: &Hidden) -> Self {
+    pub(super) fn new(page: usize, mut leaf: Sealed, hidden: &Hidden) -> Self {
         leaf.entries.retain(|key, sealed| is_shown(key, sealed, hidden));
         let mut sums: Vec<(u16, u64)> = Vec::new();
         for (key, sealed) in &leaf.entries {
@@ -251,13 +254,13 @@ impl Keys {
 }
 
 /// The free pages and the pages of their list; `None` if the list is damaged.
-fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<u64>, BTreeSet<u64>)> {
+fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<usize>, BTreeSet<usize>)> {
     let (mut free, mut overflow, mut count) = (BTreeSet::new(), Vec::new(), 0);
-    let mut take = |page: Option<(u64, Page)>| {
-        for node in page?.1.leaf()? {
+    let mut take = |page: Option<(usize, Block)>| {
+        for node in page?.1.nodes(Kind::Leaf)? {
             let (value, pages, is_right) = pages.value(&node)?;
-            let is_new = free_pages(&value)?.into_iter().all(|page| 2 <= page && free.insert(page));
-            (is_right && is_new && node.key.len() == size_of::<usize>()).then_some(())?;
+            let is_new = free_pages(node.key, &value)?.into_iter().all(|page| free.insert(page));
+            (is_right && is_new).then_some(())?;
             overflow.extend(pages);
             count += 1;
         }
@@ -271,25 +274,26 @@ fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<u64>, BTree
 }
 
 /// Takes each page that is no intact branch, if it can be read, with the keys that belong there.
-type Visit<'v> = dyn FnMut(Option<(u64, Page)>, &Keys) + 'v;
+type Visit<'v> = dyn FnMut(Option<(usize, Block)>, &Keys) + 'v;
 
 /// Visits a tree in key order. Returns its pages, and whether its depth and flags are as stated.
-fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) -> (BTreeSet<u64>, bool) {
+fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) -> (BTreeSet<usize>, bool) {
     let mut reached = BTreeSet::new();
     let mut is_even = database.is_plain && database.root.is_some() == (0 < database.depth);
     let mut waiting: Vec<_> = database.root.map(|root| (root, 1, all)).into_iter().collect();
     while let Some((number, depth, keys)) = waiting.pop() {
         // A damaged branch may lead in a circle.
         let page = reached.insert(number).then(|| pages.page(number)).flatten();
-        let Some(children) = page.as_ref().and_then(Page::branch) else {
+        let Some(children) = page.as_ref().and_then(|page| page.nodes(Kind::Branch)) else {
             is_even &= depth == database.depth;
             visit(page.map(|page| (number, page)), &keys);
             continue;
         };
         let mut to = &keys.to[..];
-        for (index, &(lowest, child)) in children.iter().enumerate().rev() {
-            let from = if index == 0 { &keys.from[..] } else { lowest.max(&keys.from[..]) };
-            waiting.push((child, depth + 1, Keys { from: from.to_vec(), to: to.to_vec() }));
+        // The first key of a branch means nothing.
+        for (index, node) in children.iter().enumerate().rev() {
+            let from = if index == 0 { &keys.from[..] } else { node.key.max(&keys.from[..]) };
+            waiting.push((node.child(), depth + 1, Keys { from: from.to_vec(), to: to.to_vec() }));
             to = from.min(&keys.to[..]);
         }
     }
