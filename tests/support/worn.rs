@@ -19,7 +19,7 @@ pub type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 pub struct Worn {
     pub node: Node,
-    port: u16,
+    pub port: u16,
 }
 
 impl Worn {
@@ -57,35 +57,12 @@ impl Worn {
 
     /// Lets these ids visit, several at a time. Returns each id's count, if it came within `wait_s`.
     pub fn visit(&self, ids: impl IntoIterator<Item = usize>, wait_s: u32) -> Vec<Option<u64>> {
-        let (ids, port): (Vec<usize>, u16) = (ids.into_iter().collect(), self.port);
-        let answer = |stream: std::io::Result<TcpStream>| {
-            let mut text = String::new();
-            stream.ok()?.read_to_string(&mut text).ok()?;
-            text.strip_suffix('!')?.rsplit_once("visit ")?.1.parse().ok()
-        };
-        let post = |number: &usize| {
-            let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-            stream.set_read_timeout(Some(PATIENCE))?;
-            let head =
-                format!("POST /visitors/greeter/{} HTTP/1.1\r\nhost: h\r\nconnection: close", id(*number));
-            let rest =
-                format!("content-type: text/plain\r\nprefer: wait={wait_s}\r\ncontent-length: 2\r\n\r\nhi");
-            stream.write_all(format!("{head}\r\n{rest}").as_bytes()).map(|()| stream)
-        };
-        ids.chunks(25).flat_map(|ids| ids.iter().map(post).collect::<Vec<_>>()).map(answer).collect()
+        let ids: Vec<usize> = ids.into_iter().collect();
+        ids.chunks(25).flat_map(|ids| visits(self.port, ids, wait_s)).map(|count| count.ok()?).collect()
     }
 
-    /// The stored count of each id; 0 if it has none.
     pub fn counts(&self) -> Vec<u64> {
-        let (code, text) = self.command(&["state", "list", "--max", "10000"]);
-        assert_eq!(code, Some(0), "{text}");
-        let mut counts = vec![0; IDS];
-        for row in text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()) {
-            if let ["visitors/greeter", id, "visits", count, ..] = row[..] {
-                counts[id["id-".len()..].parse::<usize>().unwrap()] = count.parse().unwrap();
-            }
-        }
-        counts
+        counts(&self.node)
     }
 
     /// The exit code, and both outputs.
@@ -95,13 +72,7 @@ impl Worn {
     }
 
     pub fn files(&self) -> Files {
-        let data = self.node.data();
-        let paths =
-            ["", "base", "log"].into_iter().flat_map(|name| std::fs::read_dir(data.join(name)).unwrap());
-        let paths = paths.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
-        paths
-            .map(|path| (path.strip_prefix(&data).unwrap().to_owned(), std::fs::read(path).unwrap()))
-            .collect()
+        files_in(&self.node.data())
     }
 
     /// Replaces the data directory.
@@ -122,6 +93,51 @@ impl Worn {
     }
 }
 
+/// Lets these ids visit at once. Returns each id's count, if it came within `wait_s`, or an error if no node
+/// listens.
+pub fn visits(port: u16, ids: &[usize], wait_s: u32) -> Vec<std::io::Result<Option<u64>>> {
+    let post = |number: &usize| {
+        let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        let head = format!("POST /visitors/greeter/{} HTTP/1.1\r\nhost: h\r\nconnection: close", id(*number));
+        let rest =
+            format!("content-type: text/plain\r\nprefer: wait={wait_s}\r\ncontent-length: 2\r\n\r\nhi");
+        stream.write_all(format!("{head}\r\n{rest}").as_bytes()).map(|()| stream)
+    };
+    let answer = |mut stream: TcpStream| {
+        let mut text = String::new();
+        stream.read_to_string(&mut text).ok()?;
+        text.strip_suffix('!')?.rsplit_once("visit ")?.1.parse().ok()
+    };
+    let posted: Vec<_> = ids.iter().map(post).collect();
+    posted.into_iter().map(|stream| stream.map(answer)).collect()
+}
+
+/// The stored count of each id, in a node whose functions have no other state; 0 if the id has none.
+pub fn counts(node: &Node) -> Vec<u64> {
+    let output = node.command(&["state", "list", "--max", "10000"]);
+    assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), node.log_tail());
+    let mut counts = vec![0; IDS];
+    for line in String::from_utf8_lossy(&output.stdout).lines() {
+        if let [_, id, _, count, ..] = line.split_whitespace().collect::<Vec<_>>()[..]
+            && let Some(number) = id.strip_prefix("id-")
+        {
+            counts[number.parse::<usize>().unwrap()] = count.parse().unwrap();
+        }
+    }
+    counts
+}
+
+/// Reads a data directory. Leaves out the files that a running node renames meanwhile.
+pub fn files_in(data: &Path) -> Files {
+    let entries =
+        ["", "base", "log"].into_iter().flat_map(|name| std::fs::read_dir(data.join(name)).unwrap());
+    let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+    paths
+        .filter_map(|path| Some((path.strip_prefix(data).ok()?.to_owned(), std::fs::read(&path).ok()?)))
+        .collect()
+}
+
 pub fn id(number: usize) -> String {
     format!("id-{number:03}")
 }
@@ -138,6 +154,9 @@ pub fn places(file: &[u8], number: usize) -> Vec<usize> {
 
 /// Whether the output of `doctor --accept` lists this id's key group, or all of them.
 pub fn is_listed(said: &str, number: usize) -> bool {
-    said.contains("all key groups are doubtful")
-        || said.contains(&format!("\nkey group {}: ", key(number)[1]))
+    is_group_listed(said, key(number)[1].into())
+}
+
+pub fn is_group_listed(said: &str, group: u16) -> bool {
+    said.contains("all key groups are doubtful") || said.contains(&format!("\nkey group {group}: "))
 }
