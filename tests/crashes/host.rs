@@ -200,7 +200,10 @@ fn messages_for_a_function_that_is_not_bound_wait_for_a_version_that_binds_it() 
     rig.wait_records("d", &["1 1"]);
     rig.node.kill();
     rig.node.start();
-    assert_eq!(unbound(&rig), expected, "they outlive the process");
+    // A start counts an address's messages only at its first turn.
+    rig.wait_status("they outlive the process", |status| {
+        status["workers"][0]["messages_unbound"] == expected
+    });
     rig.node.stop();
     rig.node.start_with(&[("TROUBLE_LATER", "1")]);
     rig.node.wait_ready();
