@@ -22,7 +22,7 @@ use crate::store::BaseRead;
 use crate::value::key_group::KeyGroup;
 use crate::value::{Address, TypeName, UnknownFields};
 
-use super::channel::{credit_of, join};
+use super::channels::{credit_of, join};
 use super::damage::unless_damaged;
 use super::dead_letters::topic_of;
 use super::delayed::Place;

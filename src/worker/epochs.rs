@@ -22,7 +22,7 @@ use crate::state::value::{encode_counter, encode_envelope};
 use crate::store::BaseRead;
 use crate::value::message::Message;
 
-use super::channel::{credit_of, split};
+use super::channels::{credit_of, split};
 use super::io::{ShellRequest, WorkerOutput};
 use super::mailbox::Waiting;
 use super::{GroupSet, Notes, SESSION_TYPE, Worker};
@@ -176,7 +176,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn complete_if_gathered(&mut self) {
-        if self.channels.iter().any(super::channel::Channel::awaits_barrier) {
+        if self.channels.iter().any(super::channels::Channel::awaits_barrier) {
             return;
         }
         let Some(in_flight) = &mut self.epochs.in_flight else {

@@ -19,7 +19,7 @@ use crate::store::{BaseError, BaseRead};
 use crate::value::message::EgressRecord;
 use crate::value::{Address, TypedValue};
 
-use super::channel::{credit_of, join, split};
+use super::channels::{credit_of, join, split};
 use super::dead_letters::Reason;
 use super::delayed::{Delayed, Place};
 use super::functions::{Bound, FunctionIndex, RemoteIndex};

@@ -13,7 +13,7 @@ use crate::module::WhenFull;
 use crate::state::epoch::Epoch;
 use crate::store::BaseRead;
 
-use super::channel::Channel;
+use super::channels::Channel;
 use super::instances::{InstanceIndex, Status};
 use super::intake::{IntakeChange, IntakeGate};
 use super::io::WorkerOutput;

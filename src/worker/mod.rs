@@ -26,8 +26,7 @@
 //! Sources: Chandy and Lamport, "Distributed Snapshots" (1985); Flink StateFun's feedback loop.
 
 mod admin;
-mod calls;
-mod channel;
+mod channels;
 mod connectors;
 mod damage;
 mod dead_letters;
@@ -37,6 +36,7 @@ mod epochs;
 mod expiry;
 mod flows;
 mod functions;
+mod history;
 mod instances;
 mod intake;
 mod invoke;
@@ -46,8 +46,8 @@ mod mailbox;
 mod memory;
 mod offload;
 mod operations;
+mod outputs;
 mod overlay;
-mod promises;
 mod recovery;
 mod remembered;
 mod remote;
@@ -78,8 +78,7 @@ use crate::value::key_group::{KeyGroup, Placement, WorkerIndex};
 use crate::value::message::Message;
 use crate::value::{Address, TypeName};
 
-use calls::Calls;
-use channel::{Channel, Unsent, split};
+use channels::{Channel, Unsent, split};
 use connectors::Connectors;
 use damage::Trust;
 use dead_letters::DeadLetters;
@@ -88,6 +87,7 @@ use epochs::Epochs;
 use expiry::Expiry;
 use flows::Flows;
 use functions::{FunctionIndex, Functions};
+use history::Calls;
 use instances::{Instance, InstanceIndex, Instances, Status};
 use io::{Activity, Broadcast, ChannelItem, ShellRequest, WorkerInput, WorkerOutput};
 use logged::{Behind, Logged};
@@ -96,8 +96,8 @@ use memory::Account;
 pub(crate) use memory::channel_bytes_max;
 use offload::Offload;
 use operations::Operations;
+use outputs::Promises;
 use overlay::Overlay;
-use promises::Promises;
 use recovery::Replayed;
 use remote::Remote;
 

@@ -17,7 +17,7 @@ use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 use crate::value::message::Message;
 
-use super::channel::join;
+use super::channels::join;
 use super::connectors::StoredSessions;
 use super::damage::{Peek, scan, unless_damaged};
 use super::epochs::Epochs;

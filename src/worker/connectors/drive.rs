@@ -14,7 +14,7 @@ use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
 use crate::value::message::Message;
 use crate::value::{Address, TypedValue};
-use crate::worker::channel::{join, split};
+use crate::worker::channels::{join, split};
 use crate::worker::damage::unless_damaged;
 use crate::worker::io::{Leaving, LeftBy, SessionIndex, ShellRequest};
 use crate::worker::{Notes, Worker, WorkerStart};

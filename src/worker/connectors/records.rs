@@ -20,7 +20,7 @@ use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 use crate::value::message::{IngressRecord, Message};
-use crate::worker::channel::credit_of;
+use crate::worker::channels::credit_of;
 use crate::worker::io::{Broadcast, Leaving, LeftBy, SessionIndex, ShellRequest, WorkerOutput};
 use crate::worker::remembered::Remembered;
 use crate::worker::{Notes, Worker};

@@ -10,7 +10,7 @@ use crate::admin::{
 };
 use crate::function::{FunctionError, PersistedTable, PersistedValue};
 use crate::value::{TypedValue, Value};
-use crate::worker::calls::CALLS_MAX;
+use crate::worker::history::CALLS_MAX;
 
 const WORD: PersistedValue<String> = PersistedValue::new("word");
 const TABLE: PersistedTable<i64, i64> = PersistedTable::new("table");
