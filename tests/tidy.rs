@@ -46,6 +46,10 @@ const OF_THE_SHELL: [(&str, &str); 17] = [
 const OF_PROTOCOLS: [&str; 8] =
     ["mqtt", "http", "qos", "retained", "home assistant", "home_assistant", "broker", "$fogfun"];
 
+/// The parts that `Worker` wires, and the files that do the wiring. Every other file is a part.
+const WORKER_FIELDS_MAX: usize = 20;
+const WORKER_FILES_MAX: usize = 10;
+
 /// The longest chain of re-exports that is followed.
 const RE_EXPORTS_MAX: usize = 4;
 
@@ -126,6 +130,20 @@ fn the_worker_names_no_protocol() {
         wrong.extend(found.map(|word| format!("{}: `{word}` belongs to a connector", path.display())));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Methods of one type can call each other across files without an import, so the check for circles misses
+/// them. A file counts if it names `Worker` at all: a function that takes one is a method in disguise.
+#[test]
+fn the_worker_only_wires_its_parts() {
+    let names_worker = |code: &str| code.split(|letter| !is_word(letter)).any(|word| word == "Worker");
+    let wiring = sources().filter(|(path, code)| module_of(path) == "worker" && names_worker(code));
+    let files: Vec<PathBuf> = wiring.map(|(path, _)| path).collect();
+    assert!((1..=WORKER_FILES_MAX).contains(&files.len()), "give the work to a part: {files:#?}");
+    let code = code_of(&read(&root().join("src/worker/mod.rs")));
+    let body = code.split("pub struct Worker<").nth(1).and_then(|rest| rest.split("\n}").next());
+    let fields: Vec<&str> = body.unwrap().lines().filter(|line| line.ends_with(',')).collect();
+    assert!((1..=WORKER_FIELDS_MAX).contains(&fields.len()), "give the data to a part: {fields:#?}");
 }
 
 #[test]

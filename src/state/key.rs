@@ -13,7 +13,7 @@
 //!  4 Mailbox         id │ type │ arrival number                   a waiting message
 //!  5 Unsent          number                                       a message that waits for its channel
 //!  6 Delayed         due ms │ id │ type │ number                  a delayed message, under its sender
-//!  7 Token           id │ token                                   due time and number of its message
+//!  7 (reserved, never written)
 //!  8 Outbox          id │ incarnation │ s                         an egress record
 //!  9 Accepted        id │ incarnation │ a                         packet id and hash of a QoS 2 PUBLISH
 //! 10 Seen            id │ scope                                   the last message ids of that scope
@@ -23,7 +23,7 @@
 //! 14 Dropped         of │ kind                                    drop count of a dead-letter group
 //! 15 Announced       id │ topic                                   a topic's Home Assistant announcement
 //! ```
-//! `id`, `type`, `name`, `of` and `kind` are a length byte and that many bytes. Token, scope and subkey are
+//! `id`, `type`, `name`, `of` and `kind` are a length byte and that many bytes. Scope and subkey are
 //! the rest of the key. `direction` is a u8, and all other fields are u64 BE; `topic` is the XXH3-64 of a
 //! topic. The kinds with pending work come first, and recovery seeks to them without scanning state.
 
@@ -41,7 +41,7 @@ pub enum Kind {
     Mailbox = 4,
     Unsent = 5,
     Delayed = 6,
-    Token = 7,
+    // 7 is reserved.
     Outbox = 8,
     Accepted = 9,
     Seen = 10,
@@ -54,14 +54,13 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind, in key order.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 14] = [
         Self::Session,
         Self::Progress,
         Self::Counter,
         Self::Mailbox,
         Self::Unsent,
         Self::Delayed,
-        Self::Token,
         Self::Outbox,
         Self::Accepted,
         Self::Seen,
@@ -86,7 +85,6 @@ pub enum Key<'a> {
     Mailbox { id: &'a str, function_type: &'a str, arrival: u64 },
     Unsent { group: KeyGroup, number: u64 },
     Delayed { due_ms: u64, id: &'a str, function_type: &'a str, number: u64 },
-    Token { id: &'a str, token: &'a str },
     Outbox { id: &'a str, incarnation: u64, number: u64 },
     Accepted { id: &'a str, incarnation: u64, number: u64 },
     Seen { id: &'a str, scope: &'a [u8] },
@@ -132,10 +130,6 @@ impl<'a> Key<'a> {
                 short(out, id);
                 short(out, function_type);
                 out.extend_from_slice(&number.to_be_bytes());
-            }
-            Key::Token { id, token } => {
-                of_id(out, Kind::Token, id);
-                out.extend_from_slice(token.as_bytes());
             }
             Key::Outbox { id, incarnation, number } => numbered(out, Kind::Outbox, id, incarnation, number),
             Key::Accepted { id, incarnation, number } => {
@@ -201,9 +195,6 @@ impl<'a> Key<'a> {
                 function_type: rest.short()?,
                 number: rest.number()?,
             },
-            Kind::Token => {
-                Key::Token { id: rest.short()?, token: std::str::from_utf8(rest.take_all()).ok()? }
-            }
             Kind::Outbox => {
                 Key::Outbox { id: rest.short()?, incarnation: rest.number()?, number: rest.number()? }
             }
@@ -247,7 +238,7 @@ impl<'a> Key<'a> {
             | Key::Accepted { id, .. }
             | Key::Seen { id, .. }
             | Key::Announced { id, .. } => Some(format!("MQTT session {}", id.escape_debug())),
-            Key::Counter { .. } | Key::Unsent { .. } | Key::Token { .. } | Key::Dropped { .. } => None,
+            Key::Counter { .. } | Key::Unsent { .. } | Key::Dropped { .. } => None,
         }
     }
 
@@ -258,7 +249,6 @@ impl<'a> Key<'a> {
             | Key::Progress { id, .. }
             | Key::Mailbox { id, .. }
             | Key::Delayed { id, .. }
-            | Key::Token { id, .. }
             | Key::Outbox { id, .. }
             | Key::Accepted { id, .. }
             | Key::Seen { id, .. }
@@ -275,7 +265,6 @@ pub fn describe(bytes: &[u8]) -> String {
     let Some(key) = Key::decode_damaged(bytes) else { return format!("the key {}", bytes.escape_ascii()) };
     let what = match key {
         Key::State { name, .. } => &format!("the state `{}`", name.escape_debug()),
-        Key::Token { id, .. } => &format!("the token of a timer of the id {}", id.escape_debug()),
         Key::Mailbox { .. } | Key::Unsent { .. } => "a message",
         Key::Delayed { .. } => "a timer",
         Key::AsyncOperation { .. } => "an operation",

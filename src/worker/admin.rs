@@ -4,68 +4,81 @@
 //! committed, so clients see only committed data. Only the status is answered at once.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
-use data_encoding::{BASE64, HEXLOWER};
+use data_encoding::HEXLOWER;
 use embassy_time::Instant;
 
 use crate::admin::{
-    AdminReply, AdminRequest, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterSummary,
-    NewestDeadLetter, WorkerStatus,
+    AdminReply, AdminRequest, AdminValue, CALLS_LISTED_MAX, DeadLetterFilter, IdCalls, StateEntry, Stopped,
+    WorkerStatus,
 };
-use crate::function::effects::{Change, Mutation, StateValue};
-use crate::limits::{STATE_NAME_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::module::Application;
-use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
+use crate::function::effects::{Change, Mutation};
+use crate::limits::STATE_NAME_BYTES_MAX;
+use crate::state::key::{Key, address_of};
 use crate::state::value::{DeadLetter, decode_dead_letter};
-use crate::store::BaseRead;
+use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
-use crate::value::{Address, TypeName, UnknownFields};
+use crate::value::payload::Payload;
+use crate::value::{Address, TypeName};
 
 use super::channels::{credit_of, join};
-use super::damage::unless_damaged;
-use super::dead_letters::topic_of;
-use super::delayed::Place;
-use super::instances::Status;
+use super::delayed::TimerKey;
+use super::instances::{Instance, InstanceIndex, Status};
 use super::io::ShellRequest;
 use super::states::Deletes;
-use super::{Behind, Notes, REPLAYED, SESSION_TYPE, Worker};
+use super::{Notes, SESSION_TYPE, Worker};
+pub(super) use find::Search;
 use find::Wanted;
+use letters::Letters;
 
 mod find;
-mod messages;
+mod letters;
 mod set;
 mod show;
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn handle_admin(&mut self, now: Instant, request: u64, question: AdminRequest) {
-        let reply = self.answer_despite_damage(question, |worker, question| {
-            worker.answer(now, question).unwrap_or_else(|text| AdminReply::Error { text })
-        });
+        let reply = self.answer_despite_damage(now, question);
         let is_of_the_moment = matches!(reply, AdminReply::Status(_));
-        let shell_request = ShellRequest::Admin { request, reply };
-        if is_of_the_moment { self.shell_request(shell_request) } else { self.promise(shell_request) }
+        let awaited = self.epochs.uncommitted().filter(|_| !is_of_the_moment);
+        self.outputs.promise(awaited, ShellRequest::Admin { request, reply });
     }
 
     fn answer(&mut self, now: Instant, question: AdminRequest) -> Result<AdminReply, String> {
         match question {
             AdminRequest::Status => Ok(AdminReply::Status(Box::new(self.status()?))),
             AdminRequest::StateList { states, after, entries_max } => {
-                let after = decode_hex(after.as_deref().unwrap_or_default())?;
-                self.list_state(now, &Wanted::of(states), &after, count(entries_max))
+                let (entries, next) =
+                    self.search(now).list_state(&Wanted::of(states), &cursor(after)?, count(entries_max))?;
+                Ok(AdminReply::State { entries, next })
             }
             AdminRequest::IdList { ids, after, entries_max } => {
-                let after = decode_hex(after.as_deref().unwrap_or_default())?;
-                self.list_ids(now, &Wanted::of(ids), &after, count(entries_max))
+                let (wanted, after, ids_max) = (Wanted::of(ids), cursor(after)?, count(entries_max));
+                self.search(now).list_ids(&wanted, &after, ids_max, &self.dead_letters, &self.history)
             }
-            AdminRequest::Why { function_type: Some(function_type), id: Some(id) } => {
-                self.why(now, &function_type, &id)
+            AdminRequest::Why { function_type, id } => {
+                let since_ms = self.history.since_ms().filter(|_| !self.lifecycle.is_at_rest());
+                let mut calls = IdCalls { now_ms: now.as_millis(), since_ms, ..IdCalls::default() };
+                if let Some((function_type, id)) = function_type.zip(id) {
+                    let address = parse_address(&function_type, &id)?;
+                    calls = show::why(calls, &address, &self.history, &self.instances, &self.dead_letters);
+                } else {
+                    calls.calls = self.history.iter().take(CALLS_LISTED_MAX).cloned().collect();
+                }
+                Ok(AdminReply::Why(Box::new(calls)))
             }
-            AdminRequest::Why { .. } => Ok(self.last_calls(now)),
             AdminRequest::Timers { function_type, id, after, entries_max } => {
-                let after = Place::from_bytes(decode_hex(after.as_deref().unwrap_or_default())?);
+                let after = TimerKey::from_bytes(cursor(after)?);
                 let (function_type, id) = (function_type.as_deref(), id.as_deref());
-                self.list_timers(now, function_type, id, &after, count(entries_max))
+                show::list_timers(
+                    now,
+                    &self.timers,
+                    self.storage.base(),
+                    function_type,
+                    id,
+                    &after,
+                    count(entries_max),
+                )
             }
             AdminRequest::StateGet { function_type, id, name } => {
                 self.read_state(now, [&function_type, &id, &name])
@@ -74,27 +87,26 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.set_state(now, [&function_type, &id, &name], &value, expected.as_ref())
             }
             AdminRequest::StateDelete { function_type, id, name } => {
-                if self.entries_of(now, [&function_type, &id, &name], 1)?.is_empty() {
+                if self.search(now).entries([&function_type, &id, &name], 1)?.is_empty() {
                     return Ok(AdminReply::Done { count: 0 });
                 }
                 self.change_state(now, &function_type, &id, &name, Change::Clear)?;
                 Ok(AdminReply::Done { count: 1 })
             }
             AdminRequest::DeadLetterList { letters, after, entries_max } => {
-                let after = decode_hex(after.as_deref().unwrap_or_default())?;
-                self.list_dead_letters(&letters, &after, count(entries_max))
+                self.letters().list(&letters, &cursor(after)?, count(entries_max))
             }
-            AdminRequest::DeadLetterGroups => self.group_dead_letters(),
+            AdminRequest::DeadLetterGroups => self.letters().group(),
             AdminRequest::DeadLetterCount { letters } => {
-                Ok(AdminReply::Done { count: self.find_dead_letters(&letters)?.len() as u64 })
+                Ok(AdminReply::Done { count: self.letters().find(&letters)?.len() as u64 })
             }
             AdminRequest::DeadLetterRetry { letters } => self.retry_dead_letters(now, &letters),
             AdminRequest::DeadLetterDrop { letters } => {
-                let found = self.find_dead_letters(&letters)?;
+                let found = self.letters().find(&letters)?;
                 let count = found.len() as u64;
                 for key in found {
                     if let Some(dead) = self.read_dead_letter(&key)? {
-                        self.forget_dead_letter(now, key, &dead);
+                        self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
                     }
                 }
                 Ok(AdminReply::Done { count })
@@ -114,7 +126,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    fn status(&mut self) -> Result<WorkerStatus, String> {
+    fn status(&self) -> Result<WorkerStatus, String> {
         let mut unbound = BTreeMap::<String, u64>::new();
         let cost =
             |at| (self.offload.cost(at).measured_us(), self.offload.is_sent_out(self.config.compute, at));
@@ -123,14 +135,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for (_, instance) in self.instances.iter() {
             spilled += instance.mailbox.spilled_count();
             if let Some(function) = functions.get_mut(instance.address.function_type().as_str()) {
-                let is_calling = instance.status == Status::Calling;
+                let is_calling = instance.status() == Status::Calling;
                 function.num_backlog += instance.mailbox.count();
                 function.inflight_async_ops += u64::from(is_calling);
                 function.ids += 1;
                 function.ids_failing += u64::from(0 < instance.failures);
-                function.num_blocked_address += u64::from(is_calling || instance.status == Status::Held);
+                function.num_blocked_address += u64::from(is_calling || instance.status() == Status::Held);
             }
-            match instance.status {
+            match instance.status() {
                 Status::Unbound => {
                     let function_type = instance.address.function_type().to_string();
                     *unbound.entry(function_type).or_default() += instance.mailbox.count();
@@ -140,62 +152,38 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Status::WaitingForMemory | Status::Damaged => {}
             }
         }
-        let mut counters: Vec<(String, u64)> =
-            self.counters.iter().map(|(&kind, &count)| (kind.to_owned(), count)).collect();
-        counters.push(("invocations".to_owned(), self.invocations));
+        let invocations = ("invocations".to_owned(), self.functions.invocations());
         Ok(WorkerStatus {
             worker: self.config.index.0,
             error: None,
-            working_epoch: self.epochs.working.0,
-            committed_epoch: self.epochs.committed.0,
+            working_epoch: self.epochs.working().0,
+            committed_epoch: self.epochs.committed().0,
             memory_bytes: self.memory_used() as u64,
             memory_bytes_max: self.account.limit() as u64,
             instances: self.instances.count() as u64,
             messages_waiting: self.instances.held().envelopes,
             messages_spilled: spilled,
-            messages_unsent: self.channels.iter().map(|channel| channel.unsent_count() as u64).sum(),
-            messages_delayed: self.delayed.count() as u64,
+            messages_unsent: self.channels.unsent_count() as u64,
+            messages_delayed: self.timers.count() as u64,
             messages_unbound: unbound.into_iter().collect(),
             records_without_session: self.connectors.orphans()?,
             dead_letters: self.dead_letters.count(),
-            dead_letter_piles: self.dead_letter_piles(),
+            dead_letter_piles: self.dead_letters.status(&self.storage),
             addresses_retrying: retrying,
-            calls_out: (self.remote.calls_out() + self.offload.calls_out()) as u64,
+            calls_out: (self.remote.calls().in_flight() + self.offload.calls().in_flight()) as u64,
             addresses_held: (self.remote.held() + self.offload.held()) as u64,
             endpoints: self.remote.status(),
             operations_running: self.operations.running_count() as u64,
             operations_waiting: self.operations.waiting_count() as u64,
-            saturated: self.is_saturated(),
+            saturated: self.instances.is_saturated(),
             intake_closed: self.intake_status(),
             stopped: self.stopped_status(),
             functions: functions.into_values().collect(),
-            flows: self.flows.status(&self.connectors.flow_names(), &self.functions.names()),
-            next_timers: self.next_timers()?,
+            flows: self.functions.flow_status(&self.connectors.flow_names()),
+            next_timers: show::next_timers(&self.timers, self.storage.base(), self.epochs.committed())?,
             sessions: self.connectors.status(),
-            counters,
+            counters: self.outputs.counters().chain([invocations]).collect(),
         })
-    }
-
-    fn dead_letter_piles(&self) -> Vec<DeadLetterSummary> {
-        let mut value = Vec::new();
-        let mut piles = self.dead_letters.status(self.config.application.when_full);
-        for (pile, newest) in &mut piles {
-            // Storage damage is reported elsewhere.
-            let found =
-                newest.and_then(|key| Some((key, self.overlay.read(&self.base, key, &mut value).ok()?)));
-            let Some((key, true)) = found else { continue };
-            if let (Some(Key::DeadLetter { id, .. }), Some(dead)) =
-                (Key::decode(key), decode_dead_letter(&value))
-            {
-                pile.newest = Some(NewestDeadLetter {
-                    id: id.to_owned(),
-                    topic: topic_of(&dead.letter).map(str::to_owned),
-                    reason: dead.reason,
-                    at_ms: dead.at_ms,
-                });
-            }
-        }
-        piles.into_iter().map(|(pile, _)| pile).collect()
     }
 
     fn change_state(
@@ -206,83 +194,47 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         name: &str,
         change: Change,
     ) -> Result<(), String> {
-        let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
-        let address = Address::new(function_type, id).map_err(|error| error.to_string())?;
+        let address = parse_address(function_type, id)?;
         if name.is_empty() || STATE_NAME_BYTES_MAX < name.len() {
             return Err(format!("a state's name has 1 to {STATE_NAME_BYTES_MAX} bytes"));
         }
-        if !self.owns(address.key_group()) {
+        if !self.storage.owns(address.key_group()) {
             return Err(format!("{address} lives on another worker"));
         }
-        self.base.check(address.key_group()).map_err(|error| error.to_string())?;
+        self.storage.base().check(address.key_group()).map_err(|error| error.to_string())?;
         let at = self.instances.find_or_insert(&address);
         // The result of a call in flight rests on the old state, and would overwrite this change.
         self.offload.discard_response(at);
         self.remote.outdate(at);
-        let has_room = self.is_at_rest || self.fits(0);
+        let has_room = self.lifecycle.is_at_rest() || self.fits(0);
         let (mut deletes, mut is_complete) = (Deletes::default(), true);
         let states = &mut self.instances.at(at).states;
         if change == Change::Clear {
-            let base = Behind { logged: &self.logged, base: &self.base };
             // A small state can be deleted even while memory is full.
             let bytes_max =
                 if has_room { self.account.clear_bytes_max() / 2 } else { self.account.page_bytes() };
-            let prepared = states.prepare_clear(&address, &base, name, &mut deletes, bytes_max);
+            let prepared =
+                states.prepare_clear(&address, self.storage.states(), name, &mut deletes, bytes_max);
             is_complete = prepared.map_err(|error| error.to_string())?;
         }
-        self.account.add_dirty(deletes.bytes);
+        self.epochs.add_dirty(deletes.bytes);
         states.delete(&address, deletes);
         if is_complete {
             states.apply(&address, Mutation { name: name.into(), change }, self.account.limit());
         }
-        self.touch(at);
-        self.mark_dirty(now);
+        self.instances.touch(at);
+        self.epochs.mark_dirty(now);
         is_complete.then_some(()).ok_or_else(|| {
             format!("`{name}` is too large to delete at once; a part is deleted: repeat the command")
         })
-    }
-
-    fn list_dead_letters(
-        &self,
-        letters: &DeadLetterFilter,
-        after: &[u8],
-        entries_max: usize,
-    ) -> Result<AdminReply, String> {
-        let (mut found, mut is_cut) = (Vec::<DeadLetterEntry>::new(), false);
-        self.visit_dead_letters(letters, after, &mut |key, dead| {
-            is_cut = entries_max <= found.len();
-            if is_cut {
-                return ControlFlow::Break(());
-            }
-            found.push(shown(key, dead));
-            ControlFlow::Continue(())
-        })?;
-        let next = found.last().filter(|_| is_cut).map(|last| last.key.clone());
-        Ok(AdminReply::DeadLetters { letters: found, next })
-    }
-
-    /// The keys of the matching dead letters, in key order, which for each address is the order of failure.
-    fn find_dead_letters(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, String> {
-        let mut found = Vec::new();
-        self.visit_dead_letters(letters, &[], &mut |key, _| {
-            found.push(key.to_vec());
-            ControlFlow::Continue(())
-        })?;
-        Ok(found)
-    }
-
-    fn read_dead_letter(&mut self, key: &[u8]) -> Result<Option<DeadLetter>, String> {
-        let Self { overlay, base, scratch, .. } = self;
-        let found = overlay.read(base, key, scratch).map_err(|error| error.to_string())?;
-        Ok(if found { decode_dead_letter(scratch) } else { None })
     }
 
     /// Retries dead letters in key order, which is the order of failure within an address. After the first,
     /// stops when memory or the epoch is full. The rest stay.
     fn retry_dead_letters(&mut self, now: Instant, letters: &DeadLetterFilter) -> Result<AdminReply, String> {
         let (mut count, mut error) = (0, None);
-        for key in self.find_dead_letters(letters)? {
-            let has_room = self.fits(0) && !self.is_epoch_full();
+        for key in self.letters().find(letters)? {
+            let has_room = self.fits(0) && !self.epochs.is_full();
             if 0 < count && !has_room {
                 break;
             }
@@ -299,12 +251,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 continue;
             }
             // Deleting first leaves room in the group if the retry fails.
-            self.forget_dead_letter(now, key, &dead);
+            self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
             if is_record {
                 self.retry_record(now, &target, dead.letter);
             } else {
                 let message = join(target, dead.letter);
-                self.account.add_dirty(credit_of(&message) as usize);
+                self.epochs.add_dirty(credit_of(&message) as usize);
                 self.deliver(now, message.target.key_group(), message);
             }
             count += 1;
@@ -315,133 +267,173 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Visits the matching dead letters after `after` in key order, in this worker's key groups only.
-    fn visit_dead_letters(
-        &self,
-        letters: &DeadLetterFilter,
-        after: &[u8],
-        visit: &mut dyn FnMut(&[u8], DeadLetter) -> ControlFlow<()>,
-    ) -> Result<(), String> {
-        let wanted = WantedLetters::parse(letters)?;
-        let mut ended = false;
-        for group in self.groups_behind(after).filter(|group| wanted.group.is_none_or(|only| only == *group))
-        {
-            let prefix = kind_prefix(group, Kind::DeadLetter);
-            let scanned = self.overlay.scan(&self.base, &prefix, after, &mut |key, value| {
-                let dead = if wanted.has_key(key) { decode_dead_letter(value) } else { None };
-                match dead.filter(|dead| {
-                    wanted.has_reason(dead) && wanted.has_group(&self.config.application, key, dead)
-                }) {
-                    Some(dead) => {
-                        let flow = visit(key, dead);
-                        ended = flow.is_break();
-                        flow
-                    }
-                    None => ControlFlow::Continue(()),
-                }
+    fn set_state(
+        &mut self,
+        now: Instant,
+        [function_type, id, name]: [&str; 3],
+        value: &AdminValue,
+        expected: Option<&AdminValue>,
+    ) -> Result<AdminReply, String> {
+        // Two entries suffice to tell a table from a value.
+        let before = self.search(now).entries([function_type, id, name], 2)?;
+        if expected.is_some() && expected != before.first().map(|entry| &entry.value) {
+            return Err(format!("`{name}` has changed since it was read"));
+        }
+        if before.is_empty() && !self.config.application.binds(function_type) {
+            return Err(if self.lifecycle.is_at_rest() {
+                format!(
+                    "there is no `{name}`, and only a running node knows whether `{function_type}` would read it"
+                )
+            } else {
+                format!("no function is bound to the type `{function_type}`")
             });
-            unless_damaged(scanned).map_err(|error| error.to_string())?;
-            if ended {
-                break;
+        }
+        let mut value = set::decode_value(value)?;
+        set::check(&before, name, &value)?;
+        let expires_in_ms = before.first().and_then(|entry| entry.expires_in_ms);
+        value.expires_at_ms = expires_in_ms.map(|after| now.as_millis().saturating_add(after));
+        let change = Change::Put { subkey: Payload::EMPTY, value };
+        self.change_state(now, function_type, id, name, change)?;
+        Ok(AdminReply::State { entries: before, next: None })
+    }
+
+    /// Answers with all entries of a state, unless they are too many for the worker's memory.
+    fn read_state(&self, now: Instant, state: [&str; 3]) -> Result<AdminReply, String> {
+        let (name, most) = (state[2], self.account.limit() / size_of::<StateEntry>());
+        let entries = self.search(now).entries(state, most + 1)?;
+        if most < entries.len() {
+            return Err(format!("`{name}` has more than {most} entries: read it with `fogfun state list`"));
+        }
+        Ok(AdminReply::State { entries, next: None })
+    }
+
+    fn count_messages(&self, function_type: &str, id: Option<&str>) -> Result<AdminReply, String> {
+        let mailboxes = self.mailboxes(function_type, id)?;
+        Ok(AdminReply::Done { count: mailboxes.iter().map(|(_, count)| count).sum() })
+    }
+
+    /// Drops messages until the epoch is full, and at least one. Damaged mailboxes are skipped.
+    fn drop_messages(
+        &mut self,
+        now: Instant,
+        function_type: &str,
+        id: Option<&str>,
+    ) -> Result<AdminReply, String> {
+        let (mut count, mut unread) = (0, None);
+        for (at, _) in self.mailboxes(function_type, id)? {
+            while count == 0 || !self.epochs.is_full() {
+                match self.drop_first(now, at) {
+                    Ok(true) => count += 1,
+                    Ok(false) => break,
+                    Err(error) => {
+                        unread = Some(error);
+                        break;
+                    }
+                }
             }
         }
-        Ok(())
-    }
-
-    pub(crate) fn groups_behind(&self, after: &[u8]) -> impl Iterator<Item = KeyGroup> + use<B, N> {
-        let first = crate::state::key::group_of(after);
-        let (placement, index) = (self.config.placement, self.config.index);
-        KeyGroup::all().filter(move |group| {
-            placement.owner(*group) == index && first.is_none_or(|first| first <= *group)
-        })
-    }
-}
-
-/// A parsed filter for dead letters. `None` matches everything.
-struct WantedLetters<'a> {
-    key: Option<Vec<u8>>,
-    group: Option<KeyGroup>,
-    function_type: Option<&'a str>,
-    id: Option<&'a str>,
-    reason: Option<&'a str>,
-    /// The hash that [`show::group_of`] returns.
-    letter_group: Option<u64>,
-}
-
-impl<'a> WantedLetters<'a> {
-    fn parse(letters: &'a DeadLetterFilter) -> Result<Self, String> {
-        let DeadLetterFilter { key, function_type, id, reason, group: letter_group } = letters;
-        let (mut function_type, mut id) = (function_type.as_deref(), id.as_deref());
-        let mut exact = None;
-        match key.as_deref().map(|key| (key, decode_hex(key))) {
-            None => {}
-            Some((_, Ok(key))) => exact = Some(key),
-            Some((address, Err(_))) => {
-                let parts = split_address(address)?;
-                (function_type, id) = (Some(parts.0), Some(parts.1));
-            }
+        if 0 < count {
+            self.outputs
+                .event("messages-dropped", format!("{function_type}: the operator dropped {count} messages"));
+        } else if let Some(error) = unread {
+            return Err(error.to_string());
         }
-        let group = exact.as_deref().and_then(group_of).or_else(|| id.map(KeyGroup::of));
-        let number =
-            |text: &str| u64::from_str_radix(text, 16).map_err(|_| format!("`{text}` is not a group"));
-        let letter_group = letter_group.as_deref().map(number).transpose()?;
-        Ok(Self { key: exact, group, function_type, id, reason: reason.as_deref(), letter_group })
+        Ok(AdminReply::Done { count })
     }
 
-    fn has_key(&self, bytes: &[u8]) -> bool {
-        let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(bytes) else {
-            return false;
+    /// Returns whether the address had a message.
+    fn drop_first(&mut self, now: Instant, at: InstanceIndex) -> Result<bool, BaseError> {
+        let group = self.instances.at(at).group;
+        if !self.storage.is_sound(group) {
+            return Ok(false);
+        }
+        let Instance { address, mailbox, .. } = self.instances.at(at);
+        if mailbox.first(address, self.storage.base(), self.account.page_bytes())?.is_none() {
+            return Ok(false);
+        }
+        self.remote.drop_batch(at, &mut self.instances);
+        self.offload.discard_response(at);
+        self.consume_first(now, at);
+        let instance = self.instances.at(at);
+        instance.mailbox.forget_first();
+        if instance.status() == Status::Unbound && instance.mailbox.is_empty() {
+            self.instances.suspend(at, Status::Idle);
+        }
+        Ok(true)
+    }
+
+    /// The matching instances that have messages, with the number of them.
+    fn mailboxes(&self, function_type: &str, id: Option<&str>) -> Result<Vec<(InstanceIndex, u64)>, String> {
+        let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
+        let matching = self.instances.iter().filter(|(_, Instance { address, mailbox, .. })| {
+            *address.function_type() == function_type
+                && id.is_none_or(|id| id == address.id())
+                && !mailbox.is_empty()
+        });
+        Ok(matching.map(|(at, instance)| (at, instance.mailbox.count())).collect())
+    }
+    /// Answers a request, and says which of the groups that it concerns the answer leaves out.
+    fn answer_despite_damage(&mut self, now: Instant, question: AdminRequest) -> AdminReply {
+        let answer = |worker: &mut Self, question| {
+            worker.answer(now, question).unwrap_or_else(|text| AdminReply::Error { text })
         };
-        self.key.as_deref().is_none_or(|wanted| wanted == bytes)
-            && self.function_type.is_none_or(|wanted| wanted == function_type)
-            && self.id.is_none_or(|wanted| wanted == id)
-    }
-
-    fn has_reason(&self, dead: &DeadLetter) -> bool {
-        self.reason.is_none_or(|wanted| dead.kind == wanted || dead.reason.contains(wanted))
-    }
-
-    fn has_group(&self, application: &Application, key: &[u8], dead: &DeadLetter) -> bool {
-        self.letter_group.is_none_or(|wanted| match Key::decode(key) {
-            Some(Key::DeadLetter { id, function_type, .. }) => {
-                show::group_of(application, function_type, id, dead) == wanted
+        if matches!(question, AdminRequest::Status | AdminRequest::Why { .. }) {
+            return answer(self, question);
+        }
+        let only = question.key_group();
+        let groups = self.storage.groups(&[]).filter(|group| only.is_none_or(|only| only == *group));
+        let groups: Vec<KeyGroup> = groups.collect();
+        // Other lists check each group as they read it. Timers are read only where the start has seen some.
+        if only.is_some() || matches!(question, AdminRequest::Timers { .. }) {
+            groups.iter().for_each(|group| self.storage.check(*group));
+        }
+        let stopped = |worker: &Self| -> Vec<u16> {
+            groups
+                .iter()
+                .filter(|group| worker.storage.is_damaged(**group))
+                .map(|group| group.number())
+                .collect()
+        };
+        let rest = (only.is_none() || stopped(self).is_empty()).then(|| answer(self, question));
+        match (stopped(self), rest) {
+            (groups, Some(reply)) if groups.is_empty() => reply,
+            (groups, rest) => {
+                AdminReply::Damaged { groups, rest: rest.filter(|_| only.is_none()).map(Box::new) }
             }
-            _ => false,
-        })
+        }
     }
-}
 
-fn shown(key: &[u8], dead: DeadLetter) -> DeadLetterEntry {
-    let (function_type, id) = match Key::decode(key) {
-        Some(Key::DeadLetter { id, function_type, .. }) => (function_type.to_owned(), id.to_owned()),
-        _ => Default::default(),
-    };
-    let argument = &dead.letter.argument;
-    DeadLetterEntry {
-        key: HEXLOWER.encode(key),
-        function_type,
-        id,
-        caller: dead.letter.caller.as_ref().map(ToString::to_string),
-        topic: topic_of(&dead.letter).map(str::to_owned),
-        reason: dead.reason,
-        kind: dead.kind.into(),
-        attempts: dead.attempts,
-        at_ms: dead.at_ms,
-        value: AdminValue::new(&argument.typename, argument.bytes()),
+    /// What waits for the repair; `None` if this worker has no stopped group.
+    fn stopped_status(&self) -> Option<Stopped> {
+        let groups = self.storage.groups(&[]).filter(|group| self.storage.is_damaged(*group));
+        let groups: Vec<u16> = groups.map(KeyGroup::number).collect();
+        if groups.is_empty() {
+            return None;
+        }
+        let waiting = self.instances.iter().filter(|(_, instance)| self.storage.is_damaged(instance.group));
+        let messages: u64 = waiting.map(|(_, instance)| instance.mailbox.count()).sum();
+        let messages = messages + self.connectors.backlog_records(|group| self.storage.is_damaged(group));
+        let sessions = self.connectors.unopened(|group| self.storage.owns(group));
+        let is_egress = |name: &&String| {
+            TypeName::parse(name).is_ok_and(|name| self.config.application.egress(&name).is_some())
+        };
+        let egresses = sessions.iter().filter(is_egress).flat_map(|name| Address::new(SESSION_TYPE, name));
+        let results = egresses.map(|egress| self.storage.count_stored_for(&egress)).sum();
+        Some(Stopped { groups, messages, sessions, results })
     }
-}
 
-fn decode_value(value: &AdminValue) -> Result<StateValue, String> {
-    let bytes = BASE64.decode(value.bytes.as_bytes()).map_err(|error| format!("not base64: {error}"))?;
-    if VALUE_BYTES_MAX < bytes.len() {
-        return Err(format!("a value has at most {VALUE_BYTES_MAX} bytes"));
+    fn search(&self, now: Instant) -> Search<'_, B> {
+        Search::new(now, &self.storage, &self.instances)
     }
-    Ok(StateValue {
-        typename: value.typename.as_str().into(),
-        value: bytes.into(),
-        expires_at_ms: None,
-        unknown_fields: UnknownFields::NONE,
-    })
+
+    fn letters(&self) -> Letters<'_, B> {
+        Letters(&self.storage, &self.config.application)
+    }
+
+    fn read_dead_letter(&self, key: &[u8]) -> Result<Option<DeadLetter>, String> {
+        let value = self.storage.read(key).map_err(|error| error.to_string())?;
+        Ok(value.and_then(|value| decode_dead_letter(&value)))
+    }
 }
 
 fn count(entries_max: u32) -> usize {
@@ -452,11 +444,11 @@ fn decode_hex(text: &str) -> Result<Vec<u8>, String> {
     HEXLOWER.decode(text.as_bytes()).map_err(|error| format!("`{text}` is not a valid key: {error}"))
 }
 
-/// Function type and id of `namespace/name/id`; the id may hold slashes.
-fn split_address(text: &str) -> Result<(&str, &str), String> {
-    let mut slashes = text.match_indices('/');
-    match (slashes.next(), slashes.next()) {
-        (Some(_), Some((end, _))) => Ok((&text[..end], &text[end + 1..])),
-        _ => Err(format!("`{text}` is neither a key nor an address `namespace/name/id`")),
-    }
+fn cursor(after: Option<String>) -> Result<Vec<u8>, String> {
+    decode_hex(&after.unwrap_or_default())
+}
+
+fn parse_address(function_type: &str, id: &str) -> Result<Address, String> {
+    let function_type = TypeName::parse(function_type).map_err(|error| error.to_string())?;
+    Address::new(function_type, id).map_err(|error| error.to_string())
 }

@@ -1,10 +1,14 @@
-//! A channel between two workers: FIFO and non-blocking, with credit-based flow control.
+//! The channels to the other workers: FIFO and non-blocking, with credit-based flow control.
 //!
 //! A message without credit waits at the sender (*unsent*). The sender's section stores it at the cut, so a
 //! barrier, which needs no credit, may overtake it. The epoch in which it enters the channel deletes it. The
 //! receiver grants credit in bytes when it has room, but never between its own cut and the channel's barrier.
+//!
+//! Invariant: at a cut, each message is either ahead of the barrier or in the sender's section.
 
 use std::collections::VecDeque;
+
+use embassy_time::Instant;
 
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
@@ -14,16 +18,28 @@ use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 use crate::value::message::Message;
 
-use super::io::{ChannelItem, WorkerIndex};
+use super::epochs::Epochs;
+use super::io::{ChannelItem, WorkerIndex, WorkerOutput};
 use super::mailbox::heap_bytes;
+use super::outputs::Outputs;
+use super::{GroupSet, WorkerConfig};
+
+pub(super) struct Channels {
+    own: WorkerIndex,
+    /// One per other worker.
+    channels: Vec<Channel>,
+    capacity_bytes: u32,
+    unsent_bytes: usize,
+    sent: u64,
+    received: u64,
+}
 
 /// Both directions between this worker and one other.
-#[derive(Debug)]
-pub(crate) struct Channel {
-    pub(crate) peer: WorkerIndex,
+#[derive(Default)]
+struct Channel {
     outgoing: Vec<ChannelItem>,
     unsent: VecDeque<Unsent>,
-    unsent_bytes: usize,
+
     /// Bytes that may still be sent; below zero by at most one message.
     credit: i64,
     /// Capacity not yet granted to the peer: at first all of it, later the bytes of the received messages.
@@ -34,123 +50,142 @@ pub(crate) struct Channel {
 
 /// A message that waits for credit.
 #[derive(Debug)]
-pub(crate) struct Unsent {
+struct Unsent {
     /// The sender's key group, which together with `number` identifies the message.
-    pub(crate) group: KeyGroup,
-    pub(crate) number: u64,
+    group: KeyGroup,
+    number: u64,
     /// The epoch whose frame holds it; 0 if none does yet.
-    pub(crate) persisted: Epoch,
-    pub(crate) message: Message,
+    persisted: Epoch,
+    message: Message,
 }
 
-impl Channel {
-    pub(crate) fn new(peer: WorkerIndex, capacity_bytes: u32) -> Self {
-        Self {
-            peer,
-            outgoing: Vec::new(),
-            unsent: VecDeque::new(),
-            unsent_bytes: 0,
-            credit: 0,
-            owed: capacity_bytes,
-            awaits_barrier: false,
+impl Channels {
+    pub(super) fn new(config: &WorkerConfig) -> Self {
+        let capacity_bytes = config.limits.channel_bytes;
+        let channel = |_| Channel { owed: capacity_bytes, ..Channel::default() };
+        let channels = (1..config.placement.worker_count()).map(channel).collect();
+        Self { own: config.index, channels, capacity_bytes, unsent_bytes: 0, sent: 0, received: 0 }
+    }
+
+    /// Sends a message of the key group `group` if there is credit and no earlier one waits. Otherwise the
+    /// message waits under the arrival number that `number` issues.
+    pub(super) fn send(
+        &mut self,
+        to: WorkerIndex,
+        group: KeyGroup,
+        message: Message,
+        number: impl FnOnce() -> u64,
+    ) {
+        let channel = self.with(to);
+        if channel.unsent.is_empty() && 0 < channel.credit {
+            return self.transmit(to, message);
+        }
+        let bytes = credit_of(&message) as usize;
+        channel.unsent.push_back(Unsent { group, number: number(), persisted: Epoch(0), message });
+        self.unsent_bytes += bytes;
+    }
+
+    /// Sends waiting messages as far as the new credit allows, and deletes their stored copies.
+    pub(super) fn add_credit(&mut self, now: Instant, peer: WorkerIndex, bytes: u32, epochs: &mut Epochs) {
+        self.with(peer).credit += i64::from(bytes);
+        while 0 < self.with(peer).credit
+            && let Some(unsent) = self.with(peer).unsent.pop_front()
+        {
+            self.unsent_bytes -= credit_of(&unsent.message) as usize;
+            epochs.mark_dirty(now);
+            if unsent.persisted != Epoch(0) {
+                epochs.delete(&Key::Unsent { group: unsent.group, number: unsent.number });
+            }
+            self.transmit(peer, unsent.message);
         }
     }
 
-    /// Sends a message if there is credit and no earlier one waits. Otherwise returns it, and the caller must
-    /// pass it to [`wait`](Self::wait).
-    #[expect(clippy::result_large_err, reason = "the message moves on to the queue of those that wait")]
-    pub(crate) fn try_send(&mut self, message: Message) -> Result<(), Message> {
-        if !self.unsent.is_empty() || self.credit <= 0 {
-            return Err(message);
+    /// Counts a received message, whose bytes return to the peer as credit. Returns whether it is late.
+    pub(super) fn receive(&mut self, from: WorkerIndex, message: &Message) -> bool {
+        self.received += 1;
+        let channel = self.with(from);
+        channel.owed = channel.owed.saturating_add(credit_of(message));
+        channel.awaits_barrier
+    }
+
+    /// Puts the waiting messages that no frame holds yet, and sends a barrier ahead of them. The barrier of
+    /// `barrier_from` has already come.
+    pub(super) fn cut(
+        &mut self,
+        epoch: Epoch,
+        frame: &mut FrameBuilder,
+        counters: &mut GroupSet,
+        barrier_from: Option<WorkerIndex>,
+    ) {
+        for channel in &mut self.channels {
+            for unsent in channel.unsent.iter_mut().filter(|unsent| unsent.persisted == Epoch(0)) {
+                let key = Key::Unsent { group: unsent.group, number: unsent.number };
+                let (target, envelope) = split(unsent.message.clone());
+                frame.put(&key, |out| encode_unsent(&target, &envelope, out));
+                unsent.persisted = epoch;
+                counters.insert(unsent.group);
+            }
+            channel.outgoing.push(ChannelItem::Barrier(epoch));
+            channel.awaits_barrier = true;
         }
-        self.hand_over(message);
-        Ok(())
-    }
-
-    pub(crate) fn wait(&mut self, unsent: Unsent) {
-        self.unsent_bytes += unsent.memory_bytes();
-        self.unsent.push_back(unsent);
-    }
-
-    /// Sends waiting messages as far as credit allows, and calls `handed` for each.
-    pub(crate) fn hand_over_waiting(&mut self, mut handed: impl FnMut(&Unsent)) {
-        while 0 < self.credit {
-            let Some(unsent) = self.unsent.pop_front() else {
-                return;
-            };
-            self.unsent_bytes -= unsent.memory_bytes();
-            handed(&unsent);
-            self.hand_over(unsent.message);
-        }
-    }
-
-    /// Puts the waiting messages that no frame holds yet, and calls `put` with the group of each.
-    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, mut put: impl FnMut(KeyGroup)) {
-        for unsent in self.unsent.iter_mut().filter(|unsent| unsent.persisted == Epoch(0)) {
-            let key = Key::Unsent { group: unsent.group, number: unsent.number };
-            let (target, envelope) = split(unsent.message.clone());
-            frame.put(&key, |out| encode_unsent(&target, &envelope, out));
-            unsent.persisted = epoch;
-            put(unsent.group);
-        }
-    }
-
-    /// Sends the barrier ahead of all unsent messages.
-    pub(crate) fn send_barrier(&mut self, epoch: Epoch) {
-        self.outgoing.push(ChannelItem::Barrier(epoch));
-        self.awaits_barrier = true;
+        barrier_from.into_iter().for_each(|peer| self.end_barrier(peer));
     }
 
     /// The peer's barrier has come.
-    pub(crate) fn end_barrier(&mut self) {
-        self.awaits_barrier = false;
+    pub(super) fn end_barrier(&mut self, peer: WorkerIndex) {
+        self.with(peer).awaits_barrier = false;
     }
 
-    pub(crate) fn awaits_barrier(&self) -> bool {
-        self.awaits_barrier
+    pub(super) fn awaits_barrier(&self) -> bool {
+        self.channels.iter().any(|channel| channel.awaits_barrier)
     }
 
-    /// Counts a received message, whose bytes return to the peer as credit.
-    pub(crate) fn take(&mut self, message: &Message) {
-        self.owed = self.owed.saturating_add(credit_of(message));
-    }
-
-    /// Grants the owed credit once it exceeds a quarter of the capacity.
-    pub(crate) fn give(&mut self, capacity_bytes: u32) {
-        if !self.awaits_barrier && capacity_bytes / 4 < self.owed {
-            self.outgoing.push(ChannelItem::Credit(std::mem::take(&mut self.owed)));
+    /// Emits the outgoing items. With room, it grants owed credit that exceeds a quarter of the capacity.
+    pub(super) fn flush(&mut self, has_room: bool, outputs: &mut Outputs) {
+        for (position, channel) in self.channels.iter_mut().enumerate() {
+            if has_room && !channel.awaits_barrier && self.capacity_bytes / 4 < channel.owed {
+                channel.outgoing.push(ChannelItem::Credit(std::mem::take(&mut channel.owed)));
+            }
+            if !channel.outgoing.is_empty() {
+                let to = WorkerIndex(position + usize::from(self.own.0 <= position));
+                outputs.push(WorkerOutput::Channel { to, items: std::mem::take(&mut channel.outgoing) });
+            }
         }
     }
 
-    pub(crate) fn add_credit(&mut self, bytes: u32) {
-        self.credit += i64::from(bytes);
+    /// Whether this is the only worker.
+    pub(super) fn is_empty(&self) -> bool {
+        self.channels.is_empty()
     }
 
-    pub(crate) fn unsent_count(&self) -> usize {
-        self.unsent.len()
+    /// The messages sent and received since the start.
+    pub(super) fn traffic(&self) -> (u64, u64) {
+        (self.sent, self.received)
     }
 
-    pub(crate) fn memory_bytes(&self) -> usize {
+    pub(super) fn unsent_count(&self) -> usize {
+        self.channels.iter().map(|channel| channel.unsent.len()).sum()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
         self.unsent_bytes
     }
 
-    pub(crate) fn assert_sum(&self) {
-        debug_assert_eq!(self.unsent_bytes, self.unsent.iter().map(Unsent::memory_bytes).sum::<usize>());
+    pub(super) fn assert_sum(&self) {
+        let unsent = self.channels.iter().flat_map(|channel| &channel.unsent);
+        debug_assert_eq!(self.unsent_bytes, unsent.map(|it| credit_of(&it.message) as usize).sum::<usize>());
     }
 
-    pub(crate) fn take_outgoing(&mut self) -> Option<Vec<ChannelItem>> {
-        (!self.outgoing.is_empty()).then(|| std::mem::take(&mut self.outgoing))
+    fn transmit(&mut self, to: WorkerIndex, message: Message) {
+        self.sent += 1;
+        let channel = self.with(to);
+        channel.credit -= i64::from(credit_of(&message));
+        channel.outgoing.push(ChannelItem::Message(message));
     }
 
-    fn hand_over(&mut self, message: Message) {
-        self.credit -= i64::from(credit_of(&message));
-        self.outgoing.push(ChannelItem::Message(message));
-    }
-}
-
-impl Unsent {
-    fn memory_bytes(&self) -> usize {
-        credit_of(&self.message) as usize
+    fn with(&mut self, peer: WorkerIndex) -> &mut Channel {
+        debug_assert_ne!(peer, self.own);
+        &mut self.channels[peer.0 - usize::from(self.own < peer)]
     }
 }
 

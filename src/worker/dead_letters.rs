@@ -19,8 +19,8 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 
-use crate::admin::DeadLetterSummary;
-pub(crate) use crate::connector::Reason;
+use crate::admin::{DeadLetterSummary, NewestDeadLetter};
+
 use crate::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_MAX};
 use crate::module::WhenFull;
 use crate::state::key::{Key, Kind, group_of, kind_prefix};
@@ -32,11 +32,16 @@ use crate::value::key_group::KeyGroup;
 use crate::value::{Address, TypeName};
 
 use super::damage::Peek;
-use super::{Notes, SESSION_TYPE, Worker, WorkerLimits};
+use super::epochs::Epochs;
+use super::outputs::Outputs;
+use super::storage::Storage;
+use super::{SESSION_TYPE, WorkerConfig};
 
-#[derive(Default, Debug)]
+/// Invariant: the index lists exactly the dead letters that storage holds after the working epoch.
+#[derive(Debug)]
 pub(crate) struct DeadLetters {
-    piles: BTreeMap<GroupName, Group>,
+    when_full: WhenFull,
+    groups: BTreeMap<GroupName, Group>,
     messages_max: usize,
     bytes_max: usize,
     memory_bytes: usize,
@@ -60,22 +65,24 @@ struct Group {
 }
 
 impl DeadLetters {
-    pub(crate) fn new(limits: &WorkerLimits) -> Self {
+    pub(crate) fn new(WorkerConfig { limits, application, .. }: &WorkerConfig) -> Self {
         Self {
             messages_max: limits.dead_letters_max,
             bytes_max: limits.dead_letter_bytes_max,
-            ..Self::default()
+            when_full: application.when_full,
+            groups: BTreeMap::new(),
+            memory_bytes: 0,
         }
     }
 
     pub(crate) fn count(&self) -> u64 {
-        self.piles.values().map(|pile| pile.letters.len() as u64).sum()
+        self.groups.values().map(|group| group.letters.len() as u64).sum()
     }
 
     /// The number of dead letters per function type and id.
     pub(crate) fn by_address(&self) -> BTreeMap<(&str, &str), u64> {
         let mut counts = BTreeMap::new();
-        for (_, key) in self.piles.values().flat_map(|pile| pile.letters.keys()) {
+        for (_, key) in self.groups.values().flat_map(|group| group.letters.keys()) {
             if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key) {
                 *counts.entry((function_type, id)).or_default() += 1;
             }
@@ -88,80 +95,155 @@ impl DeadLetters {
     }
 
     pub(crate) fn assert_sum(&self) {
-        let letters = self.piles.values().flat_map(|pile| pile.letters.keys());
+        let letters = self.groups.values().flat_map(|group| group.letters.keys());
         debug_assert_eq!(self.memory_bytes, letters.map(|(_, key)| INDEXED_BYTES + key.len()).sum::<usize>());
     }
 
-    /// Whether any group may lack room for another dead letter.
-    pub(crate) fn is_any_full(&self) -> bool {
-        self.piles.values().any(|pile| self.is_full(pile))
+    /// Whether the module forbids drops, and a group may lack room for another dead letter.
+    pub(crate) fn closes_intake(&self) -> bool {
+        self.when_full == WhenFull::Wait && self.groups.values().any(|group| self.is_full(group))
     }
 
-    /// Summarises each group that has or has dropped dead letters, with the key of its newest one.
-    pub(crate) fn status(&self, when_full: WhenFull) -> Vec<(DeadLetterSummary, Option<&[u8]>)> {
-        let word = match when_full {
+    /// Summarises each group that has or has dropped dead letters, with its newest one.
+    pub(crate) fn status(&self, storage: &Storage<impl BaseRead>) -> Vec<DeadLetterSummary> {
+        let word = match self.when_full {
             WhenFull::Drop => "drops",
             WhenFull::Wait => "waits",
         };
-        let piles =
-            self.piles.iter().filter(|(_, pile)| !pile.letters.is_empty() || !pile.dropped.is_empty());
-        let status = |(name, pile): (&GroupName, &Group)| DeadLetterSummary {
+        let groups =
+            self.groups.iter().filter(|(_, group)| !group.letters.is_empty() || !group.dropped.is_empty());
+        let status = |(name, group): (&GroupName, &Group)| DeadLetterSummary {
             of: name.of.clone(),
             kind: name.kind.clone(),
-            letters: pile.letters.len() as u64,
-            dropped: pile.dropped.values().sum(),
-            full: self.is_full(pile).then(|| word.to_owned()),
-            first_at_ms: pile.letters.keys().next().map(|(at_ms, _)| *at_ms),
-            newest: None,
+            letters: group.letters.len() as u64,
+            dropped: group.dropped.values().sum(),
+            full: self.is_full(group).then(|| word.to_owned()),
+            first_at_ms: group.letters.keys().next().map(|(at_ms, _)| *at_ms),
+            newest: group.letters.keys().next_back().and_then(|(_, key)| newest(storage, key)),
         };
-        let mut found = Vec::new();
-        for (name, pile) in piles {
-            let newest = pile.letters.keys().next_back().map(|(_, key)| &key[..]);
-            found.push((status((name, pile)), newest));
-        }
-        found
+        groups.map(status).collect()
     }
 
-    pub(crate) fn is_full_for(&self, function_type: &TypeName) -> bool {
-        self.piles.get(&GroupName::of(function_type.as_str(), "", "")).is_some_and(|pile| self.is_full(pile))
+    /// Whether the module forbids drops, and the function's group may lack room.
+    pub(crate) fn refuses(&self, function_type: &TypeName) -> bool {
+        self.when_full == WhenFull::Wait
+            && self
+                .groups
+                .get(&GroupName::of(function_type.as_str(), "", ""))
+                .is_some_and(|group| self.is_full(group))
     }
 
-    fn is_full(&self, pile: &Group) -> bool {
-        self.messages_max <= pile.letters.len() || self.bytes_max < pile.bytes + VALUE_BYTES_MAX
+    fn is_full(&self, group: &Group) -> bool {
+        self.messages_max <= group.letters.len() || self.bytes_max < group.bytes + VALUE_BYTES_MAX
     }
 
-    fn add(&mut self, name: GroupName, at_ms: u64, key: &[u8], bytes: usize) {
+    fn index(&mut self, name: GroupName, at_ms: u64, key: &[u8], bytes: usize) {
         self.memory_bytes += INDEXED_BYTES + key.len();
-        let pile = self.piles.entry(name).or_default();
-        pile.bytes += bytes;
-        pile.letters.insert((at_ms, key.to_vec()), bytes);
+        let group = self.groups.entry(name).or_default();
+        group.bytes += bytes;
+        group.letters.insert((at_ms, key.to_vec()), bytes);
     }
 
-    fn remove(&mut self, name: &GroupName, at_ms: u64, key: &[u8]) {
-        if let Some(pile) = self.piles.get_mut(name)
-            && let Some(bytes) = pile.letters.remove(&(at_ms, key.to_vec()))
+    fn unindex(&mut self, name: &GroupName, at_ms: u64, key: &[u8]) {
+        if let Some(group) = self.groups.get_mut(name)
+            && let Some(bytes) = group.letters.remove(&(at_ms, key.to_vec()))
         {
-            pile.bytes -= bytes;
+            group.bytes -= bytes;
             self.memory_bytes -= INDEXED_BYTES + key.len();
         }
     }
 
-    /// Counts a drop, and returns the total for this key group.
-    fn count_dropped(&mut self, name: &GroupName, group: KeyGroup) -> u64 {
-        let pile = self.piles.entry(name.clone()).or_default();
-        let dropped = pile.dropped.entry(group).or_default();
-        *dropped += 1;
-        *dropped
-    }
-
     /// The dead letter to drop if the group exceeds its bound: the oldest after the protected first ones.
     fn surplus(&self, name: &GroupName) -> Option<(u64, Vec<u8>)> {
-        let pile = self.piles.get(name)?;
+        let group = self.groups.get(name)?;
         let first = DEAD_LETTERS_FIRST.min(self.messages_max / 2);
         // The first and the newest stay, however long they are.
-        let is_over = self.messages_max < pile.letters.len()
-            || self.bytes_max < pile.bytes && first + 1 < pile.letters.len();
-        pile.letters.keys().nth(first).filter(|_| is_over).cloned()
+        let is_over = self.messages_max < group.letters.len()
+            || self.bytes_max < group.bytes && first + 1 < group.letters.len();
+        group.letters.keys().nth(first).filter(|_| is_over).cloned()
+    }
+
+    /// Stores a dead letter of `target`, and drops an older one if its group is full.
+    pub(crate) fn add(
+        &mut self,
+        target: &Address,
+        dead: &DeadLetter,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut Epochs,
+        outputs: &mut Outputs,
+    ) {
+        let (id, function_type, group) = (target.id(), target.function_type().as_str(), target.key_group());
+        let key = Key::DeadLetter { id, function_type, number: storage.next_arrival(group) }.to_vec();
+        epochs.store_counter(group);
+        let mut value = Vec::new();
+        encode_dead_letter(dead, &mut value);
+        epochs.add_dirty(key.len() + value.len());
+        let name = GroupName::of(function_type, id, &dead.kind);
+        self.index(name.clone(), dead.at_ms, &key, key.len() + value.len());
+        storage.write(key, Some(value));
+        let topic = topic_of(&dead.letter).map(|topic| format!("{topic}: ")).unwrap_or_default();
+        outputs.event("dead-letter", format!("{target}: {topic}{}", dead.reason));
+        while self.when_full == WhenFull::Drop
+            && let Some((at_ms, key)) = self.surplus(&name)
+        {
+            self.unindex(&name, at_ms, &key);
+            let Some(group) = group_of(&key) else { continue };
+            let dropped = self.groups.entry(name.clone()).or_default().dropped.entry(group).or_default();
+            *dropped += 1;
+            let mut value = Vec::new();
+            encode_counter(*dropped, &mut value);
+            let counter = Key::Dropped { group, of: &name.of, kind: &name.kind }.to_vec();
+            epochs.add_dirty(key.len() + counter.len() + value.len());
+            storage.write(key, None);
+            storage.write(counter, Some(value));
+            let text =
+                format!("{name}: there are too many; the first and the newest are kept: `fogfun dlq list`");
+            outputs.event("dead-letters-dropped", text);
+        }
+    }
+
+    /// Deletes a dead letter that the operator has retried or dropped.
+    pub(crate) fn remove(
+        &mut self,
+        now: Instant,
+        key: Vec<u8>,
+        dead: &DeadLetter,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut Epochs,
+    ) {
+        if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) {
+            self.unindex(&GroupName::of(function_type, id, &dead.kind), dead.at_ms, &key);
+        }
+        epochs.mark_dirty(now);
+        epochs.add_dirty(key.len());
+        storage.write(key, None);
+    }
+
+    /// Indexes the dead letters of a key group at startup.
+    pub(crate) fn recover(
+        &mut self,
+        storage: &Storage<impl BaseRead>,
+        group: KeyGroup,
+    ) -> Result<(), BaseError> {
+        let (overlay, base) = (storage.overlay(), &Peek(storage.base()));
+        overlay.scan(base, &kind_prefix(group, Kind::DeadLetter), &[], &mut |key, value| {
+            if let (Some(Key::DeadLetter { id, function_type, .. }), Some(dead)) =
+                (Key::decode(key), decode_dead_letter(value))
+            {
+                let name = GroupName::of(function_type, id, &dead.kind);
+                self.index(name, dead.at_ms, key, key.len() + value.len());
+            }
+            ControlFlow::Continue(())
+        })?;
+        overlay.scan(base, &kind_prefix(group, Kind::Dropped), &[], &mut |key, value| {
+            if let (Some(Key::Dropped { of, kind, .. }), Some(dropped)) =
+                (Key::decode(key), decode_counter(value))
+            {
+                let name = GroupName { of: of.to_owned(), kind: kind.to_owned() };
+                self.groups.entry(name).or_default().dropped.insert(group, dropped);
+            }
+            ControlFlow::Continue(())
+        })
     }
 }
 
@@ -182,91 +264,11 @@ impl fmt::Display for GroupName {
     }
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Makes a message or record a dead letter.
-    pub(crate) fn bury(
-        &mut self,
-        now: Instant,
-        target: &Address,
-        letter: Envelope,
-        reason: Reason,
-        attempts: u32,
-    ) {
-        self.mark_dirty(now);
-        let group = target.key_group();
-        let number = self.next_arrival(group);
-        self.arrivals_used.insert(group);
-        let (id, function_type) = (target.id(), target.function_type().as_str());
-        let Reason { kind, text } = reason;
-        let told = match topic_of(&letter) {
-            Some(topic) => format!("{target}: {topic}: {text}"),
-            None => format!("{target}: {text}"),
-        };
-        let key = Key::DeadLetter { id, function_type, number }.to_vec();
-        let dead = DeadLetter { letter, reason: text, kind: kind.into(), attempts, at_ms: now.as_millis() };
-        let mut value = Vec::new();
-        encode_dead_letter(&dead, &mut value);
-        let bytes = key.len() + value.len();
-        self.account.add_dirty(bytes);
-        let pile = GroupName::of(function_type, id, kind);
-        self.dead_letters.add(pile.clone(), dead.at_ms, &key, bytes);
-        self.overlay.write(key, Some(value), self.epochs.working);
-        self.event("dead-letter", told);
-        if self.config.application.when_full == WhenFull::Drop {
-            self.make_room(&pile);
-        }
-    }
-
-    fn make_room(&mut self, name: &GroupName) {
-        while let Some((at_ms, key)) = self.dead_letters.surplus(name) {
-            self.dead_letters.remove(name, at_ms, &key);
-            let Some(group) = group_of(&key) else { continue };
-            let dropped = self.dead_letters.count_dropped(name, group);
-            let mut value = Vec::new();
-            encode_counter(dropped, &mut value);
-            let counter = Key::Dropped { group, of: &name.of, kind: &name.kind }.to_vec();
-            self.account.add_dirty(key.len() + counter.len() + value.len());
-            self.overlay.write(key, None, self.epochs.working);
-            self.overlay.write(counter, Some(value), self.epochs.working);
-            let text =
-                format!("{name}: there are too many; the first and the newest are kept: `fogfun dlq list`");
-            self.event("dead-letters-dropped", text);
-        }
-    }
-
-    /// Deletes a dead letter that the operator has retried or dropped.
-    pub(crate) fn forget_dead_letter(&mut self, now: Instant, key: Vec<u8>, dead: &DeadLetter) {
-        if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) {
-            self.dead_letters.remove(&GroupName::of(function_type, id, &dead.kind), dead.at_ms, &key);
-        }
-        self.mark_dirty(now);
-        self.account.add_dirty(key.len());
-        self.overlay.write(key, None, self.epochs.working);
-    }
-
-    /// Indexes the dead letters of a key group at startup.
-    pub(crate) fn index_dead_letters(&mut self, group: KeyGroup) -> Result<(), BaseError> {
-        let Self { overlay, base, dead_letters, .. } = self;
-        let base = &Peek(base);
-        overlay.scan(base, &kind_prefix(group, Kind::DeadLetter), &[], &mut |key, value| {
-            if let (Some(Key::DeadLetter { id, function_type, .. }), Some(dead)) =
-                (Key::decode(key), decode_dead_letter(value))
-            {
-                let pile = GroupName::of(function_type, id, &dead.kind);
-                dead_letters.add(pile, dead.at_ms, key, key.len() + value.len());
-            }
-            ControlFlow::Continue(())
-        })?;
-        overlay.scan(base, &kind_prefix(group, Kind::Dropped), &[], &mut |key, value| {
-            if let (Some(Key::Dropped { of, kind, .. }), Some(dropped)) =
-                (Key::decode(key), decode_counter(value))
-            {
-                let name = GroupName { of: of.to_owned(), kind: kind.to_owned() };
-                dead_letters.piles.entry(name).or_default().dropped.insert(group, dropped);
-            }
-            ControlFlow::Continue(())
-        })
-    }
+/// Returns `None` if storage is damaged, which is reported elsewhere.
+fn newest(storage: &Storage<impl BaseRead>, key: &[u8]) -> Option<NewestDeadLetter> {
+    let Key::DeadLetter { id, .. } = Key::decode(key)? else { return None };
+    let DeadLetter { letter, reason, at_ms, .. } = decode_dead_letter(&storage.read(key).ok()??)?;
+    Some(NewestDeadLetter { id: id.to_owned(), topic: topic_of(&letter).map(str::to_owned), reason, at_ms })
 }
 
 /// The topic that the record arrived on or was addressed to.

@@ -14,11 +14,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
+use embassy_time::Instant;
 use smol_str::SmolStr;
 
-use super::REPLAYED;
-use super::damage::unless_damaged;
+use super::damage::{self, unless_damaged};
+use super::epochs::Epochs;
 use super::tokens::{self, Tokens};
+use super::{GroupSet, REPLAYED};
+use crate::function::FunctionError;
+use crate::function::effects::{DelayedEffect, Effects};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
@@ -28,18 +32,20 @@ use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 
 #[derive(Default, Debug)]
-pub(crate) struct DelayedMessages {
-    waiting: BTreeMap<Place, Delayed>,
+pub(crate) struct Timers {
+    waiting: BTreeMap<TimerKey, Delayed>,
     /// For each key group, a lower bound of the messages that are only in the base.
-    heads: BTreeSet<Place>,
-    fired: Place,
+    heads: BTreeSet<TimerKey>,
+    fired: TimerKey,
     /// Cancelled messages that the base may still hold, with the epoch that deletes each.
-    cancelled: BTreeMap<Place, Epoch>,
+    cancelled: BTreeMap<TimerKey, Epoch>,
     /// Messages that no frame holds yet.
-    fresh: Vec<Place>,
+    fresh: Vec<TimerKey>,
     tokens: Tokens,
     count: usize,
     memory_bytes: usize,
+    /// Postpones messages that are due until this time. `Instant::MAX` means until there is room.
+    held_until: Option<Instant>,
 }
 
 /// The key of a delayed message with its time in front, so that all groups have one order.
@@ -48,7 +54,7 @@ pub(crate) struct DelayedMessages {
 /// due ms u64 BE │ group u16 BE │ rest of the key: id │ type │ number u64 BE
 /// ```
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Place(Box<[u8]>);
+pub(crate) struct TimerKey(Box<[u8]>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Delayed {
@@ -59,37 +65,37 @@ pub(crate) struct Delayed {
     pub(crate) persisted: Epoch,
 }
 
-impl DelayedMessages {
-    pub(crate) fn insert(&mut self, place: Place, delayed: Delayed) {
+impl Timers {
+    pub(crate) fn insert(&mut self, timer: TimerKey, delayed: Delayed) {
         if let Some(token) = &delayed.token {
-            place.with_id(|id| self.tokens.insert(id, token, place.due_ms()));
+            timer.with_id(|id| self.tokens.insert(id, token, timer.due_ms()));
         }
         if delayed.persisted == Epoch(0) {
-            self.fresh.push(place.clone());
+            self.fresh.push(timer.clone());
         }
         self.count += 1;
-        self.hold(place, delayed);
+        self.hold(timer, delayed);
     }
 
-    fn hold(&mut self, place: Place, delayed: Delayed) {
-        self.memory_bytes += entry_bytes(&place, &delayed);
-        self.waiting.insert(place, delayed);
+    fn hold(&mut self, timer: TimerKey, delayed: Delayed) {
+        self.memory_bytes += entry_bytes(&timer, &delayed);
+        self.waiting.insert(timer, delayed);
     }
 
     /// Returns whether a message has this token, and loads it, so that cancelling it cannot fail.
-    pub(crate) fn recall<B: BaseRead>(&mut self, base: &B, id: &str, token: &str) -> Result<bool, BaseError> {
+    fn recall<B: BaseRead>(&mut self, base: &B, id: &str, token: &str) -> Result<bool, BaseError> {
         if self.find(id, token).is_some() {
             return Ok(true);
         }
         let mut found = None;
         for due_ms in self.tokens.due_ms(id, token) {
-            let first = Place::first_of(due_ms, id);
+            let first = TimerKey::first_of(due_ms, id);
             base.seek(&first.key(), &mut |key, value| {
-                let Some(place) = Place::of(key).filter(|place| place.0.starts_with(&first.0)) else {
+                let Some(timer) = TimerKey::of(key).filter(|timer| timer.0.starts_with(&first.0)) else {
                     return ControlFlow::Break(());
                 };
-                if self.is_in_base_alone(&place) && decode_delayed_token(value) == Some(Some(token)) {
-                    found = Delayed::read(value).map(|delayed| (place, delayed));
+                if self.is_in_base_alone(&timer) && decode_delayed_token(value) == Some(Some(token)) {
+                    found = Delayed::read(value).map(|delayed| (timer, delayed));
                 }
                 if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
@@ -98,40 +104,19 @@ impl DelayedMessages {
             }
         }
         let is_found = found.is_some();
-        if let Some((place, delayed)) = found {
-            self.hold(place, delayed);
+        if let Some((timer, delayed)) = found {
+            self.hold(timer, delayed);
         }
         Ok(is_found)
     }
 
-    /// Cancels the message that [`recall`](Self::recall) found. If a frame holds it, the caller must delete
-    /// it in the epoch `working`.
-    pub(crate) fn cancel(&mut self, id: &str, token: &str, working: Epoch) -> Option<(Place, Delayed)> {
-        let place = self.find(id, token)?;
-        let delayed = self.remove(&place)?;
-        if delayed.persisted != Epoch(0) {
-            self.note_cancelled(place.clone(), working);
-        }
-        Some((place, delayed))
-    }
-
-    /// Removes a message that [`visit`](Self::visit) has shown. The caller must delete it in the epoch
-    /// `working`.
-    pub(crate) fn take_stored(&mut self, place: &Place, shown: &Delayed, working: Epoch) {
-        if !self.waiting.contains_key(place) {
-            self.hold(place.clone(), shown.clone());
-        }
-        self.remove(place);
-        self.note_cancelled(place.clone(), working);
-    }
-
-    fn find(&self, id: &str, token: &str) -> Option<Place> {
+    fn find(&self, id: &str, token: &str) -> Option<TimerKey> {
         self.tokens.due_ms(id, token).find_map(|due_ms| {
-            let first = Place::first_of(due_ms, id);
+            let first = TimerKey::first_of(due_ms, id);
             let of_id =
-                self.waiting.range(first.clone()..).take_while(|(place, _)| place.0.starts_with(&first.0));
+                self.waiting.range(first.clone()..).take_while(|(timer, _)| timer.0.starts_with(&first.0));
             let mut of_token = of_id.filter(|(_, delayed)| delayed.token.as_deref() == Some(token));
-            of_token.next().map(|(place, _)| place.clone())
+            of_token.next().map(|(timer, _)| timer.clone())
         })
     }
 
@@ -142,72 +127,66 @@ impl DelayedMessages {
         base: &B,
         now_ms: u64,
         page_bytes: usize,
-    ) -> Result<Option<(Place, Delayed)>, BaseError> {
+    ) -> Result<Option<(TimerKey, Delayed)>, BaseError> {
         while let Some(head) = self.heads.first()
             && head.due_ms() <= now_ms
             && self.waiting.first_key_value().is_none_or(|(first, _)| head <= first)
         {
             self.read_due(base, now_ms, page_bytes)?;
         }
-        let Some((place, _)) = self.waiting.first_key_value().filter(|(place, _)| place.due_ms() <= now_ms)
+        let Some((timer, _)) = self.waiting.first_key_value().filter(|(timer, _)| timer.due_ms() <= now_ms)
         else {
             return Ok(None);
         };
-        let place = place.clone();
-        let delayed = self.remove(&place);
-        if self.fired < place {
-            self.fired = place.clone();
+        let timer = timer.clone();
+        let delayed = self.remove(&timer);
+        if self.fired < timer {
+            self.fired = timer.clone();
         }
-        Ok(delayed.map(|delayed| (place, delayed)))
+        Ok(delayed.map(|delayed| (timer, delayed)))
     }
 
     fn read_due<B: BaseRead>(&mut self, base: &B, now_ms: u64, page_bytes: usize) -> Result<(), BaseError> {
         let mut heads = std::mem::take(&mut self.heads);
         let (mut page, mut bytes, mut damaged) = (Vec::new(), 0, Vec::new());
-        let walked = walk(base, &mut heads, &mut |place, value| {
-            if now_ms < place.due_ms() || page_bytes <= bytes {
+        let walked = walk(base, &mut heads, &mut |timer, value| {
+            if now_ms < timer.due_ms() || page_bytes <= bytes {
                 return ControlFlow::Break(());
             }
-            if self.is_in_base_alone(place) {
+            if self.is_in_base_alone(timer) {
                 let Some(delayed) = Delayed::read(value) else {
-                    damaged.push(place.key().escape_ascii().to_string());
+                    damaged.push(timer.key().escape_ascii().to_string());
                     return ControlFlow::Continue(());
                 };
-                bytes += entry_bytes(place, &delayed);
-                page.push((place.clone(), delayed));
+                bytes += entry_bytes(timer, &delayed);
+                page.push((timer.clone(), delayed));
             }
             ControlFlow::Continue(())
         });
         self.heads = heads;
-        page.into_iter().for_each(|(place, delayed)| self.hold(place, delayed));
+        page.into_iter().for_each(|(timer, delayed)| self.hold(timer, delayed));
         self.count -= damaged.len();
         if damaged.is_empty() { walked } else { Err(BaseError::Damaged { key: damaged.join(", ") }) }
     }
 
-    fn remove(&mut self, place: &Place) -> Option<Delayed> {
-        let delayed = self.waiting.remove(place)?;
-        self.memory_bytes -= entry_bytes(place, &delayed);
+    fn remove(&mut self, timer: &TimerKey) -> Option<Delayed> {
+        let delayed = self.waiting.remove(timer)?;
+        self.memory_bytes -= entry_bytes(timer, &delayed);
         self.count -= 1;
         if let Some(token) = &delayed.token {
-            place.with_id(|id| self.tokens.remove(id, token, place.due_ms()));
+            timer.with_id(|id| self.tokens.remove(id, token, timer.due_ms()));
         }
         Some(delayed)
     }
 
     /// Replays a log record. `hides` is set if it deletes a key that the base holds.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) -> Option<()> {
-        let place = Place::of(key)?;
+        let timer = TimerKey::of(key)?;
+        self.remove(&timer);
         match value {
-            Some(value) => {
-                self.remove(&place);
-                self.insert(place, Delayed::read(value)?);
-            }
-            None => {
-                self.remove(&place);
-                if hides {
-                    self.note_cancelled(place, REPLAYED);
-                }
-            }
+            Some(value) => self.insert(timer, Delayed::read(value)?),
+            None if hides => self.note_cancelled(timer, REPLAYED),
+            None => {}
         }
         Some(())
     }
@@ -216,18 +195,18 @@ impl DelayedMessages {
     pub(crate) fn adopt<B: BaseRead>(&mut self, base: &B, group: KeyGroup) -> Result<(), BaseError> {
         let (mut count, mut tokens, mut head, mut damage) = (0, Vec::new(), None, None);
         base.seek(&kind_prefix(group, Kind::Delayed), &mut |key, value| {
-            let Some(place) = Place::of(key).filter(|place| place.group() == group) else {
+            let Some(timer) = TimerKey::of(key).filter(|timer| timer.group() == group) else {
                 return ControlFlow::Break(());
             };
-            if self.is_in_base_alone(&place) {
+            if self.is_in_base_alone(&timer) {
                 let Some(token) = decode_delayed_token(value) else {
-                    damage = Some(BaseError::Damaged { key: key.escape_ascii().to_string() });
+                    damage = Some(damage::damaged(key));
                     return ControlFlow::Break(());
                 };
                 count += 1;
                 tokens
-                    .extend(token.map(|token| place.with_id(|id| tokens::entry(id, token, place.due_ms()))));
-                head.get_or_insert(place);
+                    .extend(token.map(|token| timer.with_id(|id| tokens::entry(id, token, timer.due_ms()))));
+                head.get_or_insert(timer);
             }
             ControlFlow::Continue(())
         })?;
@@ -238,48 +217,46 @@ impl DelayedMessages {
     }
 
     pub(crate) fn first_due_ms(&self) -> Option<u64> {
-        let in_memory = self.waiting.first_key_value().map(|(place, _)| place.due_ms());
-        in_memory.into_iter().chain(self.heads.first().map(Place::due_ms)).min()
+        let in_memory = self.waiting.first_key_value().map(|(timer, _)| timer.due_ms());
+        in_memory.into_iter().chain(self.heads.first().map(TimerKey::due_ms)).min()
     }
 
-    /// Puts the messages that no frame holds yet, and calls `put` with the group of each.
-    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, mut put: impl FnMut(KeyGroup)) {
-        for place in self.fresh.drain(..) {
+    /// Puts the messages that no frame holds yet.
+    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) {
+        for timer in self.fresh.drain(..) {
             // A message that fired or was cancelled in the epoch that scheduled it is never stored.
-            let Some(delayed) = self.waiting.get_mut(&place) else {
+            let Some(delayed) = self.waiting.get_mut(&timer) else {
                 continue;
             };
             let Delayed { target, envelope, token, persisted } = delayed;
-            place.with_key(|key| {
+            timer.with_key(|key| {
                 frame.put(key, |out| encode_delayed(target, envelope, token.as_deref(), out))
             });
             *persisted = epoch;
-            put(place.group());
+            counters.insert(timer.group());
         }
     }
 
     /// Forgets the cancellations that the base has applied.
     pub(crate) fn folded(&mut self, folded: Epoch) {
-        let memory_bytes = &mut self.memory_bytes;
-        self.cancelled.retain(|place, deleted| {
+        self.cancelled.retain(|timer, deleted| {
             let is_kept = folded < *deleted;
-            *memory_bytes -= if is_kept { 0 } else { cancelled_bytes(place) };
+            self.memory_bytes -= if is_kept { 0 } else { cancelled_bytes(timer) };
             is_kept
         });
     }
 
     /// Evicts the messages that the base holds.
     pub(crate) fn spill(&mut self, folded: Epoch) {
-        let mut heads: BTreeMap<KeyGroup, Place> =
+        let mut heads: BTreeMap<KeyGroup, TimerKey> =
             std::mem::take(&mut self.heads).into_iter().map(|head| (head.group(), head)).collect();
-        let Self { waiting, fired, memory_bytes, .. } = self;
-        waiting.retain(|place, delayed| {
-            let is_held = delayed.persisted != Epoch(0) && delayed.persisted <= folded && *fired < *place;
+        self.waiting.retain(|timer, delayed| {
+            let is_held = delayed.persisted != Epoch(0) && delayed.persisted <= folded && self.fired < *timer;
             if is_held {
-                *memory_bytes -= entry_bytes(place, delayed);
-                let head = heads.entry(place.group()).or_insert_with(|| place.clone());
-                if *place < *head {
-                    head.clone_from(place);
+                self.memory_bytes -= entry_bytes(timer, delayed);
+                let head = heads.entry(timer.group()).or_insert_with(|| timer.clone());
+                if *timer < *head {
+                    head.clone_from(timer);
                 }
             }
             !is_held
@@ -291,41 +268,41 @@ impl DelayedMessages {
     pub(crate) fn visit<B: BaseRead>(
         &self,
         base: &B,
-        after: &Place,
-        visit: &mut dyn FnMut(&Place, &Delayed) -> ControlFlow<()>,
+        after: &TimerKey,
+        visit: &mut dyn FnMut(&TimerKey, &Delayed) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
-        let mut heads: BTreeSet<Place> =
+        let mut heads: BTreeSet<TimerKey> =
             self.heads.iter().map(|head| head.clone().max(after.in_group_of(head))).collect();
         let behind = (Bound::Excluded(after), Bound::Unbounded);
-        let mut in_memory = self.waiting.range::<Place, _>(behind).peekable();
+        let mut in_memory = self.waiting.range::<TimerKey, _>(behind).peekable();
         let mut is_ended = false;
-        walk(base, &mut heads, &mut |place, value| {
-            while let Some((first, delayed)) = in_memory.next_if(|(first, _)| *first < place) {
+        walk(base, &mut heads, &mut |timer, value| {
+            while let Some((first, delayed)) = in_memory.next_if(|(first, _)| *first < timer) {
                 is_ended = visit(first, delayed).is_break();
                 if is_ended {
                     return ControlFlow::Break(());
                 }
             }
-            let is_wanted = after < place && self.is_in_base_alone(place);
+            let is_wanted = after < timer && self.is_in_base_alone(timer);
             if is_wanted && let Some(delayed) = Delayed::read(value) {
-                is_ended = visit(place, &delayed).is_break();
+                is_ended = visit(timer, &delayed).is_break();
             }
             if is_ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        while !is_ended && let Some((place, delayed)) = in_memory.next() {
-            is_ended = visit(place, delayed).is_break();
+        while !is_ended && let Some((timer, delayed)) = in_memory.next() {
+            is_ended = visit(timer, delayed).is_break();
         }
         Ok(())
     }
 
     /// Whether a message found in the base is still pending and not in memory.
-    fn is_in_base_alone(&self, place: &Place) -> bool {
-        self.fired < *place && !self.waiting.contains_key(place) && !self.cancelled.contains_key(place)
+    fn is_in_base_alone(&self, timer: &TimerKey) -> bool {
+        self.fired < *timer && !self.waiting.contains_key(timer) && !self.cancelled.contains_key(timer)
     }
 
-    fn note_cancelled(&mut self, place: Place, deleted: Epoch) {
-        self.memory_bytes += cancelled_bytes(&place);
-        self.cancelled.insert(place, deleted);
+    fn note_cancelled(&mut self, timer: TimerKey, deleted: Epoch) {
+        self.memory_bytes += cancelled_bytes(&timer);
+        self.cancelled.insert(timer, deleted);
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -337,12 +314,81 @@ impl DelayedMessages {
     }
 
     pub(crate) fn assert_sum(&self) {
-        let waiting = self.waiting.iter().map(|(place, delayed)| entry_bytes(place, delayed));
+        let waiting = self.waiting.iter().map(|(timer, delayed)| entry_bytes(timer, delayed));
         debug_assert_eq!(
             self.memory_bytes,
             waiting.chain(self.cancelled.keys().map(cancelled_bytes)).sum::<usize>()
         );
         debug_assert!(self.waiting.len() <= self.count);
+    }
+
+    /// Rejects a token that is already in use, because cancelling by it would be ambiguous. Loads each
+    /// message that the effects of the sender `id` name by its token.
+    pub(crate) fn check_tokens(
+        &mut self,
+        base: &impl BaseRead,
+        id: &str,
+        effects: &Effects,
+    ) -> Result<(), FunctionError> {
+        for (at, effect) in effects.delayed.iter().enumerate() {
+            let (token, is_sent) = match effect {
+                DelayedEffect::Send { token: Some(token), .. } => (token, true),
+                DelayedEffect::Cancel { token } => (token, false),
+                DelayedEffect::Send { token: None, .. } => continue,
+            };
+            let mut is_live = self.recall(base, id, token)?;
+            for effect in &effects.delayed[..at] {
+                match effect {
+                    DelayedEffect::Send { token: Some(earlier), .. } if earlier == token => is_live = true,
+                    DelayedEffect::Cancel { token: earlier } if earlier == token => is_live = false,
+                    DelayedEffect::Send { .. } | DelayedEffect::Cancel { .. } => {}
+                }
+            }
+            if is_sent && is_live {
+                return Err(FunctionError::new(format!("the token `{token}` is in use already")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Cancels the message that [`check_tokens`](Self::check_tokens) has loaded.
+    pub(crate) fn cancel(&mut self, id: &str, token: &str, epochs: &mut Epochs) {
+        if let Some(timer) = self.find(id, token)
+            && let Some(delayed) = self.remove(&timer)
+            && delayed.persisted != Epoch(0)
+        {
+            timer.with_key(|key| epochs.delete(key));
+            self.note_cancelled(timer, epochs.working());
+        }
+    }
+
+    /// Removes a message that [`visit`](Self::visit) has shown.
+    pub(crate) fn take_shown(&mut self, timer: &TimerKey, shown: &Delayed, epochs: &mut Epochs) {
+        if !self.waiting.contains_key(timer) {
+            self.hold(timer.clone(), shown.clone());
+        }
+        self.remove(timer);
+        self.note_cancelled(timer.clone(), epochs.working());
+        shown.delete(timer, epochs);
+    }
+
+    /// Postpones firing until a time, or with `Instant::MAX` until there is room.
+    pub(crate) fn postpone(&mut self, until: Instant) {
+        self.held_until = Some(until);
+    }
+
+    pub(crate) fn waits_for_room(&self) -> bool {
+        self.held_until == Some(Instant::MAX)
+    }
+
+    /// Ends a postponement unless it lasts beyond `now`. Returns whether messages may fire.
+    pub(crate) fn resume(&mut self, now: Instant) -> bool {
+        self.held_until.take_if(|until| *until == Instant::MAX || *until <= now);
+        self.held_until.is_none()
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.first_due_ms().map(Instant::from_millis).max(self.held_until).filter(|due| *due != Instant::MAX)
     }
 }
 
@@ -350,20 +396,20 @@ impl DelayedMessages {
 /// `visit` breaks becomes the head of its group. A damaged key group loses its head, so its messages stay.
 fn walk<B: BaseRead>(
     base: &B,
-    heads: &mut BTreeSet<Place>,
-    visit: &mut dyn FnMut(&Place, &[u8]) -> ControlFlow<()>,
+    heads: &mut BTreeSet<TimerKey>,
+    visit: &mut dyn FnMut(&TimerKey, &[u8]) -> ControlFlow<()>,
 ) -> Result<(), BaseError> {
     let mut is_ended = false;
     while !is_ended && let Some(head) = heads.pop_first() {
         let (end, mut next) = (heads.first(), None);
         let sought = base.seek(&head.key(), &mut |key, value| {
-            let Some(place) = Place::of(key).filter(|place| place.group() == head.group()) else {
+            let Some(timer) = TimerKey::of(key).filter(|timer| timer.group() == head.group()) else {
                 return ControlFlow::Break(());
             };
-            let is_others_turn = end.is_some_and(|end| *end < place);
-            is_ended = !is_others_turn && visit(&place, value).is_break();
+            let is_others_turn = end.is_some_and(|end| *end < timer);
+            is_ended = !is_others_turn && visit(&timer, value).is_break();
             if is_others_turn || is_ended {
-                next = Some(place);
+                next = Some(timer);
             }
             if next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
@@ -376,22 +422,22 @@ fn walk<B: BaseRead>(
     Ok(())
 }
 
-impl Place {
+impl TimerKey {
     pub(crate) fn new(due_ms: u64, sender: &Address, number: u64) -> Self {
         Self::of_parts(due_ms, sender.id(), sender.function_type().as_str(), number)
     }
 
     fn of_parts(due_ms: u64, id: &str, function_type: &str, number: u64) -> Self {
         let key = Key::Delayed { due_ms, id, function_type, number }.to_vec();
-        let Some(place) = Self::of(&key) else { unreachable!("the key of a delayed message") };
-        place
+        let Some(timer) = Self::of(&key) else { unreachable!("the key of a delayed message") };
+        timer
     }
 
-    /// The common prefix of an id's places with this due time.
+    /// The common prefix of an id's keys with this due time.
     fn first_of(due_ms: u64, id: &str) -> Self {
-        let mut place = Self::of_parts(due_ms, id, "", 0).0.into_vec();
-        place.truncate(HEAD_BYTES + 1 + id.len());
-        Self(place.into())
+        let mut timer = Self::of_parts(due_ms, id, "", 0).0.into_vec();
+        timer.truncate(HEAD_BYTES + 1 + id.len());
+        Self(timer.into())
     }
 
     /// Returns `None` for a key of another kind.
@@ -434,7 +480,7 @@ impl Place {
     }
 
     /// The inverse of [`bytes`](Self::bytes), for admin cursors. Arbitrary bytes are safe: they only sort
-    /// somewhere among the valid places.
+    /// somewhere among the valid keys.
     pub(crate) fn from_bytes(bytes: Vec<u8>) -> Self {
         Self(bytes.into())
     }
@@ -449,10 +495,10 @@ impl Place {
 
     pub(crate) fn group(&self) -> KeyGroup {
         let group = self.0.get(8..).and_then(group_of);
-        group.unwrap_or_else(|| unreachable!("a place has a group"))
+        group.unwrap_or_else(|| unreachable!("a timer has a group"))
     }
 
-    /// The first place in the group of `other` that may follow this one.
+    /// The first timer in the group of `other` that may follow this one.
     fn in_group_of(&self, other: &Self) -> Self {
         let due_ms = self.0.get(..8).unwrap_or_default();
         let group = if due_ms.is_empty() { &[] } else { &other.0[8..HEAD_BYTES] };
@@ -466,14 +512,21 @@ impl Delayed {
         let (target, envelope, token) = decode_delayed(value)?;
         Some(Self { target, envelope, token, persisted: REPLAYED })
     }
+
+    /// Deletes the stored copy, if there is one.
+    pub(crate) fn delete(&self, timer: &TimerKey, epochs: &mut Epochs) {
+        if self.persisted != Epoch(0) {
+            timer.with_key(|key| epochs.delete(key));
+        }
+    }
 }
 
-pub(super) fn entry_bytes(place: &Place, delayed: &Delayed) -> usize {
-    2 * (size_of::<Place>() + size_of::<Delayed>()) + place.0.len() + delayed.envelope.heap_bytes()
+pub(super) fn entry_bytes(timer: &TimerKey, delayed: &Delayed) -> usize {
+    2 * (size_of::<TimerKey>() + size_of::<Delayed>()) + timer.0.len() + delayed.envelope.heap_bytes()
 }
 
-fn cancelled_bytes(place: &Place) -> usize {
-    2 * (size_of::<Place>() + size_of::<Epoch>()) + place.0.len()
+fn cancelled_bytes(timer: &TimerKey) -> usize {
+    2 * (size_of::<TimerKey>() + size_of::<Epoch>()) + timer.0.len()
 }
 
 /// Bytes of the due time and the key group.

@@ -1,4 +1,4 @@
-//! Subtracts a downtime that is learnt after the start from the durations that began before it.
+//! Subtracts a downtime that is learned after the start from the durations that began before it.
 //!
 //! A board without a battery clock starts before its clock is synchronised. Runtime time must not jump then,
 //! because that would shorten everything that began since the start. The worker instead rewrites the older
@@ -25,8 +25,12 @@ use crate::state::key::{Key, address_of};
 use crate::store::BaseRead;
 use crate::value::Address;
 
-use super::delayed::{Delayed, Place, entry_bytes};
-use super::{Notes, Worker};
+use super::admin::Search;
+use super::delayed::{Delayed, TimerKey, Timers, entry_bytes};
+use super::epochs::Epochs;
+use super::instances::Instances;
+use super::memory::Account;
+use super::storage::Storage;
 
 /// Exists from a start with an unknown downtime until the worker has subtracted it.
 #[derive(Debug)]
@@ -43,7 +47,7 @@ pub(super) struct Downtime {
 /// The last entry that the pass has examined.
 #[derive(Debug)]
 enum Cursor {
-    Timers(Place),
+    Timers(TimerKey),
     States(Vec<u8>),
 }
 
@@ -56,114 +60,115 @@ impl Downtime {
             self.written.take_if(|written| WRITTEN_MAX < written.len());
         }
     }
-}
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Prepares for [`Broadcast::Downtime`](super::io::Broadcast::Downtime). Call it right after the start.
-    pub fn await_downtime(&mut self) {
-        let (arrivals, cursor) = (self.arrivals.clone(), Cursor::Timers(Place::default()));
-        self.downtime =
-            Some(Box::new(Downtime { arrivals, written: Some(BTreeSet::new()), known: None, cursor }));
+    pub(super) fn new(arrivals: &[u64]) -> Self {
+        let cursor = Cursor::Timers(TimerKey::default());
+        Self { arrivals: arrivals.to_vec(), written: Some(BTreeSet::new()), known: None, cursor }
     }
 
-    pub(super) fn handle_downtime(&mut self, now: Instant, time: Duration) {
-        self.downtime.take_if(|_| time == Duration::MIN);
-        if let Some(downtime) = &mut self.downtime {
-            downtime.known = Some((time, now));
-        }
+    /// The clock is synchronised, and the board was off for this long.
+    pub(super) fn learn(&mut self, now: Instant, time: Duration) {
+        self.known = Some((time, now));
     }
 
-    pub(super) fn poll_downtime_timeout(&self) -> Option<Instant> {
-        self.downtime.as_ref()?.known.map(|(_, due)| due).filter(|_| self.stop.is_none())
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.known.map(|(_, due)| due)
     }
 
-    /// Rewrites the next page, if that is due and there is room.
-    pub(super) fn subtract_downtime(&mut self, now: Instant) {
-        let is_due = self.poll_downtime_timeout().is_some_and(|due| due <= now);
-        let Some(mut downtime) = self.downtime.take_if(|_| is_due) else { return };
-        let Some((time, due)) = &mut downtime.known else { return };
-        let (time_ms, has_room) = (time.as_millis(), self.has_spare_room() && !self.must_pause());
-        *due = now + if has_room { STEP_PAUSE } else { NO_ROOM_PAUSE };
-        if has_room {
-            match self.step(now, &downtime, time_ms) {
-                Ok(Some(cursor)) => downtime.cursor = cursor,
-                Ok(None) => return,
-                Err(why) => {
-                    let seconds = time_ms / 1000;
-                    let text =
-                        format!("{why}; some timers or states from before the start last {seconds} s longer");
-                    return self.event("downtime-not-counted", text);
-                }
-            }
-        }
-        self.downtime = Some(downtime);
+    /// Waits, because memory, the epoch or the log is full.
+    pub(super) fn postpone(&mut self, now: Instant) {
+        self.known = self.known.map(|(time, _)| (time, now + NO_ROOM_PAUSE));
     }
 
-    /// Returns `None` after the last page.
-    fn step(&mut self, now: Instant, downtime: &Downtime, time_ms: u64) -> Result<Option<Cursor>, String> {
-        match (&downtime.cursor, &downtime.written) {
-            (Cursor::Timers(after), _) => {
-                let last = self.shorten_timers(now, after, &downtime.arrivals, time_ms)?;
-                Ok(Some(last.map_or(Cursor::States(Vec::new()), Cursor::Timers)))
-            }
+    /// Rewrites the next page. Returns whether another follows. The error is a text for the log.
+    pub(super) fn step(
+        &mut self,
+        now: Instant,
+        storage: &mut Storage<impl BaseRead>,
+        timers: &mut Timers,
+        instances: &mut Instances,
+        epochs: &mut Epochs,
+        account: &Account,
+    ) -> Result<bool, String> {
+        let Some((time, _)) = self.known else { return Ok(true) };
+        self.known = Some((time, now + STEP_PAUSE));
+        let page = Page { now, time_ms: time.as_millis(), storage, epochs, account };
+        let cursor = match (&self.cursor, &self.written) {
+            (Cursor::Timers(after), _) => page
+                .shorten_timers(timers, after, &self.arrivals)
+                .map(|last| Some(last.map_or(Cursor::States(Vec::new()), Cursor::Timers))),
             (Cursor::States(after), Some(written)) => {
-                Ok(self.shorten_states(now, after, written, time_ms)?.map(Cursor::States))
+                page.shorten_states(instances, after, written).map(|last| last.map(Cursor::States))
             }
             (Cursor::States(_), None) => Err(format!(
                 "functions wrote over {WRITTEN_MAX} states that expire before the downtime was counted"
             )),
-        }
+        };
+        let seconds = time.as_secs();
+        let explain =
+            |why| format!("{why}; some timers or states from before the start last {seconds} s longer");
+        let Some(cursor) = cursor.map_err(explain)? else { return Ok(false) };
+        self.cursor = cursor;
+        Ok(true)
     }
+}
 
+/// One step of the pass.
+struct Page<'a, B> {
+    now: Instant,
+    time_ms: u64,
+    storage: &'a mut Storage<B>,
+    epochs: &'a mut Epochs,
+    account: &'a Account,
+}
+
+impl<B: BaseRead> Page<'_, B> {
     /// Returns the last timer examined, unless no other follows.
     fn shorten_timers(
-        &mut self,
-        now: Instant,
-        after: &Place,
+        self,
+        timers: &mut Timers,
+        after: &TimerKey,
         arrivals: &[u64],
-        time_ms: u64,
-    ) -> Result<Option<Place>, String> {
+    ) -> Result<Option<TimerKey>, String> {
         let (mut page, mut room, mut last) = (Vec::new(), self.account.page_bytes(), None);
-        let visited = self.delayed.visit(&self.base, after, &mut |place, delayed| {
-            if place.number() <= arrivals[place.group().index()] {
-                page.push((place.clone(), delayed.clone()));
+        let visited = timers.visit(self.storage.base(), after, &mut |timer, delayed| {
+            if timer.number() <= arrivals[timer.group().index()] {
+                page.push((timer.clone(), delayed.clone()));
             }
-            room = room.saturating_sub(entry_bytes(place, delayed));
-            last = (room == 0).then(|| place.clone());
+            room = room.saturating_sub(entry_bytes(timer, delayed));
+            last = (room == 0).then(|| timer.clone());
             if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         visited.map_err(|error| error.to_string())?;
-        for (place, delayed) in page {
-            let Some(sender) = place.sender() else { continue };
-            self.delayed.take_stored(&place, &delayed, self.epochs.working);
-            self.forget_delayed(&place, &delayed);
-            self.account.add_dirty(entry_bytes(&place, &delayed));
-            let number = self.next_arrival(place.group());
-            let earlier = Place::new(place.due_ms().saturating_sub(time_ms), &sender, number);
-            self.delayed.insert(earlier, Delayed { persisted: Epoch(0), ..delayed });
-            self.mark_dirty(now);
+        for (timer, delayed) in page {
+            let Some(sender) = timer.sender() else { continue };
+            timers.take_shown(&timer, &delayed, self.epochs);
+            self.epochs.add_dirty(entry_bytes(&timer, &delayed));
+            let number = self.storage.next_arrival(timer.group());
+            let earlier = TimerKey::new(timer.due_ms().saturating_sub(self.time_ms), &sender, number);
+            timers.insert(earlier, Delayed { persisted: Epoch(0), ..delayed });
+            self.epochs.mark_dirty(self.now);
         }
         Ok(last)
     }
 
     /// Returns the key of the last state examined, unless no other follows.
     fn shorten_states(
-        &mut self,
-        now: Instant,
+        self,
+        instances: &mut Instances,
         after: &[u8],
         written: &BTreeSet<u64>,
-        time_ms: u64,
     ) -> Result<Option<Vec<u8>>, String> {
         let (mut page, mut room) = (Vec::new(), self.account.page_bytes());
-        let last = self.visit_some_states(now, after, &mut |key, value| {
+        let last = Search::new(self.now, self.storage, instances).visit_some(after, &mut |key, value| {
             if let Some(at_ms) = value.expires_at_ms
                 && let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key)
                 && !written.contains(&hash(function_type, id, name, subkey))
                 && let Some(address) = address_of(function_type, id)
             {
                 let bytes = ENTRY_BYTES + key.len() + value.value.len();
-                let value = StateValue { expires_at_ms: Some(at_ms.saturating_sub(time_ms)), ..value };
-                let change = match value.is_expired(now.as_millis()) {
+                let value = StateValue { expires_at_ms: Some(at_ms.saturating_sub(self.time_ms)), ..value };
+                let change = match value.is_expired(self.now.as_millis()) {
                     true => Change::Delete { subkey: subkey.into() },
                     false => Change::Put { subkey: subkey.into(), value },
                 };
@@ -173,11 +178,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         for (address, mutation, bytes) in page {
-            let at = self.instances.find_or_insert(&address);
-            self.instances.at(at).states.apply(&address, mutation, self.account.limit());
-            self.account.add_dirty(bytes);
-            self.touch(at);
-            self.mark_dirty(now);
+            let at = instances.find_or_insert(&address);
+            instances.at(at).states.apply(&address, mutation, self.account.limit());
+            self.epochs.add_dirty(bytes);
+            instances.touch(at);
+            self.epochs.mark_dirty(self.now);
         }
         Ok(last)
     }

@@ -15,6 +15,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::{Duration, Instant};
 
+use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::{Key, Kind, PREFIX_BYTES, address_of, kind_prefix};
 use crate::state::value::{decode_remembered, expires_at_ms};
@@ -22,7 +23,8 @@ use crate::store::audit::{bounds_of, group_in};
 use crate::store::{BaseError, BaseRead};
 
 use super::damage::unless_damaged;
-use super::{Notes, Worker};
+use super::instances::Instances;
+use super::storage::Storage;
 
 #[derive(Default, Debug)]
 pub(crate) struct Expiry {
@@ -55,54 +57,69 @@ impl Expiry {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.urgent
     }
-}
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// To be called when the log becomes full.
-    pub(super) fn delete_all_expired(&mut self, now: Instant) {
-        self.expiry.from.clear();
-        self.expiry.urgent = Some(now);
+    /// Begins a round without waiting for commits, because the log is full.
+    pub(super) fn hurry(&mut self, now: Instant) {
+        self.from.clear();
+        self.urgent = Some(now);
     }
 
-    /// To be called after each commit, and when [`Expiry::poll_timeout`] is due.
-    pub(super) fn look_for_expired(&mut self, now: Instant) {
-        let is_urgent = self.expiry.urgent.is_some();
-        let written = std::mem::take(&mut self.expiry.written);
-        if self.expiry.is_over && !is_urgent {
-            return;
+    /// Continues the sweep, and returns the keys that are due. The worker decides which to
+    /// [`delete`](Self::delete).
+    pub(super) fn step(&mut self, now: Instant, storage: &Storage<impl BaseRead>) -> Vec<Vec<u8>> {
+        let (is_urgent, written) = (self.urgent.is_some(), std::mem::take(&mut self.written));
+        if self.is_over && !is_urgent {
+            return Vec::new();
         }
         let entries = if is_urgent { URGENT_ENTRIES } else { ENTRIES_MIN + ENTRIES_PER_WRITTEN * written };
-        let found = self.expiry.found.len();
         // Read errors are reported by the invocations that need the data.
-        self.expiry.is_over = self.read_on(now, entries).unwrap_or(true);
-        if found < self.expiry.found.len() {
-            self.mark_dirty(now);
-        }
-        self.expiry.urgent = (is_urgent && !self.expiry.is_over).then(|| now + URGENT_PAUSE);
+        let (due, is_over) = self.read_on(now, storage, entries).unwrap_or((Vec::new(), true));
+        (self.is_over, self.urgent) = (is_over, (is_urgent && !is_over).then(|| now + URGENT_PAUSE));
+        due
+    }
+
+    pub(super) fn abandon_round(&mut self) {
+        (self.is_over, self.urgent) = (true, None);
+    }
+
+    /// Deletes a key at the next cut. Returns whether that is new.
+    pub(super) fn delete(&mut self, key: Vec<u8>) -> bool {
+        self.found.insert(key)
     }
 
     /// Deletes the expired keys, except those that were written since the sweep found them.
-    pub(super) fn delete_expired(&mut self, frame: &mut FrameBuilder) {
-        for bytes in std::mem::take(&mut self.expiry.found) {
+    pub(super) fn cut(
+        &mut self,
+        frame: &mut FrameBuilder,
+        storage: &Storage<impl BaseRead>,
+        instances: &Instances,
+        folded: Epoch,
+    ) {
+        for bytes in std::mem::take(&mut self.found) {
             let Some(key) = Key::decode(&bytes) else { unreachable!("it was decoded when it was found") };
-            if self.is_newest_in_base(&key, &bytes) {
+            if is_newest_in_base(&key, &bytes, storage, instances, folded) {
                 frame.delete(&key);
             }
         }
     }
 
-    /// Examines at most `entries` entries. Returns whether the round is complete.
-    fn read_on(&mut self, now: Instant, mut entries: usize) -> Result<bool, BaseError> {
-        let mut from = std::mem::take(&mut self.expiry.from);
+    /// Examines at most `entries` entries. Returns the keys that are due, and whether the round is complete.
+    fn read_on(
+        &mut self,
+        now: Instant,
+        storage: &Storage<impl BaseRead>,
+        mut entries: usize,
+    ) -> Result<(Vec<Vec<u8>>, bool), BaseError> {
+        let mut from = std::mem::take(&mut self.from);
         let (mut is_any, mut due) = (false, Vec::new());
         let is_over = loop {
-            let Some(start) = self.next_swept(&from) else { break true };
+            let Some(start) = next_swept(storage, &from) else { break true };
             if entries == 0 {
-                self.expiry.from = start;
+                self.from = start;
                 break false;
             }
             let mut next = None;
-            let sought = self.base.seek(&start, &mut |key, value| {
+            let sought = storage.base().seek(&start, &mut |key, value| {
                 entries -= 1;
                 if key.get(..PREFIX_BYTES) != start.get(..PREFIX_BYTES) {
                     next = Some(key.to_vec());
@@ -122,35 +139,32 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let Some(next) = next else { break true };
             from = next;
         };
-        self.expiry.is_any |= is_any;
-        for bytes in due {
-            let Some(key) = Key::decode(&bytes).filter(|key| self.is_newest_in_base(key, &bytes)) else {
-                continue;
-            };
-            if matches!(key, Key::State { .. }) || self.may_forget(now, &key)? {
-                self.expiry.found.insert(bytes);
-            }
-        }
-        Ok(is_over)
+        self.is_any |= is_any;
+        Ok((due, is_over))
     }
+}
 
-    /// The first possible key from `from` on that this worker owns and that can expire.
-    fn next_swept(&self, from: &[u8]) -> Option<Vec<u8>> {
-        let mut prefixes =
-            self.groups_behind(from).flat_map(|group| SWEPT.map(|kind| kind_prefix(group, kind)));
-        let prefix = prefixes.find(|prefix| from < &prefix[..] || from.starts_with(prefix))?;
-        Some(from.max(&prefix[..]).to_vec())
-    }
+/// The first possible key from `from` on that this worker owns and that can expire.
+fn next_swept(storage: &Storage<impl BaseRead>, from: &[u8]) -> Option<Vec<u8>> {
+    let mut prefixes = storage.groups(from).flat_map(|group| SWEPT.map(|kind| kind_prefix(group, kind)));
+    let prefix = prefixes.find(|prefix| from < &prefix[..] || from.starts_with(prefix))?;
+    Some(from.max(&prefix[..]).to_vec())
+}
 
-    fn is_newest_in_base(&self, key: &Key<'_>, bytes: &[u8]) -> bool {
-        let Key::State { id, function_type, name, subkey } = *key else {
-            return !self.overlay.shadows(bytes);
-        };
-        let at = address_of(function_type, id).and_then(|address| self.instances.find(&address));
-        let instance = at.and_then(|at| self.instances.seen(at));
-        instance.is_none_or(|instance| !instance.states.is_newer(name, subkey, self.epochs.folded))
-            && self.logged.get(bytes).is_none()
-    }
+/// Whether no newer value shadows the base's value of a key. `bytes` is the encoded key.
+pub(super) fn is_newest_in_base(
+    key: &Key<'_>,
+    bytes: &[u8],
+    storage: &Storage<impl BaseRead>,
+    instances: &Instances,
+    folded: Epoch,
+) -> bool {
+    let Key::State { id, function_type, name, subkey } = *key else {
+        return !storage.overlay().shadows(bytes);
+    };
+    let instance = address_of(function_type, id).and_then(|address| instances.get(&address));
+    instance.is_none_or(|instance| !instance.states.is_newer(name, subkey, folded))
+        && storage.states().logged.get(bytes).is_none()
 }
 
 /// When the sweep must act on an entry. Remembered data without an expiry time needs one at once.

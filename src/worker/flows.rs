@@ -4,7 +4,7 @@
 
 use crate::admin::FlowStatus;
 
-use super::functions::FunctionIndex;
+use super::FunctionIndex;
 
 /// One row of counts per sender.
 #[derive(Default, Debug)]
@@ -21,15 +21,15 @@ struct Row {
 
 impl Flows {
     pub(crate) fn came_in(&mut self, ingress: usize, to: FunctionIndex) {
-        add(&mut place(&mut self.from_ingresses, ingress).to_functions, to.0);
+        add(&mut entry(&mut self.from_ingresses, ingress).to_functions, to.0);
     }
 
     pub(crate) fn passed(&mut self, from: FunctionIndex, to: FunctionIndex) {
-        add(&mut place(&mut self.from_functions, from.0).to_functions, to.0);
+        add(&mut entry(&mut self.from_functions, from.0).to_functions, to.0);
     }
 
     pub(crate) fn went_out(&mut self, from: FunctionIndex, egress: usize) {
-        add(&mut place(&mut self.from_functions, from.0).to_egresses, egress);
+        add(&mut entry(&mut self.from_functions, from.0).to_egresses, egress);
     }
 
     /// `connectors` and `functions` map indices to names.
@@ -55,19 +55,19 @@ impl Flows {
 
 #[inline]
 fn add(counts: &mut Vec<u64>, at: usize) {
-    *place(counts, at) += 1;
+    *entry(counts, at) += 1;
 }
 
 #[inline]
-fn place<T: Clone + Default>(places: &mut Vec<T>, at: usize) -> &mut T {
-    if places.len() <= at {
-        grow(places, at);
+fn entry<T: Clone + Default>(entries: &mut Vec<T>, at: usize) -> &mut T {
+    if entries.len() <= at {
+        grow(entries, at);
     }
-    &mut places[at]
+    &mut entries[at]
 }
 
-/// Kept out of line: it runs once per index, while `place` runs for every message.
+/// Kept out of line: it runs once per index, while `entry` runs for every message.
 #[cold]
-fn grow<T: Clone + Default>(places: &mut Vec<T>, at: usize) {
-    places.resize(at + 1, T::default());
+fn grow<T: Clone + Default>(entries: &mut Vec<T>, at: usize) {
+    entries.resize(at + 1, T::default());
 }

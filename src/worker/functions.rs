@@ -6,26 +6,27 @@ use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::FixedState;
 
-use crate::admin::FunctionStatus;
 use crate::admin::metrics::Histogram;
+use crate::admin::{FlowStatus, FunctionStatus};
 use crate::compute::Mode;
 use crate::function::StatefulFunction;
+use crate::function::effects::Effects;
 use crate::module::Binding;
 use crate::remote::call::EndpointIndex;
 use crate::value::TypeName;
 
-use super::WorkerConfig;
+use super::flows::Flows;
+use super::{FunctionIndex, WorkerConfig};
 
 #[derive(Default)]
 pub(crate) struct Functions {
     functions: Vec<Function>,
     counts: Vec<FunctionCounts>,
-    places: HashMap<TypeName, FunctionIndex, FixedState>,
+    indices: HashMap<TypeName, FunctionIndex, FixedState>,
+    /// The buffer that invocations write to, kept to save allocations.
+    effects: Effects,
+    flows: Flows,
 }
-
-/// The stable index of a function.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct FunctionIndex(pub(crate) usize);
 
 /// The stable index of a remote function.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,14 +64,14 @@ enum Function {
 }
 
 impl Functions {
-    pub(crate) fn place(&mut self, function_type: &TypeName) -> FunctionIndex {
-        if let Some(&at) = self.places.get(function_type) {
+    pub(crate) fn index_of(&mut self, function_type: &TypeName) -> FunctionIndex {
+        if let Some(&at) = self.indices.get(function_type) {
             return at;
         }
         let at = FunctionIndex(self.functions.len());
         self.functions.push(Function::Unmade);
         self.counts.push(FunctionCounts::default());
-        self.places.insert(function_type.clone(), at);
+        self.indices.insert(function_type.clone(), at);
         at
     }
 
@@ -107,11 +108,23 @@ impl Functions {
         &mut self.counts[at.0]
     }
 
-    /// The function types, in index order.
-    pub(crate) fn names(&self) -> Vec<&str> {
+    pub(crate) fn effects(&mut self) -> &mut Effects {
+        &mut self.effects
+    }
+
+    pub(crate) fn flows(&mut self) -> &mut Flows {
+        &mut self.flows
+    }
+
+    /// The messages that invocations have consumed since the start.
+    pub(crate) fn invocations(&self) -> u64 {
+        self.counts.iter().map(|counts| counts.consumed).sum()
+    }
+
+    pub(crate) fn flow_status(&self, connectors: &[&str]) -> Vec<FlowStatus> {
         let mut names = vec![""; self.counts.len()];
-        self.places.iter().for_each(|(name, at)| names[at.0] = name.as_str());
-        names
+        self.indices.iter().for_each(|(name, at)| names[at.0] = name.as_str());
+        self.flows.status(connectors, &names)
     }
 
     /// `cost` returns the measured cost of a function, and whether helpers invoke it.
@@ -137,9 +150,7 @@ impl Functions {
             };
             (function_type.to_string(), status)
         };
-        let mut all = BTreeMap::new();
-        all.extend(self.places.iter().map(of));
-        all
+        self.indices.iter().map(of).collect()
     }
 
     /// Discards a function that panicked, because its fields may be inconsistent.

@@ -5,7 +5,7 @@
 //! and destinations or the same failure reason.
 //!
 //! The history holds at most [`CALLS_MAX`] calls and [`CALLS_BYTES_MAX`] bytes, outside the memory account.
-//! Recording a call takes about 3,000 instructions, so a busy worker samples [`LOOKS_PER_SECOND`] calls.
+//! Recording a call takes about 3,000 instructions, so a busy worker samples [`SAMPLES_PER_SECOND`] calls.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -19,65 +19,65 @@ use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAc
 use crate::state::value::Envelope;
 use crate::store::BaseRead;
 use crate::value::key_group::KeyGroup;
+use crate::value::message::Message;
 use crate::value::{Address, TypedValue};
 
 use super::dead_letters::topic_of;
-use super::instances::{Instance, InstanceIndex};
-use super::states::StateView;
-use super::{Behind, Notes, Worker};
+use super::instances::Instance;
+use super::storage::Storage;
 
 /// Distinct calls kept per worker. Beyond this bound, the least recently seen one is dropped.
 pub(crate) const CALLS_MAX: usize = if cfg!(test) { 8 } else { 1_024 };
 /// Approximate bytes of all kept calls, with the policy of [`CALLS_MAX`].
 const CALLS_BYTES_MAX: usize = 1024 * 1024;
 /// Calls recorded per second, and the burst size: 0.15 % of a core that runs 10⁹ instructions per second.
-const LOOKS_PER_SECOND: u64 = 500;
-const LOOK_INTERVAL_US: u64 = 1_000_000 / LOOKS_PER_SECOND;
+const SAMPLES_PER_SECOND: u64 = 500;
+const SAMPLE_INTERVAL_US: u64 = 1_000_000 / SAMPLES_PER_SECOND;
 /// Changes and sent messages that are kept per call.
 const SHOWN_MAX: usize = 8;
 /// Fired timers that are tracked until their invocation. Beyond this, the oldest appear as ordinary messages.
 const FIRED_MAX: usize = 64;
 
 #[derive(Default, Debug)]
-pub(crate) struct Calls {
+pub(crate) struct History {
     /// Calls by renewal number, least recently seen first.
     kept: BTreeMap<u64, Box<Call>>,
     /// The renewal number of each call, by its similarity hash.
     renewed: HashMap<u64, u64, FixedState>,
     renewals: u64,
     bytes: usize,
-    looks: u64,
-    /// When `looks` is refilled after it has run out.
-    next_look_us: u64,
+    samples: u64,
+    /// When `samples` is refilled after it has run out.
+    next_sample_us: u64,
     fired: VecDeque<(KeyGroup, u64)>,
     /// The duration of the call that is about to be recorded.
-    pub(crate) took_us: Option<u64>,
+    took_us: Option<u64>,
     /// No call since this time has been dropped from the history.
     since_ms: Option<u64>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Call {
+struct Call {
     /// A hash that is equal for similar calls.
-    way: u64,
+    similarity: u64,
     entry: CallEntry,
     bytes: usize,
 }
 
-impl Calls {
+impl History {
     pub(crate) fn start(&mut self, now: Instant) {
         self.since_ms = Some(now.as_millis());
-        (self.looks, self.next_look_us) = (LOOKS_PER_SECOND, now.as_micros() + LOOK_INTERVAL_US);
+        (self.samples, self.next_sample_us) = (SAMPLES_PER_SECOND, now.as_micros() + SAMPLE_INTERVAL_US);
     }
 
     /// Whether the rate limit allows recording another call.
-    pub(crate) fn may_look(&mut self, now: Instant) -> bool {
-        if self.looks == 0 && self.next_look_us <= now.as_micros() {
-            let more = (now.as_micros() - self.next_look_us) / LOOK_INTERVAL_US;
-            self.looks = (1 + more).min(LOOKS_PER_SECOND);
-            self.next_look_us = now.as_micros() + LOOK_INTERVAL_US;
+    pub(crate) fn may_record(&mut self, now: Instant) -> bool {
+        if self.samples == 0 && self.next_sample_us <= now.as_micros() {
+            let more = (now.as_micros() - self.next_sample_us) / SAMPLE_INTERVAL_US;
+            self.samples = (1 + more).min(SAMPLES_PER_SECOND);
+            self.next_sample_us = now.as_micros() + SAMPLE_INTERVAL_US;
         }
-        0 < self.looks
+        0 < self.samples
     }
 
     /// Notes that a delayed message entered a mailbox of this group with this arrival number.
@@ -88,11 +88,11 @@ impl Calls {
         }
     }
 
-    pub(crate) fn keep(&mut self, mut call: Box<Call>) {
-        log::debug!("{}", told(&call.entry));
-        self.looks = self.looks.saturating_sub(1);
+    fn keep(&mut self, mut call: Box<Call>) {
+        log::debug!("{}", log_line(&call.entry));
+        self.samples = self.samples.saturating_sub(1);
         self.renewals += 1;
-        let earlier = self.renewed.insert(call.way, self.renewals);
+        let earlier = self.renewed.insert(call.similarity, self.renewals);
         if let Some(earlier) = earlier.and_then(|number| self.kept.remove(&number)) {
             self.bytes -= earlier.bytes;
             call.entry.first_at_ms = earlier.entry.first_at_ms;
@@ -102,7 +102,7 @@ impl Calls {
         self.kept.insert(self.renewals, call);
         while CALLS_MAX < self.kept.len() || CALLS_BYTES_MAX < self.bytes {
             let Some((_, oldest)) = self.kept.pop_first() else { break };
-            self.renewed.remove(&oldest.way);
+            self.renewed.remove(&oldest.similarity);
             self.bytes -= oldest.bytes;
             self.since_ms = self.since_ms.max(Some(oldest.entry.at_ms + 1));
         }
@@ -121,112 +121,106 @@ impl Calls {
     pub(crate) fn since_ms(&self) -> Option<u64> {
         self.since_ms
     }
-}
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Records a call with an address's first messages, before its effects are applied.
-    pub(crate) fn look(
+    pub(crate) fn record(
         &mut self,
         now: Instant,
-        at: InstanceIndex,
+        instance: &mut Instance,
         envelopes: u32,
         effects: &Effects,
-    ) -> Option<Box<Call>> {
-        let Self { instances, base, logged, scratch, calls, .. } = self;
-        let Instance { address, mailbox, states, failures, hash, group, .. } = instances.at(at);
-        let waiting = mailbox.in_memory().nth(envelopes.saturating_sub(1) as usize)?;
-        let mut look = Look::new(now, *hash, &waiting.envelope);
-        let fired = calls.fired.iter().position(|fired| *fired == (*group, waiting.arrival));
-        look.entry.is_timer = fired.and_then(|place| calls.fired.remove(place)).is_some();
-        look.entry.took_us = calls.took_us.take();
-        (look.entry.times, look.entry.attempt) = (envelopes.into(), *failures + 1);
-        let behind = &Behind { logged, base };
-        let account_bytes = self.account.limit();
-        let mut view =
-            StateView { states, address, base: behind, now_ms: now.as_millis(), scratch, account_bytes };
-        effects.mutations.iter().for_each(|mutation| look.change(mutation, &mut view));
-        for message in &effects.messages {
-            look.sent(
-                message.target.function_type().as_str(),
-                Some(&message.target),
-                &message.argument,
-                None,
-            );
+        storage: &mut Storage<impl BaseRead>,
+    ) {
+        let Instance { address, mailbox, states, failures, hash, group, .. } = instance;
+        let Some(waiting) = mailbox.in_memory().nth(envelopes.saturating_sub(1) as usize) else { return };
+        let mut draft = Draft::new(now, *hash, &waiting.envelope);
+        let fired = self.fired.iter().position(|fired| *fired == (*group, waiting.arrival));
+        draft.entry.is_timer = fired.and_then(|position| self.fired.remove(position)).is_some();
+        draft.entry.took_us = self.took_us.take();
+        (draft.entry.times, draft.entry.attempt) = (envelopes.into(), *failures + 1);
+        let mut view = storage.view(address, states, now.as_millis());
+        effects.mutations.iter().for_each(|mutation| draft.change(mutation, &mut view));
+        for Message { target, argument, .. } in &effects.messages {
+            draft.sent(target.function_type().as_str(), Some(target), argument, None);
         }
         for effect in &effects.delayed {
             match effect {
                 DelayedEffect::Send { delay, message, .. } => {
                     let delay_ms = u64::try_from(delay.as_millis()).ok();
                     let target = &message.target;
-                    look.sent(target.function_type().as_str(), Some(target), &message.argument, delay_ms);
+                    draft.sent(target.function_type().as_str(), Some(target), &message.argument, delay_ms);
                 }
-                DelayedEffect::Cancel { token } => look.cancelled(token),
+                DelayedEffect::Cancel { token } => draft.cancelled(token),
             }
         }
         for operation in &effects.operations {
-            look.sent(operation.operation.as_str(), None, &operation.request, None);
+            draft.sent(operation.operation.as_str(), None, &operation.request, None);
         }
         for record in &effects.egress {
-            look.sent(record.egress.as_str(), None, &record.value, None);
+            draft.sent(record.egress.as_str(), None, &record.value, None);
         }
-        Some(look.finish(address))
+        self.keep(draft.finish(address));
     }
 
     /// Records a failed attempt at an address's first message.
-    pub(crate) fn look_at_failure(&mut self, now: Instant, at: InstanceIndex, reason: &str) {
-        let Self { instances, calls, .. } = self;
-        let Instance { address, mailbox, failures, hash, group, .. } = instances.at(at);
+    pub(crate) fn record_failure(&mut self, now: Instant, instance: &Instance, reason: &str) {
+        let Instance { address, mailbox, failures, hash, group, .. } = instance;
         let Some(waiting) = mailbox.in_memory().next() else { return };
-        let mut look = Look::new(now, *hash, &waiting.envelope);
+        let mut draft = Draft::new(now, *hash, &waiting.envelope);
         // Numbers differ from one attempt or message to the next.
         let words: Vec<u8> = reason.bytes().filter(|byte| !byte.is_ascii_digit()).collect();
-        look.has(b"failed");
-        look.has(&words);
-        look.entry.is_timer = calls.fired.contains(&(*group, waiting.arrival));
-        look.entry.took_us = calls.took_us.take();
-        (look.entry.times, look.entry.attempt) = (1, *failures + 1);
-        look.entry.failed = Some(AdminValue::beginning(reason).to_owned());
-        calls.keep(look.finish(address));
+        draft.hash(b"failed");
+        draft.hash(&words);
+        draft.entry.is_timer = self.fired.contains(&(*group, waiting.arrival));
+        draft.entry.took_us = self.took_us.take();
+        (draft.entry.times, draft.entry.attempt) = (1, *failures + 1);
+        draft.entry.failed = Some(AdminValue::beginning(reason).to_owned());
+        self.keep(draft.finish(address));
+    }
+
+    /// Notes how long the call took that is recorded next.
+    pub(crate) fn note_duration(&mut self, took_us: Option<u64>) {
+        self.took_us = took_us;
     }
 }
 
 /// Formats a call as one log line.
-fn told(call: &CallEntry) -> String {
+fn log_line(call: &CallEntry) -> String {
     let from = if call.is_timer { Some("a timer") } else { call.topic.as_deref().or(call.caller.as_deref()) };
-    let mut told = format!("{} → {}/{}", from.unwrap_or("outside"), call.function_type, call.id);
+    let mut line = format!("{} → {}/{}", from.unwrap_or("outside"), call.function_type, call.id);
     let mut say = |what: &str, names: Vec<&str>| {
         if !names.is_empty() {
-            told.push_str(&format!(" · {what} {}", names.join(", ")));
+            line.push_str(&format!(" · {what} {}", names.join(", ")));
         }
     };
     say("fails:", call.failed.as_deref().into_iter().collect());
     say("changes", call.changes.iter().map(|change| &change.name[..]).collect());
     say("sends to", call.sent.iter().map(|sent| &sent.to[..]).collect());
-    told
+    line
 }
 
 /// A call that is being recorded.
-struct Look {
-    way: u64,
+struct Draft {
+    similarity: u64,
     entry: CallEntry,
 }
 
-impl Look {
+impl Draft {
     fn new(now: Instant, address_hash: u64, envelope: &Envelope) -> Self {
         let caller = envelope.caller.as_ref().map(ToString::to_string);
         let topic = topic_of(envelope).map(|topic| AdminValue::beginning(topic).to_owned());
         let at_ms = now.as_millis();
         let value = short(&envelope.argument);
         let entry = CallEntry { at_ms, first_at_ms: at_ms, caller, topic, value, ..CallEntry::default() };
-        let mut look = Self { way: address_hash, entry };
-        let sender = look.entry.caller.as_ref().or(look.entry.topic.as_ref()).cloned();
-        look.has(sender.unwrap_or_default().as_bytes());
-        look
+        let mut draft = Self { similarity: address_hash, entry };
+        let sender = draft.entry.caller.as_ref().or(draft.entry.topic.as_ref()).cloned();
+        draft.hash(sender.unwrap_or_default().as_bytes());
+        draft
     }
 
     /// Adds bytes to the similarity hash.
-    fn has(&mut self, bytes: &[u8]) {
-        self.way = xxh3_64_with_seed(bytes, self.way);
+    fn hash(&mut self, bytes: &[u8]) {
+        self.similarity = xxh3_64_with_seed(bytes, self.similarity);
     }
 
     fn change(&mut self, mutation: &Mutation, view: &mut dyn StateAccess) {
@@ -238,7 +232,7 @@ impl Look {
         };
         let is_more = self.entry.changes.last().is_none_or(|last| last.name != *name);
         if is_more {
-            self.has(name.as_bytes());
+            self.hash(name.as_bytes());
         }
         let key = BASE64.encode(subkey);
         let known = self.entry.changes.iter_mut().find(|known| known.name == *name && known.subkey == key);
@@ -258,14 +252,14 @@ impl Look {
             self.entry.left_out += 1;
             return;
         }
-        self.has(name.as_bytes());
-        self.has(if delay_ms.is_some() { b"later" } else { b"now" });
+        self.hash(name.as_bytes());
+        self.hash(if delay_ms.is_some() { b"later" } else { b"now" });
         let to = target.map_or_else(|| name.to_owned(), ToString::to_string);
         self.entry.sent.push(SentEntry { to, value: short(value), delay_ms });
     }
 
     fn cancelled(&mut self, token: &str) {
-        self.has(b"cancelled");
+        self.hash(b"cancelled");
         if self.entry.cancelled.len() < SHOWN_MAX {
             self.entry.cancelled.push(token.to_owned());
         } else {
@@ -274,14 +268,14 @@ impl Look {
     }
 
     fn finish(self, address: &Address) -> Box<Call> {
-        let Self { way, mut entry } = self;
+        let Self { similarity, mut entry } = self;
         (entry.function_type, entry.id) = (address.function_type().to_string(), address.id().to_owned());
         let bytes = entry_bytes(&entry);
-        Box::new(Call { way, entry, bytes })
+        Box::new(Call { similarity, entry, bytes })
     }
 }
 
-fn short(value: &TypedValue) -> AdminValue {
+pub(super) fn short(value: &TypedValue) -> AdminValue {
     AdminValue::short(&value.typename, value.bytes())
 }
 

@@ -1,22 +1,31 @@
-//! The instances in memory: those with waiting messages or recently used state.
+//! The instances in memory: those with waiting messages or recently used state, and whose turn it is.
+//!
+//! Invariants:
+//! - An instance is in the run queue, among the retries or among the memory waiters only if its [`Status`]
+//!   says so. Only this module changes a status.
+//! - An instance with messages or states that the working epoch must store is listed as touched.
+//! - Only an idle instance that is not listed is evicted, so every index in a list stays valid.
 //!
 //! [`held`](Instances::held) returns their total size in constant time. A running sum covers all instances
 //! except the one borrowed last, which is the only one that can have changed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
 use foldhash::fast::FixedState;
 
+use crate::backoff::Backoff;
 use crate::remote::permits::Pace;
 use crate::remote::size::TimedSize;
 use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::value::Envelope;
 use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 
-use super::functions::FunctionIndex;
-use super::mailbox::Mailbox;
+use super::mailbox::{Mailbox, Waiting};
 use super::states::States;
+use super::{FunctionIndex, GroupSet, WORKING};
 
 #[derive(Debug)]
 pub(crate) struct Instance {
@@ -28,7 +37,7 @@ pub(crate) struct Instance {
     pub(crate) function: Option<FunctionIndex>,
     pub(crate) mailbox: Mailbox,
     pub(crate) states: States,
-    pub(crate) status: Status,
+    status: Status,
     /// Failed attempts at the first message.
     pub(crate) failures: u32,
     /// How many leading messages are part of a request to a remote function. They stay in memory.
@@ -36,14 +45,18 @@ pub(crate) struct Instance {
     /// How quickly the remote function answered the last call for this address.
     pub(crate) pace: Pace,
     pub(crate) timed_size: TimedSize,
-    /// The last epoch that listed this instance as touched.
-    pub(crate) touched: Epoch,
+    /// The last epoch that listed this instance as touched; [`WORKING`] while it is listed.
+    touched: Epoch,
 }
 
 impl Instance {
-    /// How many messages must stay in memory: `enough`, or more if a remote call uses them.
-    pub(crate) fn kept_envelopes(&self, enough: usize) -> usize {
-        enough.max(self.called_envelopes as usize)
+    pub(super) fn status(&self) -> Status {
+        self.status
+    }
+
+    /// Spills the messages that the base holds, except the first `kept` and those in a remote call.
+    pub(super) fn spill(&mut self, folded: Epoch, kept: usize) {
+        self.mailbox.spill(folded, kept.max(self.called_envelopes as usize));
     }
 
     fn held(&self) -> Held {
@@ -90,7 +103,7 @@ pub(crate) enum Status {
     /// The instance is in the run queue.
     Queued,
     /// The first message failed and is retried at this time.
-    Retrying { at: Instant },
+    Retrying { due: Instant },
     /// The instance waits for its turn to call a remote function or a helper.
     Held,
     /// A call is in flight.
@@ -113,7 +126,7 @@ impl Status {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct InstanceIndex(usize);
 
-#[derive(Default, Debug)]
+#[derive(Debug)]
 pub(crate) struct Instances {
     slots: Vec<Option<Instance>>,
     /// The key group of each slot's last instance. Scanning it is much faster than scanning the slots.
@@ -126,9 +139,36 @@ pub(crate) struct Instances {
     lent: Option<InstanceIndex>,
     /// The total of all instances except `lent`.
     held_by_others: Held,
+    run_queue: VecDeque<InstanceIndex>,
+    retries: BTreeSet<(Instant, InstanceIndex)>,
+    /// Instances whose effects did not fit in memory, with the bytes that each needs.
+    memory_waiters: VecDeque<(InstanceIndex, usize)>,
+    touched: Vec<InstanceIndex>,
+    /// The source of jitter.
+    random: fastrand::Rng,
 }
 
 impl Instances {
+    pub(super) fn new(seed: u64) -> Self {
+        let (slots, groups, free, index, hand, lent, held_by_others) = Default::default();
+        let (run_queue, retries, memory_waiters, touched) = Default::default();
+        let random = fastrand::Rng::with_seed(seed);
+        Self {
+            slots,
+            groups,
+            free,
+            index,
+            hand,
+            lent,
+            held_by_others,
+            run_queue,
+            retries,
+            memory_waiters,
+            touched,
+            random,
+        }
+    }
+
     pub(crate) fn find_or_insert(&mut self, address: &Address) -> InstanceIndex {
         if let Some(at) = self.find(address) {
             return at;
@@ -189,13 +229,8 @@ impl Instances {
         self.lent = Some(at);
     }
 
-    /// Borrows an instance for a change that does not alter its size.
-    pub(crate) fn at_same_size(&mut self, at: InstanceIndex) -> Option<&mut Instance> {
-        self.slots.get_mut(at.0)?.as_mut()
-    }
-
-    pub(crate) fn seen(&self, at: InstanceIndex) -> Option<&Instance> {
-        self.slots.get(at.0)?.as_ref()
+    pub(crate) fn get(&self, address: &Address) -> Option<&Instance> {
+        self.slots[self.find(address)?.0].as_ref()
     }
 
     pub(crate) fn held(&self) -> Held {
@@ -218,19 +253,8 @@ impl Instances {
         );
     }
 
-    /// Advances the clock hand, and returns the instance in that slot, if any.
-    pub(crate) fn next_in_turn(&mut self) -> Option<InstanceIndex> {
-        self.hand = (self.hand + 1) % self.slots.len();
-        self.slots[self.hand].as_ref().map(|_| InstanceIndex(self.hand))
-    }
-
-    /// The number of slots in one round of the clock hand.
-    pub(crate) fn turns(&self) -> usize {
-        self.slots.len()
-    }
-
     /// Drops an instance, which must be idle and in no list.
-    pub(crate) fn evict(&mut self, at: InstanceIndex) {
+    fn remove(&mut self, at: InstanceIndex) {
         let address = self.at(at).address.clone();
         (self.slots[at.0], self.lent) = (None, None);
         self.index.remove(&address);
@@ -255,6 +279,163 @@ impl Instances {
 
     fn held_at(&self, at: InstanceIndex) -> Held {
         self.slots[at.0].as_ref().map(Instance::held).unwrap_or_default()
+    }
+
+    #[inline]
+    pub(super) fn enqueue(&mut self, at: InstanceIndex, arrival: u64, envelope: Envelope) {
+        self.touch(at);
+        let instance = self.at(at);
+        instance.mailbox.push(Waiting { arrival, persisted: Epoch(0), envelope });
+        if instance.status == Status::Idle {
+            self.requeue(at);
+        }
+    }
+
+    /// Lists an instance for the next cut.
+    #[inline]
+    pub(super) fn touch(&mut self, at: InstanceIndex) {
+        if std::mem::replace(&mut self.at(at).touched, WORKING) != WORKING {
+            self.touched.push(at);
+        }
+    }
+
+    #[inline]
+    pub(super) fn touch_if_dirty(&mut self, at: InstanceIndex) {
+        if self.at(at).states.is_dirty() {
+            self.touch(at);
+        }
+    }
+
+    /// Puts the new states and messages of the touched instances. Returns how many states will expire.
+    pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) -> usize {
+        let mut expiring = 0;
+        for at in self.touched.drain(..) {
+            // A cut does not alter an instance's size, so the running sum need not know.
+            let Some(instance) = &mut self.slots[at.0] else { continue };
+            instance.touched = epoch;
+            expiring += instance.states.cut(&instance.address, epoch, frame);
+            if instance.mailbox.cut(&instance.address, epoch, frame) {
+                counters.insert(instance.group);
+            }
+        }
+        expiring
+    }
+
+    /// Takes the next instance out of the run queue. The caller queues or suspends it again.
+    pub(super) fn pop_runnable(&mut self) -> Option<InstanceIndex> {
+        self.run_queue.pop_front()
+    }
+
+    pub(super) fn has_runnable(&self) -> bool {
+        !self.run_queue.is_empty()
+    }
+
+    /// Sets the status of an instance that is in no queue and waits for something outside of this module.
+    pub(super) fn suspend(&mut self, at: InstanceIndex, status: Status) {
+        debug_assert!(!matches!(status, Status::Queued | Status::Retrying { .. } | Status::WaitingForMemory));
+        self.at(at).status = status;
+    }
+
+    #[inline]
+    pub(super) fn requeue(&mut self, at: InstanceIndex) {
+        self.at(at).status = Status::Queued;
+        self.run_queue.push_back(at);
+    }
+
+    /// Ends an instance's turn: it is queued again if it has messages.
+    #[inline]
+    pub(super) fn queue_next(&mut self, at: InstanceIndex) {
+        let instance = self.at(at);
+        if instance.mailbox.is_empty() {
+            instance.status = Status::Idle;
+        } else {
+            self.requeue(at);
+        }
+    }
+
+    /// Exponential backoff, capped at 16 doublings. Half of the result is jitter.
+    pub(super) fn backoff(&mut self, failures: u32, backoff: Backoff) -> Duration {
+        let half = backoff.nth(failures.min(17)).as_micros() / 2;
+        Duration::from_micros(half + self.random.u64(..=half))
+    }
+
+    pub(super) fn jitter(&mut self) -> u64 {
+        self.random.u64(..)
+    }
+
+    pub(super) fn retry_at(&mut self, at: InstanceIndex, due: Instant) {
+        self.at(at).status = Status::Retrying { due };
+        self.retries.insert((due, at));
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.retries.first().map(|&(due, _)| due)
+    }
+
+    /// Queues the retries that `is_ready` picks from those that are due by `until`, earliest first.
+    pub(super) fn retry(&mut self, until: Instant, is_ready: impl Fn(InstanceIndex) -> bool) {
+        let ready = self.retries.extract_if(..=(until, InstanceIndex(usize::MAX)), |&(_, at)| is_ready(at));
+        ready.collect::<Vec<_>>().into_iter().for_each(|(_, at)| self.requeue(at));
+    }
+
+    /// Suspends an instance until `bytes` fit. It releases what it can read again later, so that waiting
+    /// instances do not hold the memory that they wait for.
+    pub(super) fn wait_for_memory(
+        &mut self,
+        at: InstanceIndex,
+        bytes: usize,
+        folded: Epoch,
+        page_bytes: usize,
+    ) {
+        let instance = self.at(at);
+        instance.status = Status::WaitingForMemory;
+        instance.states.shed(folded);
+        let (envelopes, states) = (instance.mailbox.memory_bytes(), instance.states.memory_bytes());
+        instance.spill(folded, 1);
+        instance.states.evict(folded);
+        let released = states - instance.states.memory_bytes();
+        // On resuming, the instance reads back what it released here or lost to eviction. It must wait for
+        // those bytes too, or it would retry forever. A page may exceed its bound by one message.
+        self.memory_waiters.push_back((at, bytes + released + envelopes.min(2 * page_bytes)));
+    }
+
+    /// The bytes that the first instance that waits for memory needs.
+    pub(super) fn awaited_bytes(&self) -> Option<usize> {
+        self.memory_waiters.front().map(|&(_, bytes)| bytes)
+    }
+
+    pub(super) fn resume_memory_waiter(&mut self) {
+        self.memory_waiters.pop_front().into_iter().for_each(|(at, _)| self.requeue(at));
+    }
+
+    /// Whether every instance that could run waits for memory.
+    pub(super) fn is_saturated(&self) -> bool {
+        self.run_queue.is_empty() && !self.memory_waiters.is_empty()
+    }
+
+    /// Evicts what the base holds, for one round of the clock hand or until `is_enough`. A busy mailbox keeps
+    /// `kept` messages.
+    pub(super) fn evict(&mut self, folded: Epoch, kept: usize, is_enough: impl Fn(&Self) -> bool) {
+        for _ in 0..self.slots.len() {
+            self.hand = (self.hand + 1) % self.slots.len();
+            if self.slots[self.hand].is_none() {
+                continue;
+            }
+            if is_enough(self) {
+                return;
+            }
+            let at = InstanceIndex(self.hand);
+            let instance = self.at(at);
+            let is_parked = instance.status.waits_for_function();
+            instance.spill(folded, if is_parked { 0 } else { kept });
+            instance.states.shed(folded);
+            let is_idle = instance.status == Status::Idle && instance.mailbox.is_empty();
+            if is_idle && instance.touched != WORKING && instance.states.is_evictable(folded) {
+                self.remove(at);
+            } else if is_parked || instance.status == Status::WaitingForMemory {
+                instance.states.evict(folded);
+            }
+        }
     }
 }
 

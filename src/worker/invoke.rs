@@ -9,158 +9,90 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use embassy_time::{Duration, Instant};
 
 use crate::backoff::Backoff;
+use crate::connector::Reason;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
 use crate::function::{Context, FunctionError, StatefulFunction, panicked};
-use crate::module::WhenFull;
 use crate::state::epoch::Epoch;
-use crate::state::key::Key;
-use crate::state::value::Envelope;
-use crate::store::{BaseError, BaseRead};
+
+use crate::state::value::{DeadLetter, Envelope};
+use crate::store::BaseRead;
 use crate::value::message::EgressRecord;
 use crate::value::{Address, TypedValue};
 
-use super::channels::{credit_of, join, split};
-use super::dead_letters::Reason;
-use super::delayed::{Delayed, Place};
-use super::functions::{Bound, FunctionIndex, RemoteIndex};
+use super::channels::split;
+use super::delayed::{Delayed, TimerKey};
+use super::functions::{Bound, RemoteIndex};
 use super::instances::{Instance, InstanceIndex, Status};
 use super::io::SessionIndex;
-use super::mailbox::Waiting;
-use super::operations::Operation;
-use super::states::{Deletes, StateView};
+use super::mailbox::{Waiting, key_of};
+use super::operations::{Operation, OperationKey};
+use super::states::Deletes;
 use super::tokens::DUE_MS_MAX;
-use super::{Behind, Notes, Sent, Suspect, UNCLEAN_ENDS_MAX, Worker};
+use super::turn::Unapplied;
+use super::{FunctionIndex, Notes, Sent, Suspect, UNCLEAN_ENDS_MAX, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
     pub(crate) fn invoke_first(&mut self, now: Instant, at: InstanceIndex, effects: &mut Effects) {
-        debug_assert_eq!(self.instances.at(at).status, Status::Queued);
+        debug_assert_eq!(self.instances.at(at).status(), Status::Queued);
         if self.waits_for_repair(now, at) {
             return;
         }
         if !self.fits(0) {
             // Even reading the message takes memory.
-            self.forgets_reply(at);
+            self.remote.yield_reply(at, &mut self.instances);
             self.offload.discard_response(at);
             self.wait_for_memory(at, 0);
             return;
         }
         let called = self.call(now, at, effects);
-        if self.instances.at(at).states.is_dirty() {
-            self.touch(at);
-        }
+        self.instances.touch_if_dirty(at);
         // A function may have ignored the error of a read.
         if self.waits_for_repair(now, at) {
             return;
         }
         match called {
             Called::Succeeded => match self.apply(now, at, 1, effects) {
-                Ok(()) => self.queue_next(at),
+                Ok(()) => self.instances.queue_next(at),
                 Err(Unapplied::NoRoom(bytes)) => self.wait_for_memory(at, bytes),
                 Err(Unapplied::Failed(error)) => self.fail(now, at, &error),
             },
-            Called::Remote(function) => {
-                self.turn_remote(now, at, function);
-                self.park(at);
-            }
-            Called::Away(function) => self.turn_away(now, at, function, effects),
+            Called::Remote(function) => self.run_remote(now, at, function, effects),
+            Called::Helper(function) => self.run_in_helper(now, at, function, effects),
             Called::Failed(error) => self.fail(now, at, &error),
             Called::Poisoned => {
-                self.look_at_failure(now, at, POISON_REASON);
+                self.history.record_failure(now, self.instances.at(at), POISON_REASON);
                 self.give_up(now, at, POISON_REASON);
             }
             Called::Unbound => {
-                self.instances.at(at).status = Status::Unbound;
+                self.instances.suspend(at, Status::Unbound);
                 self.park(at);
             }
             Called::NothingWaits => {
-                self.instances.at(at).status = Status::Idle;
+                self.instances.suspend(at, Status::Idle);
                 self.abandon_call(now, at);
-                self.abandon_offload(at);
             }
-        }
-    }
-
-    /// Puts addresses whose wait is over back into the run queue.
-    pub(crate) fn retry_failed(&mut self, now: Instant) {
-        while let Some(&(due, at)) = self.retries.first()
-            && due <= now
-        {
-            self.retries.pop_first();
-            self.requeue(at);
-        }
-    }
-
-    /// Sends due messages while memory and the epoch have room. [`settle`](Self::settle) sends the rest
-    /// later.
-    pub(crate) fn fire_delayed(&mut self, now: Instant) {
-        if self.delayed_held.is_some_and(|until| until != Instant::MAX && now < until) {
-            return;
-        }
-        self.delayed_held = None;
-        let page_bytes = self.account.page_bytes();
-        while self.delayed.first_due_ms().is_some_and(|due_ms| due_ms <= now.as_millis()) {
-            if self.is_epoch_full() || !self.has_room_to_fire() {
-                self.delayed_held = Some(Instant::MAX);
-                return;
-            }
-            match self.delayed.pop_due(&self.base, now.as_millis(), page_bytes) {
-                Ok(Some((place, delayed))) => self.fire(now, &place, delayed),
-                Ok(None) => {}
-                Err(error @ BaseError::Damaged { .. }) => self.event("timer-damaged", error.to_string()),
-                Err(error) => {
-                    self.delayed_held = Some(now + UNREAD_RETRY);
-                    self.event("timers-unread", error.to_string());
-                    return;
-                }
-            }
-        }
-    }
-
-    fn fire(&mut self, now: Instant, place: &Place, delayed: Delayed) {
-        self.mark_dirty(now);
-        self.forget_delayed(place, &delayed);
-        let Delayed { target, envelope, .. } = delayed;
-        let (message, group) = (join(target, envelope), place.group());
-        let to = message.target.key_group();
-        self.account.add_dirty(credit_of(&message) as usize);
-        if self.send(now, group, message).is_here {
-            self.calls.fired(to, self.arrivals[to.index()]);
         }
     }
 
     fn call(&mut self, now: Instant, at: InstanceIndex, effects: &mut Effects) -> Called {
         let page_bytes = self.account.page_bytes();
-        let Self {
-            instances,
-            functions,
-            base,
-            logged,
-            notes,
-            config,
-            scratch,
-            delayed,
-            remote,
-            offload,
-            calls,
-            ..
-        } = self;
-        let instance = instances.at(at);
-        let Instance { address, mailbox, states, hash, function, .. } = instance;
+        let Self { instances, functions, storage, notes, config, remote, offload, history, .. } = self;
+        let Instance { address, mailbox, states, hash, function, .. } = instances.at(at);
         let (address, hash) = (&*address, *hash);
-        let waiting = match mailbox.first(address, base, page_bytes) {
+        let waiting = match mailbox.first(address, storage.base(), page_bytes) {
             Ok(Some(waiting)) => waiting,
             Ok(None) => return Called::NothingWaits,
             Err(error) => return Called::Failed(error.into()),
         };
         let application = &config.application;
         let function_type = address.function_type();
-        let place = *function.get_or_insert_with(|| functions.place(function_type));
-        let place_remote =
+        let kind = *function.get_or_insert_with(|| functions.index_of(function_type));
+        let add_remote =
             |endpoint| remote.add(function_type, endpoint, application, config.placement.worker_count());
-        let (function, is_timed) = match functions.at(place, function_type, config, place_remote) {
-            Bound::Embedded(function) => (function, calls.may_look(now)),
-            Bound::Movable(_) if offload.sends_out(config.compute, at, place) => return Called::Away(place),
+        let (function, is_timed) = match functions.at(kind, function_type, config, add_remote) {
+            Bound::Embedded(function) => (function, history.may_record(now)),
+            Bound::Movable(_) if offload.sends_out(config.compute, at, kind) => return Called::Helper(kind),
             Bound::Movable(made) => {
                 *made = made.take().or_else(|| application.make_function(function_type));
                 let Some(function) = made else { return Called::Unbound };
@@ -178,42 +110,33 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         effects.clear();
         let Envelope { caller, argument, headers } = &waiting.envelope;
         let now_ms = now.as_millis();
-        let base = &Behind { logged, base };
-        let account_bytes = self.account.limit();
-        let mut view = StateView { states, address, base, now_ms, scratch, account_bytes };
-        let mut context = Context::new(
-            address,
-            caller.as_ref(),
-            headers.as_deref(),
-            now_ms,
-            effects,
-            &mut view,
-            &**application,
-        );
+        let mut view = storage.view(address, states, now_ms);
+        let (caller, headers) = (caller.as_ref(), headers.as_deref());
+        let mut context = Context::new(address, caller, headers, now_ms, effects, &mut view, &**application);
         let begun_us = if is_timed { notes.clock_us() } else { None };
         notes.begin(hash, message_hash);
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
         notes.end();
         if let Some(begun_us) = begun_us {
-            calls.took_us = notes.clock_us().map(|ended_us| ended_us.saturating_sub(begun_us));
-            offload.observe(place, calls.took_us.unwrap_or(0));
+            let took_us = notes.clock_us().map(|ended_us| ended_us.saturating_sub(begun_us));
+            history.note_duration(took_us);
+            offload.observe(kind, took_us.unwrap_or(0));
         }
         match result {
-            Ok(Ok(())) => match check_tokens(effects, |token| delayed.recall(base.base, address.id(), token))
-            {
+            Ok(Ok(())) => match self.timers.check_tokens(storage.base(), address.id(), effects) {
                 Ok(()) => Called::Succeeded,
                 Err(error) => Called::Failed(error),
             },
             Ok(Err(error)) => Called::Failed(error),
             Err(panic) => {
-                functions.forget(place);
+                functions.forget(kind);
                 Called::Failed(panicked(&*panic))
             }
         }
     }
 
     /// Applies the effects of a successful invocation in StateFun's order, and consumes its messages. The
-    /// caller then calls [`queue_next`](Self::queue_next).
+    /// caller then calls `queue_next`.
     pub(crate) fn apply(
         &mut self,
         now: Instant,
@@ -231,17 +154,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let bytes = bytes + deletes.bytes;
         if !self.fits(bytes) {
             // The address must not wait for memory that its own tables can release.
-            self.instances.at(at).states.shed(self.epochs.folded);
+            self.instances.at(at).states.shed(self.epochs.folded());
             if !self.fits(bytes) {
                 return Err(Unapplied::NoRoom(bytes));
             }
         }
-        let looked_at = if self.calls.may_look(now) { self.look(now, at, envelopes, effects) } else { None };
-        self.apply_state(at, deletes, effects);
-        if let Some(call) = looked_at {
-            self.calls.keep(call);
+        if self.history.may_record(now) {
+            self.history.record(now, self.instances.at(at), envelopes, effects, &mut self.storage);
         }
-        self.invocations += u64::from(envelopes);
+        self.apply_state(at, deletes, effects);
         let instance = self.instances.at(at);
         let (group, function) = (instance.group, instance.function);
         let (mut sent_here, mut sent_elsewhere) = (0, 0);
@@ -261,7 +182,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 sent_elsewhere += 1;
             }
             if let (Some(from), Some(to)) = (function, to) {
-                self.flows.passed(from, to);
+                self.functions.flows().passed(from, to);
             }
         }
         if let Some(sender) = &sender
@@ -269,7 +190,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         {
             effects.delayed.drain(..).for_each(|effect| self.apply_delayed(now, sender, effect));
             for OperationEffect { operation, request } in effects.operations.drain(..) {
-                self.register(Operation { address: sender.clone(), operation, request });
+                let key = OperationKey { group, number: self.storage.next_arrival(group) };
+                self.operations.insert(key, Operation { address: sender.clone(), operation, request });
             }
         }
         for EgressRecord { egress, value } in effects.egress.drain(..) {
@@ -277,7 +199,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 unreachable!("a context accepts only the module's egresses")
             };
             if let Some(from) = function {
-                self.flows.went_out(from, self.connectors.flow_of(egress));
+                self.functions.flows().went_out(from, self.connectors.flow_of(egress));
             }
             self.egress(now, egress, group, sender.clone(), value);
         }
@@ -288,7 +210,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             counts.sent_elsewhere += sent_elsewhere;
             counts.sent_out += sent_out;
         }
-        self.account.add_dirty(bytes);
+        self.epochs.add_dirty(bytes);
         Ok(())
     }
 
@@ -303,9 +225,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for Mutation { name, .. } in effects.mutations.iter().filter(|it| matches!(it.change, Change::Clear))
         {
             let Instance { address, states, .. } = self.instances.at(at);
-            let base = &Behind { logged: &self.logged, base: &self.base };
+
             let bytes_max = self.account.clear_bytes_max().saturating_sub(bytes);
-            if !states.prepare_clear(address, base, name, &mut deletes, bytes_max)? {
+            if !states.prepare_clear(address, self.storage.states(), name, &mut deletes, bytes_max)? {
                 return Err(FunctionError::new(format!(
                     "state `{name}` has too many entries to clear at once: remove single entries, \
                      use `fogfun state delete`, or raise `memory_bytes`"
@@ -326,7 +248,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             states.apply(address, mutation, self.account.limit());
         }
         if states.is_dirty() {
-            self.touch(at);
+            self.instances.touch(at);
         }
     }
 
@@ -339,40 +261,27 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 let due = std::time::Duration::from_micros(from.as_micros()).saturating_add(delay);
                 let due_ms = u64::try_from(due.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
                 let due_ms = due_ms.min(DUE_MS_MAX);
-                let place = Place::new(due_ms, sender, self.next_arrival(group));
+                let kind = TimerKey::new(due_ms, sender, self.storage.next_arrival(group));
                 let (target, envelope) = split(message);
-                self.delayed.insert(place, Delayed { target, envelope, token, persisted: Epoch(0) });
+                self.timers.insert(kind, Delayed { target, envelope, token, persisted: Epoch(0) });
             }
-            DelayedEffect::Cancel { token } => {
-                let working = self.epochs.working;
-                if let Some((place, delayed)) = self.delayed.cancel(sender.id(), &token, working) {
-                    self.forget_delayed(&place, &delayed);
-                }
-            }
-        }
-    }
-
-    pub(super) fn forget_delayed(&mut self, place: &Place, delayed: &Delayed) {
-        if delayed.persisted != Epoch(0) {
-            place.with_key(|key| self.frame.delete(key));
+            DelayedEffect::Cancel { token } => self.timers.cancel(sender.id(), &token, &mut self.epochs),
         }
     }
 
     /// Records that the first message is consumed. The caller then removes it from the mailbox.
     pub(super) fn consume_first(&mut self, now: Instant, at: InstanceIndex) {
-        let Self { instances, frame, config, .. } = self;
-        let Instance { address, hash, mailbox, failures, .. } = instances.at(at);
+        let Instance { address, hash, mailbox, failures, .. } = self.instances.at(at);
         *failures = 0;
         let Some(Waiting { arrival, persisted, envelope }) = mailbox.in_memory().next() else { return };
         if *persisted != Epoch(0) {
-            let (id, function_type) = (address.id(), address.function_type().as_str());
-            frame.delete(&Key::Mailbox { id, function_type, arrival: *arrival });
+            self.epochs.delete(&key_of(address, *arrival));
         }
-        if !config.suspects.is_empty() {
+        if !self.config.suspects.is_empty() {
             let (address_hash, message_hash) = (*hash, envelope_hash(envelope));
             self.clear_suspect(address_hash, message_hash);
         }
-        self.mark_dirty(now);
+        self.epochs.mark_dirty(now);
     }
 
     /// Clears a suspect that was processed or became a dead letter, so that an equal message is invoked
@@ -387,25 +296,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    pub(super) fn queue_next(&mut self, at: InstanceIndex) {
-        let instance = self.instances.at(at);
-        if instance.mailbox.is_empty() {
-            instance.status = Status::Idle;
-        } else {
-            self.requeue(at);
-        }
-    }
-
-    pub(crate) fn requeue(&mut self, at: InstanceIndex) {
-        self.instances.at(at).status = Status::Queued;
-        self.run_queue.push_back(at);
-    }
-
     pub(super) fn fail(&mut self, now: Instant, at: InstanceIndex, error: &FunctionError) {
         if self.waits_for_repair(now, at) {
             return;
         }
-        self.look_at_failure(now, at, &error.to_string());
+        self.history.record_failure(now, self.instances.at(at), &error.to_string());
         let instance = self.instances.at(at);
         instance.failures += 1;
         let failures = instance.failures;
@@ -417,20 +312,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.give_up(now, at, &error.to_string());
             return;
         }
-        let (first, longest) = (self.config.limits.backoff_min, self.config.limits.backoff_max);
-        let wait = self.backoff(failures, first, longest);
+        let backoff = Backoff::configured(self.config.limits.backoff_min, self.config.limits.backoff_max);
+        let wait = self.instances.backoff(failures, backoff);
         self.retry_after(now, at, wait);
         let wait_ms = wait.as_millis();
-        self.event(
+        self.outputs.event(
             "invocation-failed",
             format!("{address}: attempt {failures}: {error}; again in {wait_ms} ms"),
         );
     }
 
     pub(crate) fn retry_after(&mut self, now: Instant, at: InstanceIndex, wait: Duration) {
-        let due = now + wait;
-        self.instances.at(at).status = Status::Retrying { at: due };
-        self.retries.insert((due, at));
+        self.instances.retry_at(at, now + wait);
         self.park(at);
     }
 
@@ -440,11 +333,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let instance = self.instances.at(at);
         let address = instance.address.clone();
         let attempts = instance.failures.max(1);
-        let waits = self.config.application.when_full == WhenFull::Wait;
-        if waits && self.dead_letters.is_full_for(address.function_type()) {
+        if self.dead_letters.refuses(address.function_type()) {
             let wait_us = u64::try_from(self.config.limits.backoff_max.as_micros()).unwrap_or(u64::MAX / 4);
             self.retry_after(now, at, Duration::from_micros(wait_us));
-            self.event(
+            self.outputs.event(
                 "dead-letters-full",
                 format!("{address}: {reason}; no room for dead letters: retry or drop some"),
             );
@@ -454,18 +346,36 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(waiting) = self.instances.at(at).mailbox.pop() {
             self.bury(now, &address, waiting.envelope, Reason::new("failed", reason), attempts);
         }
-        self.queue_next(at);
+        self.instances.queue_next(at);
     }
 
-    /// Exponential backoff, capped at `longest` and at 16 doublings. Half of the result is jitter.
-    pub(crate) fn backoff(
+    /// Makes an address wait for the repair if its group is stopped, and returns whether it does. The address
+    /// must have no call in flight.
+    #[inline]
+    pub(super) fn waits_for_repair(&mut self, now: Instant, at: InstanceIndex) -> bool {
+        let group = self.instances.at(at).group;
+        if self.storage.is_sound(group) {
+            return false;
+        }
+        self.abandon_call(now, at);
+
+        self.instances.suspend(at, Status::Damaged);
+        true
+    }
+
+    /// Makes a message or record a dead letter.
+    pub(super) fn bury(
         &mut self,
-        failures: u32,
-        first: std::time::Duration,
-        longest: std::time::Duration,
-    ) -> Duration {
-        let half = Backoff::configured(first, longest).nth(failures.min(17)).as_micros() / 2;
-        Duration::from_micros(half + self.random.u64(..=half))
+        now: Instant,
+        target: &Address,
+        letter: Envelope,
+        reason: Reason,
+        attempts: u32,
+    ) {
+        self.epochs.mark_dirty(now);
+        let Reason { kind, text: reason } = reason;
+        let dead = DeadLetter { letter, reason, kind: kind.into(), attempts, at_ms: now.as_millis() };
+        self.dead_letters.add(target, &dead, &mut self.storage, &mut self.epochs, &mut self.outputs);
     }
 }
 
@@ -492,52 +402,15 @@ fn envelope_hash(envelope: &Envelope) -> u64 {
     hash
 }
 
-/// The delay before retrying a failed read of delayed messages.
-const UNREAD_RETRY: Duration = Duration::from_secs(1);
-
 enum Called {
     Succeeded,
     Remote(RemoteIndex),
     /// A helper invokes the function.
-    Away(FunctionIndex),
+    Helper(FunctionIndex),
     Failed(FunctionError),
     Poisoned,
     Unbound,
     NothingWaits,
-}
-
-/// Why none of an invocation's effects were applied.
-pub(crate) enum Unapplied {
-    /// The account has no room for this many bytes at the moment.
-    NoRoom(usize),
-    Failed(FunctionError),
-}
-
-/// Rejects a token that is already in use, because cancelling by it would be ambiguous. `recall` returns
-/// whether a pending message has the token, and loads that message.
-pub(crate) fn check_tokens(
-    effects: &Effects,
-    mut recall: impl FnMut(&str) -> Result<bool, BaseError>,
-) -> Result<(), FunctionError> {
-    for (at, effect) in effects.delayed.iter().enumerate() {
-        let (token, is_sent) = match effect {
-            DelayedEffect::Send { token: Some(token), .. } => (token, true),
-            DelayedEffect::Cancel { token } => (token, false),
-            DelayedEffect::Send { token: None, .. } => continue,
-        };
-        let mut is_live = recall(token)?;
-        for effect in &effects.delayed[..at] {
-            match effect {
-                DelayedEffect::Send { token: Some(earlier), .. } if earlier == token => is_live = true,
-                DelayedEffect::Cancel { token: earlier } if earlier == token => is_live = false,
-                DelayedEffect::Send { .. } | DelayedEffect::Cancel { .. } => {}
-            }
-        }
-        if is_sent && is_live {
-            return Err(FunctionError::new(format!("the token `{token}` is in use already")));
-        }
-    }
-    Ok(())
 }
 
 /// Approximate bytes that applied effects take in memory and in the frame.

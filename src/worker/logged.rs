@@ -1,12 +1,12 @@
 //! The newest state values of the replayed log, kept as bytes until the base holds them.
 //!
 //! Recovery replays every state in the log. Most are not accessed before the first fold, so they stay in one
-//! arena, and become instances only when a message arrives. [`Behind`] merges them with the base, whose older
-//! values they shadow.
+//! arena, and become instances only when a message arrives. [`WithLog`] merges them with the base, whose
+//! older values they shadow.
 //!
 //! ```text
 //! arena   key length u16 │ value length u32, u32::MAX is a delete │ key │ value
-//! places  hash of a key → offset of its newest value in the arena; collisions use linear probing
+//! offsets hash of a key → offset of its newest value in the arena; collisions use linear probing
 //! ```
 
 use std::cell::{OnceCell, RefCell};
@@ -25,7 +25,7 @@ use super::overlay::seek_with_newer;
 #[derive(Default, Debug)]
 pub(crate) struct Logged {
     arena: Vec<u8>,
-    places: HashMap<u32, u32, FixedState>,
+    offsets: HashMap<u32, u32, FixedState>,
     /// Offsets by key group, built on the first ordered read.
     groups: OnceCell<Vec<Group>>,
 }
@@ -41,33 +41,33 @@ impl Logged {
     /// Puts or, without a value, deletes.
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.groups.take();
-        let (number, place) = self.find(key);
-        if let Some(place) = place {
+        let (number, offset) = self.find(key);
+        if let Some(offset) = offset {
             // Counters keep their length, so overwriting in place stores a frequently written key once.
-            let (old, old_value) = self.record(place);
+            let (old, old_value) = self.record(offset);
             if let (Some(value), Some(old_value)) = (value, old_value)
                 && value.len() == old_value.len()
             {
-                let start = place as usize + HEAD_BYTES + old.len();
+                let start = offset as usize + HEAD_BYTES + old.len();
                 self.arena[start..start + value.len()].copy_from_slice(value);
                 return;
             }
         }
-        let place = self.append(key, value);
-        self.places.insert(number, place);
+        let offset = self.append(key, value);
+        self.offsets.insert(number, offset);
     }
 
     /// Returns `None` if the log does not mention the key, and `Some(None)` if it deletes the key.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
-        if self.places.is_empty() {
+        if self.offsets.is_empty() {
             return None;
         }
-        let (_, place) = self.find(key);
-        Some(self.record(place?).1)
+        let (_, offset) = self.find(key);
+        Some(self.record(offset?).1)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.arena.capacity() + self.places.capacity() * PLACE_BYTES
+        self.arena.capacity() + self.offsets.capacity() * SLOT_BYTES
     }
 
     /// Releases the arena's spare capacity.
@@ -79,47 +79,47 @@ impl Logged {
     fn range<'a>(&'a self, from: &[u8]) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         let first = group_of(from).map_or(0, KeyGroup::index);
         let from = from.to_vec();
-        let groups = if self.places.is_empty() { &[][..] } else { self.groups() };
+        let groups = if self.offsets.is_empty() { &[][..] } else { self.groups() };
         groups.iter().skip(first).flat_map(move |group| {
-            let places = group.sorted.get_or_init(|| self.sort(group.found.take()));
-            let begin = places.partition_point(|&place| self.record(place).0 < from.as_slice());
-            places[begin..].iter().map(|&place| self.record(place))
+            let offsets = group.sorted.get_or_init(|| self.sort(group.found.take()));
+            let begin = offsets.partition_point(|&offset| self.record(offset).0 < from.as_slice());
+            offsets[begin..].iter().map(|&offset| self.record(offset))
         })
     }
 
     fn groups(&self) -> &[Group] {
         self.groups.get_or_init(|| {
             let mut groups: Vec<Group> = KeyGroup::all().map(|_| Group::default()).collect();
-            for &place in self.places.values() {
-                if let Some(group) = group_of(self.record(place).0) {
-                    groups[group.index()].found.get_mut().push(place);
+            for &offset in self.offsets.values() {
+                if let Some(group) = group_of(self.record(offset).0) {
+                    groups[group.index()].found.get_mut().push(offset);
                 }
             }
             groups
         })
     }
 
-    fn sort(&self, mut places: Vec<u32>) -> Vec<u32> {
-        places.sort_unstable_by_key(|&place| self.record(place).0);
-        places
+    fn sort(&self, mut offsets: Vec<u32>) -> Vec<u32> {
+        offsets.sort_unstable_by_key(|&offset| self.record(offset).0);
+        offsets
     }
 
     fn append(&mut self, key: &[u8], value: Option<&[u8]>) -> u32 {
-        let place = u32::try_from(self.arena.len());
+        let offset = u32::try_from(self.arena.len());
         let key_length = u16::try_from(key.len());
         let value_length = value.map_or(Ok(DELETED), |value| u32::try_from(value.len()));
-        let (Ok(place), Ok(key_length), Ok(value_length)) = (place, key_length, value_length) else {
+        let (Ok(offset), Ok(key_length), Ok(value_length)) = (offset, key_length, value_length) else {
             unreachable!("keys, epochs and the log are bounded below this")
         };
         self.arena.extend_from_slice(&key_length.to_le_bytes());
         self.arena.extend_from_slice(&value_length.to_le_bytes());
         self.arena.extend_from_slice(key);
         self.arena.extend_from_slice(value.unwrap_or_default());
-        place
+        offset
     }
 
-    fn record(&self, place: u32) -> (&[u8], Option<&[u8]>) {
-        let bytes = &self.arena[place as usize..];
+    fn record(&self, offset: u32) -> (&[u8], Option<&[u8]>) {
+        let bytes = &self.arena[offset as usize..];
         let key_length = usize::from(u16::from_le_bytes([bytes[0], bytes[1]]));
         let value_length = u32::from_le_bytes([bytes[2], bytes[3], bytes[4], bytes[5]]);
         let (key, rest) = bytes[HEAD_BYTES..].split_at(key_length);
@@ -127,25 +127,25 @@ impl Logged {
         (key, value)
     }
 
-    /// Returns the key's slot in `places`, and its offset if it has one.
+    /// Returns the key's slot in `offsets`, and its offset if it has one.
     fn find(&self, key: &[u8]) -> (u32, Option<u32>) {
         let mut number = u32::try_from(xxhash_rust::xxh3::xxh3_64(key) >> 32).unwrap_or_default();
         loop {
-            match self.places.get(&number) {
-                Some(&place) if self.record(place).0 != key => number = number.wrapping_add(1),
-                place => return (number, place.copied()),
+            match self.offsets.get(&number) {
+                Some(&offset) if self.record(offset).0 != key => number = number.wrapping_add(1),
+                offset => return (number, offset.copied()),
             }
         }
     }
 }
 
 /// The base, shadowed by the replayed log.
-pub(crate) struct Behind<'a, B> {
-    pub(crate) logged: &'a Logged,
-    pub(crate) base: &'a B,
+pub(crate) struct WithLog<B> {
+    pub(super) logged: Logged,
+    pub(super) base: B,
 }
 
-impl<B: BaseRead> BaseRead for Behind<'_, B> {
+impl<B: BaseRead> BaseRead for WithLog<B> {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
         match self.logged.get(key) {
             None => self.base.get(key, value),
@@ -162,14 +162,14 @@ impl<B: BaseRead> BaseRead for Behind<'_, B> {
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
-        seek_with_newer(self.base, from, self.logged.range(from), visit)
+        seek_with_newer(&self.base, from, self.logged.range(from), visit)
     }
 }
 
 const HEAD_BYTES: usize = 6;
 const DELETED: u32 = u32::MAX;
 /// Bytes per slot of the hash table: a number, an offset, a tag, and an eighth that stays empty.
-const PLACE_BYTES: usize = 10;
+const SLOT_BYTES: usize = 10;
 
 #[cfg(test)]
 mod tests {
@@ -218,17 +218,17 @@ mod tests {
                 expected.remove(&key);
             }
         }
-        let behind = Behind { logged: &logged, base: &base };
+        let with_log = WithLog { logged, base };
         let mut value = Vec::new();
         for number in 0..1_100 {
             let key = key(number);
-            let found = behind.get(&key, &mut value).unwrap().then(|| value.clone());
+            let found = with_log.get(&key, &mut value).unwrap().then(|| value.clone());
             assert_eq!(found, expected.get(&key).cloned());
             let from: Vec<_> = expected.range(key.clone()..).take(1).collect();
-            let seen = all(&behind, &key);
+            let seen = all(&with_log, &key);
             assert_eq!(seen.first().map(|(key, value)| (key, value)), from.first().copied());
         }
-        assert_eq!(all(&behind, &[]), expected.into_iter().collect::<Vec<_>>());
+        assert_eq!(all(&with_log, &[]), expected.into_iter().collect::<Vec<_>>());
     }
 
     #[test]

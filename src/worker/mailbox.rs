@@ -20,6 +20,7 @@ use crate::value::payload::allocation_bytes;
 use crate::value::{Address, TypedValue};
 
 use super::REPLAYED;
+use super::damage::damaged;
 
 #[derive(Default, Debug)]
 pub(crate) struct Mailbox {
@@ -219,7 +220,7 @@ impl Mailbox {
         let mut from = prefix.clone();
         from.extend_from_slice(&spilled.from.to_be_bytes());
         let (mut damage, mut last) = (Ok(()), spilled.from);
-        let Self { front, memory_bytes, .. } = self;
+        let front = &mut self.front;
         let mut bytes = 0;
         let mut ended = true;
         base.seek(&from, &mut |key, value| {
@@ -235,13 +236,13 @@ impl Mailbox {
                 return ControlFlow::Break(());
             }
             let Some(envelope) = decode_envelope(value) else {
-                damage = Err(BaseError::Damaged { key: key.escape_ascii().to_string() });
+                damage = Err(damaged(key));
                 return ControlFlow::Break(());
             };
             last = arrival;
             let waiting = Waiting { arrival, persisted: REPLAYED, envelope };
             bytes += waiting.memory_bytes();
-            *memory_bytes += waiting.memory_bytes();
+            self.memory_bytes += waiting.memory_bytes();
             front.push_back(waiting);
             ControlFlow::Continue(())
         })?;
@@ -282,10 +283,12 @@ pub(crate) fn heap_bytes(
 }
 
 fn put(address: &Address, waiting: &mut Waiting, epoch: Epoch, frame: &mut FrameBuilder) {
-    let (id, function_type) = (address.id(), address.function_type().as_str());
-    let key = Key::Mailbox { id, function_type, arrival: waiting.arrival };
-    frame.put(&key, |out| encode_envelope(&waiting.envelope, out));
+    frame.put(&key_of(address, waiting.arrival), |out| encode_envelope(&waiting.envelope, out));
     waiting.persisted = epoch;
+}
+
+pub(super) fn key_of(of: &Address, arrival: u64) -> Key<'_> {
+    Key::Mailbox { id: of.id(), function_type: of.function_type().as_str(), arrival }
 }
 
 /// Messages read from the base at a time.

@@ -21,12 +21,19 @@
 //! - No worker blocks on another within an epoch: a message that does not fit a channel stays with its
 //!   sender.
 //!
-//! The worker knows no protocol: each ingress and egress is a [`Connector`](crate::connector::Connector).
+//! [`Worker`] wires parts that each keep their own invariants and never call it: docs/ARCHITECTURE.md lists
+//! them. The worker knows no protocol: each ingress and egress is a
+//! [`Connector`](crate::connector::Connector).
 //!
 //! Sources: Chandy and Lamport, "Distributed Snapshots" (1985); Flink StateFun's feedback loop.
 
 mod admin;
+mod background;
+mod backpressure;
+mod call_table;
+mod calls;
 mod channels;
+mod commit;
 mod connectors;
 mod damage;
 mod dead_letters;
@@ -41,6 +48,7 @@ mod instances;
 mod intake;
 mod invoke;
 pub mod io;
+mod lifecycle;
 mod logged;
 mod mailbox;
 mod memory;
@@ -52,12 +60,11 @@ mod recovery;
 mod remembered;
 mod remote;
 mod states;
+mod storage;
 mod table;
-#[cfg(test)]
-mod tests;
 mod tokens;
+mod turn;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,39 +74,37 @@ use serde::{Deserialize, Serialize};
 use crate::compute::Mode;
 use crate::connector::io::{SessionInput, SessionStart};
 use crate::connector::{REPLIES_COUNTER, REPLY_TYPE};
-use crate::function::effects::Effects;
+use crate::function::OperationOutcome;
 use crate::limits::{DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_MAX, KEY_GROUPS};
 use crate::module::{Application, BoardProfile};
 use crate::state::epoch::Epoch;
-use crate::state::frame::FrameBuilder;
+
 use crate::state::key::Key;
-use crate::store::BaseRead;
+use crate::store::{BaseError, BaseRead};
+use crate::value::TypeName;
 use crate::value::key_group::{KeyGroup, Placement, WorkerIndex};
 use crate::value::message::Message;
-use crate::value::{Address, TypeName};
 
-use channels::{Channel, Unsent, split};
+use channels::{Channels, split};
 use connectors::Connectors;
-use damage::Trust;
 use dead_letters::DeadLetters;
-use delayed::DelayedMessages;
+use delayed::Timers;
+use downtime::Downtime;
 use epochs::Epochs;
 use expiry::Expiry;
-use flows::Flows;
-use functions::{FunctionIndex, Functions};
-use history::Calls;
-use instances::{Instance, InstanceIndex, Instances, Status};
-use io::{Activity, Broadcast, ChannelItem, ShellRequest, WorkerInput, WorkerOutput};
-use logged::{Behind, Logged};
-use mailbox::Waiting;
+use functions::Functions;
+use history::History;
+use instances::{Instance, Instances};
+use io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
+use lifecycle::Lifecycle;
 use memory::Account;
 pub(crate) use memory::channel_bytes_max;
 use offload::Offload;
-use operations::Operations;
-use outputs::Promises;
-use overlay::Overlay;
-use recovery::Replayed;
+use operations::{Operation, OperationKey, Operations};
+use outputs::Outputs;
+use recovery::Recovery;
 use remote::Remote;
+use storage::Storage;
 
 /// The function type of connectors. Each has an address, so that workers can send it messages.
 pub const SESSION_TYPE: TypeName = TypeName::from_static("fogfun/session");
@@ -234,56 +239,26 @@ pub trait Notes {
 /// timeout.
 pub struct Worker<B, N> {
     config: WorkerConfig,
-    base: B,
     notes: N,
-    outputs: VecDeque<WorkerOutput>,
+    lifecycle: Lifecycle,
+    outputs: Outputs,
     epochs: Epochs,
-    /// Collects the working epoch's deletes as they happen.
-    frame: FrameBuilder,
-    /// Instances with messages or states that the working epoch's frame must carry.
-    touched: Vec<InstanceIndex>,
-    /// The last arrival number issued in each key group; 0 if none.
-    arrivals: Vec<u64>,
-    /// Groups whose arrival number the working epoch's frame must carry.
-    arrivals_used: GroupSet,
-    trust: Trust,
+    storage: Storage<B>,
+    account: Account,
     instances: Instances,
-    run_queue: VecDeque<InstanceIndex>,
-    retries: BTreeSet<(Instant, InstanceIndex)>,
-    /// Instances whose effects did not fit in memory, with the bytes that each needs.
-    memory_waiters: VecDeque<(InstanceIndex, usize)>,
-    /// One per other worker.
-    channels: Vec<Channel>,
-    delayed: DelayedMessages,
-    /// Postpones delayed messages that are due until this time. `Instant::MAX` means until there is room.
-    delayed_held: Option<Instant>,
-    operations: Operations,
-    overlay: Overlay,
-    dead_letters: DeadLetters,
-    /// States that were replayed from the log and are not in the base yet.
-    logged: Logged,
-    expiry: Expiry,
-    downtime: Option<Box<downtime::Downtime>>,
-    connectors: Connectors,
     functions: Functions,
+    channels: Channels,
+    connectors: Connectors,
+    timers: Timers,
+    operations: Operations,
+    dead_letters: DeadLetters,
     remote: Remote,
     offload: Offload,
-    /// Reused from one invocation to the next.
-    effects: Effects,
-    scratch: Vec<u8>,
-    account: Account,
-    activity: Activity,
-    reported: Activity,
-    promises: Promises,
-    counters: BTreeMap<&'static str, u64>,
-    invocations: u64,
-    flows: Flows,
-    calls: Calls,
-    random: fastrand::Rng,
-    is_at_rest: bool,
-    stop: Option<Instant>,
-    is_stopped: bool,
-    replayed: Replayed,
+    history: History,
+    expiry: Expiry,
+    downtime: Option<Box<Downtime>>,
+    /// Empty after the start.
+    recovery: Recovery,
 }
 
 /// Where a message went.
@@ -294,7 +269,7 @@ struct Sent {
 }
 
 #[derive(Clone, Copy, Default, Debug)]
-struct GroupSet(u128);
+pub(crate) struct GroupSet(u128);
 
 const _: () = assert!(KEY_GROUPS as u32 <= u128::BITS);
 
@@ -314,52 +289,62 @@ impl GroupSet {
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub fn new(config: WorkerConfig, base: B, notes: N) -> Self {
-        let others = config.placement.workers().filter(|&other| other != config.index);
-        let channels = others.map(|peer| Channel::new(peer, config.limits.channel_bytes)).collect();
         Self {
-            epochs: Epochs::after(REPLAYED),
-            frame: FrameBuilder::default(),
-            touched: Vec::new(),
-            arrivals: vec![0; usize::from(KEY_GROUPS)],
-            arrivals_used: GroupSet::default(),
-            trust: Trust::default(),
-            instances: Instances::default(),
-            run_queue: VecDeque::new(),
-            retries: BTreeSet::new(),
-            memory_waiters: VecDeque::new(),
-            channels,
-            delayed: DelayedMessages::default(),
-            delayed_held: None,
-            operations: Operations::default(),
-            overlay: Overlay::default(),
-            dead_letters: DeadLetters::new(&config.limits),
-            logged: Logged::default(),
-            expiry: Expiry::default(),
-            downtime: None,
-            connectors: Connectors::new(&config.application.connectors()),
+            notes,
+            lifecycle: Lifecycle::default(),
+            outputs: Outputs::default(),
+            epochs: Epochs::default(),
+            storage: Storage::new(&config, base),
+            account: Account::new(config.limits.memory_bytes),
+            instances: Instances::new(config.seed),
             functions: Functions::default(),
+            channels: Channels::new(&config),
+            connectors: Connectors::new(&config.application.connectors()),
+            timers: Timers::default(),
+            operations: Operations::default(),
+            dead_letters: DeadLetters::new(&config),
             remote: Remote::default(),
             offload: Offload::default(),
-            effects: Effects::default(),
-            scratch: Vec::new(),
-            account: Account::new(&config.limits),
-            activity: Activity::default(),
-            reported: Activity::default(),
-            promises: Promises::default(),
-            counters: BTreeMap::new(),
-            invocations: 0,
-            flows: Flows::default(),
-            calls: Calls::default(),
-            random: fastrand::Rng::with_seed(config.seed),
-            is_at_rest: false,
-            stop: None,
-            is_stopped: false,
-            replayed: Replayed::default(),
-            outputs: VecDeque::new(),
+            history: History::default(),
+            expiry: Expiry::default(),
+            downtime: None,
+            recovery: Recovery::default(),
             config,
-            base,
-            notes,
         }
+    }
+
+    /// Replays one log record. Must be called in log order. Ignores keys that other workers own.
+    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BaseError> {
+        self.recovery.replay(key, value, &mut self.storage, &mut self.instances, &mut self.timers)
+    }
+
+    /// Reads pending work from the base, opens the sessions, and queues the addresses that have messages.
+    pub fn start(&mut self, now: Instant, start: WorkerStart) -> Result<(), BaseError> {
+        self.epochs = Epochs::after(start.epoch, self.config.limits.epoch_bytes);
+        self.history.start(now);
+        // The replayed log may hold entries that expire, so the first fold starts another sweep.
+        self.expiry.note_written(1);
+        self.account.set_log_full(start.is_log_full);
+        let Self { recovery, storage, instances, timers, dead_letters, .. } = self;
+        let unfinished = std::mem::take(recovery).finish(storage, instances, timers, dead_letters)?;
+        if let Some(sessions) = start.sessions {
+            if start.is_log_full {
+                self.expiry.hurry(now);
+            }
+            self.open_connectors(now, &start, sessions, unfinished.sessions)?;
+            for (group, number, message) in unfinished.unsent {
+                self.epochs.delete(&Key::Unsent { group, number });
+                self.send(now, group, message);
+            }
+            for operation in unfinished.operations {
+                self.end_operation(now, operation, OperationOutcome::Unknown);
+            }
+        } else {
+            self.lifecycle.rest();
+            self.count_records_at_rest(start.identity, unfinished.sessions);
+        }
+        self.settle(now);
+        Ok(())
     }
 
     pub fn handle_input(&mut self, now: Instant, input: WorkerInput) {
@@ -369,30 +354,45 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             WorkerInput::Broadcast(Broadcast::Committed(epoch)) => self.handle_committed(now, epoch),
             WorkerInput::Broadcast(Broadcast::Folded(epoch)) => self.handle_folded(now, epoch),
             WorkerInput::Broadcast(Broadcast::LogFull(is_full)) => {
-                (self.account.is_log_full, self.account.is_fold_failing) = (is_full, false);
+                self.account.set_log_full(is_full);
                 if is_full {
-                    self.delete_all_expired(now);
+                    self.expiry.hurry(now);
                 }
             }
-            WorkerInput::Broadcast(Broadcast::NotFolded) => self.account.is_fold_failing = true,
+            WorkerInput::Broadcast(Broadcast::NotFolded) => self.account.fold_failed(),
             WorkerInput::Broadcast(Broadcast::GiveWay(session, until)) => self.give_way(now, session, until),
-            WorkerInput::Broadcast(Broadcast::Downtime(time)) => self.handle_downtime(now, time),
+            WorkerInput::Broadcast(Broadcast::Downtime(time)) => {
+                self.downtime.take_if(|_| time == embassy_time::Duration::MIN);
+                self.downtime.iter_mut().for_each(|downtime| downtime.learn(now, time));
+            }
             WorkerInput::Broadcast(Broadcast::Notice(notice)) => {
                 self.notify_connectors(now, || SessionInput::Notice(notice))
             }
-            WorkerInput::Broadcast(Broadcast::Serving(endpoint)) => self.ask_again(now, endpoint),
-            WorkerInput::Broadcast(Broadcast::Stop(deadline)) => self.handle_stop(now, deadline),
+            WorkerInput::Broadcast(Broadcast::Serving(endpoint)) => {
+                self.remote.hasten(now, endpoint, &mut self.instances)
+            }
+            WorkerInput::Broadcast(Broadcast::Stop(deadline)) => {
+                self.lifecycle.stop(deadline);
+                self.notify_connectors(now, || SessionInput::Stop { deadline });
+            }
             WorkerInput::Synced { session, record } => {
                 self.handle_session(now, session, SessionInput::Synced { record });
             }
             WorkerInput::Session { session, input } => self.handle_session(now, session, input),
             WorkerInput::Called { call, outcome } => self.handle_called(now, call, &outcome),
-            WorkerInput::Computed { number, outcome } => self.handle_computed(number, outcome),
+            WorkerInput::Computed { number, outcome } => {
+                self.offload.handle_outcome(number, outcome, &mut self.instances)
+            }
             WorkerInput::Left(leaving) => self.handle_left(now, leaving.of),
             WorkerInput::Parcel { session, parcel } => {
                 self.drive(now, session, |connector, port| connector.handle_parcel(&parcel, port));
             }
-            WorkerInput::Operated { number, result } => self.handle_operated(now, number, result),
+            WorkerInput::Operated { number, result } => {
+                let operation = self.operations.end(number);
+                let outcome = result.map_or_else(OperationOutcome::Failure, OperationOutcome::Success);
+                self.end_operation(now, operation, outcome);
+                self.operations.begin(&mut self.outputs);
+            }
             WorkerInput::Admin { request, question } => self.handle_admin(now, request, question),
         }
         self.settle(now);
@@ -400,48 +400,50 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Runs at most `invocations_max` invocations. Returns whether more are runnable.
     pub fn run(&mut self, now: Instant, invocations_max: usize) -> bool {
-        let mut effects = std::mem::take(&mut self.effects);
+        let mut effects = std::mem::take(self.functions.effects());
         for _ in 0..invocations_max {
             if self.must_pause() {
                 break;
             }
-            let Some(at) = self.run_queue.pop_front() else {
+            let Some(at) = self.instances.pop_runnable() else {
                 break;
             };
             self.invoke_first(now, at, &mut effects);
         }
-        self.effects = effects;
+        *self.functions.effects() = effects;
         self.settle(now);
-        !self.run_queue.is_empty() && !self.must_pause()
+        self.instances.has_runnable() && !self.must_pause()
     }
 
     pub fn poll_output(&mut self) -> Option<WorkerOutput> {
-        self.outputs.pop_front()
+        self.outputs.pop()
     }
 
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let delayed = self.delayed.first_due_ms().filter(|_| !self.is_at_rest).map(Instant::from_millis);
-        let delayed = delayed.max(self.delayed_held).filter(|at| *at != Instant::MAX);
-        let retry = self.retries.first().map(|&(at, _)| at);
-        let connectors = self.connectors.poll_timeout();
-        let remote = self.remote.poll_timeout();
-        let memory = self.poll_memory_timeout();
-        let expiry = self.expiry.poll_timeout().into_iter().chain(self.poll_downtime_timeout()).min();
-        [delayed, retry, connectors, remote, memory, expiry, self.stop.filter(|_| !self.is_stopped)]
-            .into_iter()
-            .flatten()
-            .min()
+        let timeouts = [
+            self.timers.poll_timeout().filter(|_| !self.lifecycle.is_at_rest()),
+            self.instances.poll_timeout(),
+            self.connectors.poll_timeout(),
+            self.remote.poll_timeout(),
+            self.account.poll_timeout(self.epochs.can_fold()),
+            self.expiry.poll_timeout(),
+            self.poll_downtime_timeout(),
+            self.lifecycle.poll_timeout(),
+        ];
+        timeouts.into_iter().flatten().min()
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
-        if !self.is_at_rest {
-            self.fire_delayed(now);
+        if !self.lifecycle.is_at_rest() {
+            self.fire_timers(now);
         }
-        self.retry_failed(now);
-        self.subtract_downtime(now);
-        self.release_due(now);
+        self.instances.retry(now, |_| true);
+        if self.poll_downtime_timeout().is_some_and(|due| due <= now) {
+            self.subtract_downtime(now);
+        }
+        self.remote.handle_timeout(now, &mut self.instances);
         if self.expiry.poll_timeout().is_some_and(|due| due <= now) {
-            self.look_for_expired(now);
+            self.sweep(now);
         }
         self.handle_connector_timeouts(now);
         self.settle(now);
@@ -453,202 +455,101 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub fn working_epoch(&self) -> Epoch {
-        self.epochs.working
+        self.epochs.working()
     }
 
     /// Delivers a message locally or over a channel. `from` is the sender's key group.
     fn send(&mut self, now: Instant, from: KeyGroup, message: Message) -> Sent {
+        self.epochs.mark_dirty(now);
         if let Some(at) = self.instances.find(&message.target) {
             // An instance in memory belongs to one of this worker's groups, and is never a session.
-            let Self { instances, functions, .. } = self;
-            let Instance { address, function, group, .. } = instances.at(at);
-            let function = *function.get_or_insert_with(|| functions.place(address.function_type()));
-            let group = *group;
-            let arrival = self.next_arrival(group);
-            let (_, envelope) = split(message);
-            self.mark_dirty(now);
-            self.enqueue_at(at, Waiting { arrival, persisted: Epoch(0), envelope });
+            let Instance { address, function, group, .. } = self.instances.at(at);
+            let function = *function.get_or_insert_with(|| self.functions.index_of(address.function_type()));
+            let (arrival, (_, envelope)) = (self.storage.next_arrival(*group), split(message));
+            self.instances.enqueue(at, arrival, envelope);
             return Sent { is_here: true, to: Some(function) };
         }
         let group = message.target.key_group();
         let owner = self.config.placement.owner(group);
         let target = message.target.function_type();
-        let to = (*target != SESSION_TYPE && *target != REPLY_TYPE).then(|| self.functions.place(target));
-        if owner == self.config.index {
+        let to = (*target != SESSION_TYPE && *target != REPLY_TYPE).then(|| self.functions.index_of(target));
+        let is_here = owner == self.config.index;
+        if is_here {
             self.deliver(now, group, message);
-            return Sent { is_here: true, to };
+        } else {
+            self.channels.send(owner, from, message, || self.storage.next_arrival(from));
         }
-        let channel = self.channel_to(owner);
-        match self.channels[channel].try_send(message) {
-            Ok(()) => self.activity.sent += 1,
-            Err(message) => {
-                let number = self.next_arrival(from);
-                let unsent = Unsent { group: from, number, persisted: Epoch(0), message };
-                self.channels[channel].wait(unsent);
-            }
-        }
-        self.mark_dirty(now);
-        Sent { is_here: false, to }
+        Sent { is_here, to }
     }
 
     /// Puts a message into its mailbox, or passes it to its connector. `group` is the target's key group.
     fn deliver(&mut self, now: Instant, group: KeyGroup, message: Message) {
-        self.mark_dirty(now);
-        if *message.target.function_type() == REPLY_TYPE {
-            self.count(REPLIES_COUNTER);
-            self.promise(ShellRequest::Replied {
-                waiter: message.target.id().into(),
-                value: message.argument,
-            });
-            return;
-        }
-        if *message.target.function_type() == SESSION_TYPE {
-            self.deliver_to_connector(now, message, None);
-            return;
-        }
-        let arrival = self.next_arrival(group);
+        self.epochs.mark_dirty(now);
         let (target, envelope) = split(message);
-        self.enqueue(&target, Waiting { arrival, persisted: Epoch(0), envelope });
-    }
-
-    fn enqueue(&mut self, target: &Address, waiting: Waiting) -> InstanceIndex {
-        let at = self.instances.find_or_insert(target);
-        self.enqueue_at(at, waiting);
-        at
-    }
-
-    fn enqueue_at(&mut self, at: InstanceIndex, waiting: Waiting) {
-        self.touch(at);
-        let instance = self.instances.at(at);
-        instance.mailbox.push(waiting);
-        if instance.status == Status::Idle {
-            self.requeue(at);
+        if *target.function_type() == REPLY_TYPE {
+            self.outputs.count(REPLIES_COUNTER);
+            let reply = ShellRequest::Replied { waiter: target.id().into(), value: envelope.argument };
+            self.outputs.promise(self.epochs.uncommitted(), reply);
+        } else if *target.function_type() == SESSION_TYPE {
+            self.deliver_to_connector(now, &target, envelope, None);
+        } else {
+            let (arrival, at) = (self.storage.next_arrival(group), self.instances.find_or_insert(&target));
+            self.instances.enqueue(at, arrival, envelope);
         }
     }
 
-    fn touch(&mut self, at: InstanceIndex) {
-        let working = self.epochs.working;
-        let instance = self.instances.at(at);
-        if instance.touched != working {
-            instance.touched = working;
-            self.touched.push(at);
-        }
-    }
-
-    fn next_arrival(&mut self, group: KeyGroup) -> u64 {
-        self.prove(group);
-        let next = &mut self.arrivals[group.index()];
-        *next += 1;
-        *next
-    }
-
-    fn channel_to(&self, peer: WorkerIndex) -> usize {
-        if peer < self.config.index { peer.0 } else { peer.0 - 1 }
-    }
-
-    fn handle_channel(&mut self, now: Instant, from: WorkerIndex, items: Vec<ChannelItem>) {
-        let channel = self.channel_to(from);
-        debug_assert_eq!(self.channels[channel].peer, from);
-        for item in items {
-            match item {
-                ChannelItem::Message(message) => {
-                    self.activity.handled += 1;
-                    self.channels[channel].take(&message);
-                    self.take_from_channel(now, channel, message);
-                }
-                ChannelItem::Barrier(epoch) => self.handle_barrier(now, channel, epoch),
-                ChannelItem::Credit(bytes) => {
-                    self.channels[channel].add_credit(bytes);
-                    self.hand_over_waiting(now, channel);
-                }
-            }
-        }
-    }
-
-    /// Sends the messages that waited for a channel's credit, and deletes their stored copies.
-    fn hand_over_waiting(&mut self, now: Instant, channel: usize) {
-        let Self { channels, frame, activity, .. } = self;
-        let mut any = false;
-        channels[channel].hand_over_waiting(|unsent| {
-            activity.sent += 1;
-            any = true;
-            if unsent.persisted != Epoch(0) {
-                frame.delete(&Key::Unsent { group: unsent.group, number: unsent.number });
-            }
-        });
-        if any {
-            self.mark_dirty(now);
-        }
-    }
-
-    fn handle_stop(&mut self, now: Instant, deadline: Instant) {
-        self.stop = Some(deadline);
-        self.notify_connectors(now, || SessionInput::Stop { deadline });
-    }
-
-    fn mark_dirty(&mut self, now: Instant) {
-        self.activity.first_effect.get_or_insert(now);
-    }
-
-    fn count(&mut self, kind: &'static str) {
-        *self.counters.entry(kind).or_default() += 1;
-    }
-
-    fn event(&mut self, kind: &'static str, text: String) {
-        self.count(kind);
-        self.shell_request(ShellRequest::Event { kind, text });
-    }
-
-    fn shell_request(&mut self, shell_request: ShellRequest) {
-        self.outputs.push_back(WorkerOutput::ShellRequest(shell_request));
+    /// Delivers an operation's outcome to its address, and deletes the operation in the same epoch.
+    fn end_operation(
+        &mut self,
+        now: Instant,
+        (key, operation): (OperationKey, Operation),
+        outcome: OperationOutcome,
+    ) {
+        self.epochs.delete(&key.stored(&operation.address));
+        self.outputs.count("operations-ended");
+        self.deliver(now, key.group, operation.into_message(outcome));
     }
 
     /// Follows each input and run: grants credit, opens or closes the intake, flushes the channels, and
     /// reports the worker's activity.
     fn settle(&mut self, now: Instant) {
-        if self.delayed_held == Some(Instant::MAX) {
-            self.fire_delayed(now);
+        if self.timers.waits_for_room() {
+            self.fire_timers(now);
         }
         self.flush_connectors(now);
         self.advance_backlogs(now);
         self.balance_memory(now);
         let has_room = !self.channels.is_empty() && self.has_room();
-        for at in 0..self.channels.len() {
-            if has_room {
-                self.channels[at].give(self.config.limits.channel_bytes);
-            }
-            if let Some(items) = self.channels[at].take_outgoing() {
-                self.outputs.push_back(WorkerOutput::Channel { to: self.channels[at].peer, items });
-            }
-        }
-        self.activity.runnable = !self.run_queue.is_empty() && !self.must_pause();
-        self.activity.urgent = self.is_epoch_full() || self.promises.are_urgent() || self.stop.is_some();
-        self.activity.delayed = 0 < self.delayed.count();
-        self.activity.working = self.epochs.working;
-        if self.activity != self.reported {
-            self.reported = self.activity;
-            self.outputs.push_back(WorkerOutput::Activity(self.activity));
-            // The node counts a worker with uncommitted effects as running until it reports `Stopped` again.
-            self.is_stopped &= self.activity.first_effect.is_none();
-        }
-        self.check_stopped(now);
-    }
-
-    fn check_stopped(&mut self, now: Instant) {
-        let Some(deadline) = self.stop else { return };
+        self.channels.flush(has_room, &mut self.outputs);
+        let (is_stopping, (sent, handled)) = (self.lifecycle.is_stopping(), self.channels.traffic());
+        let activity = Activity {
+            first_effect: self.epochs.first_effect(),
+            runnable: self.instances.has_runnable() && !self.must_pause(),
+            urgent: self.epochs.is_full() || self.outputs.needs_cut() || is_stopping,
+            delayed: 0 < self.timers.count(),
+            sent,
+            handled,
+            working: self.epochs.working(),
+        };
         // Messages that a full log or backlog blocks are already durable.
-        let is_quiet = self.connectors.are_stopped()
-            && (self.run_queue.is_empty() || self.account.is_storage_full())
-            && self.activity.first_effect.is_none()
-            && self.epochs.in_flight.is_none();
-        let is_stopped = is_quiet || deadline <= now;
-        if is_stopped && !self.is_stopped {
-            self.outputs.push_back(WorkerOutput::Stopped);
-        }
-        self.is_stopped = is_stopped;
+        let is_quiet = is_stopping
+            && self.connectors.are_stopped()
+            && (!self.instances.has_runnable() || self.account.is_storage_full())
+            && self.epochs.uncommitted().is_none();
+        self.lifecycle.report(now, activity, is_quiet, &mut self.outputs);
     }
 }
 
 /// Stands for the unknown epoch that wrote a recovered entry. The first fold after a start covers all of
 /// them.
 const REPLAYED: Epoch = Epoch(1);
+
+/// Stands for the working epoch until the cut. No fold covers it.
+const WORKING: Epoch = Epoch(u64::MAX);
+
+/// The stable index of a function.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct FunctionIndex(pub(crate) usize);
+
+#[cfg(test)]
+mod tests;

@@ -15,39 +15,32 @@
 
 mod reads;
 
-use std::collections::{HashMap, VecDeque};
-
-use embassy_time::Instant;
-use foldhash::fast::FixedState;
+use std::collections::VecDeque;
 
 use crate::compute::Mode;
 use crate::compute::cost::Cost;
 use crate::compute::message::Outcome;
 use crate::compute::request::Request;
-use crate::compute::response::{Effect, Step, steps};
+use crate::compute::response::Step;
+use crate::function::FunctionError;
 use crate::function::effects::Effects;
-use crate::function::{Context, FunctionError};
 use crate::store::{BaseError, BaseRead};
 
-use super::functions::FunctionIndex;
-use super::instances::{Instance, InstanceIndex, Status};
-use super::invoke::{Unapplied, check_tokens};
+use super::call_table::CallTable;
+use super::instances::{Instance, InstanceIndex, Instances, Status};
 use super::io::ShellRequest;
-use super::states::StateView;
-use super::{Behind, Notes, UNCLEAN_ENDS_MAX, Worker};
+use super::memory::{Account, Share};
+use super::turn::{Next, Turn};
+use super::{FunctionIndex, UNCLEAN_ENDS_MAX};
 use reads::{MessageReads, TypeReads};
 
 #[derive(Default)]
 pub(crate) struct Offload {
     /// What the worker has learned about each function type, by [`FunctionIndex`].
     types: Vec<Learned>,
-    batches: HashMap<InstanceIndex, Batch, FixedState>,
-    calls: HashMap<u64, InstanceIndex, FixedState>,
-    calls_made: u64,
+    calls: CallTable<Batch>,
     /// Addresses that wait until there are fewer calls.
     held: VecDeque<InstanceIndex>,
-    /// The sum of the batches' `bytes`.
-    memory_bytes: usize,
 }
 
 #[derive(Default)]
@@ -77,16 +70,14 @@ struct Batch {
     /// Whether the state has changed since the request was built.
     is_outdated: bool,
     outcome: Option<Outcome>,
-    /// The memory of the request and its response.
-    bytes: usize,
 }
 
 impl Offload {
     /// Decides whether a helper invokes an address's first message.
     pub(super) fn sends_out(&mut self, mode: Mode, at: InstanceIndex, function: FunctionIndex) -> bool {
-        match self.batches.get(&at) {
+        match self.calls.get(at) {
             Some(batch) if batch.stays => {
-                self.batches.remove(&at);
+                self.calls.close(at);
                 false
             }
             Some(_) => true,
@@ -107,169 +98,141 @@ impl Offload {
         learned(&mut self.types, function).cost.observe(took_us);
     }
 
-    /// Discards the response to an address's current call, now or when it arrives.
-    pub(super) fn discard_response(&mut self, at: InstanceIndex) {
-        let Some(batch) = self.batches.get_mut(&at) else { return };
-        batch.is_outdated = true;
-        if batch.outcome.take_if(|outcome| matches!(outcome, Outcome::Returned(_))).is_some() {
-            self.hold(at, 0);
-        }
-    }
-
-    pub(super) fn calls_out(&self) -> usize {
-        self.calls.len()
-    }
-
     pub(super) fn held(&self) -> usize {
         self.held.len()
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.memory_bytes
+    pub(super) fn calls(&self) -> &CallTable<impl Sized + use<>> {
+        &self.calls
     }
 
-    pub(super) fn assert_sum(&self) {
-        debug_assert_eq!(self.memory_bytes, self.batches.values().map(|batch| batch.bytes).sum::<usize>());
-    }
-
-    fn batch(&mut self, at: InstanceIndex) -> &mut Batch {
-        self.batches.entry(at).or_default()
-    }
-
-    fn hold(&mut self, at: InstanceIndex, bytes: usize) {
-        let before = std::mem::replace(&mut self.batch(at).bytes, bytes);
-        self.memory_bytes = self.memory_bytes + bytes - before;
-    }
-}
-
-impl Batch {
-    /// Forgets what concerned only the previous first message.
-    fn advance(&mut self, first: u64) {
-        if self.first != first {
-            let (suspects_until, ends) = (self.suspects_until, u64::from(first <= self.suspects_until));
-            *self = Self { first, suspects_until, ends, ..Self::default() };
+    /// Discards the response to an address's current call, now or when it arrives.
+    pub(super) fn discard_response(&mut self, at: InstanceIndex) {
+        if self.calls.get(at).is_none() {
+            return;
+        }
+        let batch = self.calls.batch(at);
+        batch.is_outdated = true;
+        if batch.outcome.take_if(|outcome| matches!(outcome, Outcome::Returned(_))).is_some() {
+            self.calls.hold(at, 0);
         }
     }
 
-    fn is_worth_keeping(&self) -> bool {
-        let knows = 0 < self.ends || 0 < self.response_bytes || !self.reads.is_empty();
-        knows || self.stays || 0 < self.bytes
-    }
-}
-
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Runs an address whose function is invoked by helpers: handles the outcome of its call, or makes one.
-    #[inline(never)]
-    pub(super) fn turn_away(
-        &mut self,
-        now: Instant,
-        at: InstanceIndex,
-        function: FunctionIndex,
-        effects: &mut Effects,
-    ) {
-        self.offload.hold(at, 0);
-        let outcome = self.offload.batch(at).outcome.take();
-        let turned = self.load_first(at).map_err(FunctionError::from).and_then(|()| match outcome {
-            Some(Outcome::Returned(response)) => self.apply_response(now, at, function, &response, effects),
-            Some(Outcome::Ended(why)) => {
-                self.blame_for_end(now, at, &why);
-                Ok(())
-            }
-            None => Ok(self.submit(now, at, function)?),
-        });
-        if let Err(error) = turned {
-            self.fail(now, at, &error);
-        }
-        let instance = self.instances.at(at);
-        let (is_dirty, is_empty) = (instance.states.is_dirty(), instance.mailbox.is_empty());
-        if is_dirty {
-            self.touch(at);
-        }
-        if is_empty || !self.offload.batch(at).is_worth_keeping() {
-            self.offload.batches.remove(&at);
-        }
-    }
-
-    pub(super) fn handle_computed(&mut self, number: u64, outcome: Outcome) {
-        let Some(at) = self.offload.calls.remove(&number) else { unreachable!("a call is answered once") };
-        self.offload.hold(at, if let Outcome::Returned(response) = &outcome { response.len() } else { 0 });
-        let batch = self.offload.batch(at);
+    pub(super) fn handle_outcome(&mut self, number: u64, outcome: Outcome, instances: &mut Instances) {
+        let at = self.calls.end(number);
+        self.calls.hold(at, if let Outcome::Returned(response) = &outcome { response.len() } else { 0 });
+        let batch = self.calls.batch(at);
         batch.outcome = Some(outcome);
         if batch.is_outdated {
-            self.offload.discard_response(at);
+            self.discard_response(at);
         }
-        self.requeue(at);
+        instances.requeue(at);
         // A released address may make no call. Then only another answer would release the next one.
-        self.release_held_addresses(if self.offload.calls.is_empty() { usize::MAX } else { 1 });
+        self.release(if self.calls.in_flight() == 0 { usize::MAX } else { 1 }, instances);
     }
 
-    /// Forgets the call that an address prepares or has had answered, and lets another address take its turn.
-    pub(super) fn abandon_offload(&mut self, at: InstanceIndex) {
-        self.offload.hold(at, 0);
-        self.offload.batches.remove(&at);
-        self.release_held_addresses(1);
+    /// Opens the address's batch, and takes the outcome of its call, if it has one.
+    pub(super) fn begin_turn(
+        &mut self,
+        turn: &mut Turn<'_, impl BaseRead>,
+    ) -> Result<Option<Outcome>, BaseError> {
+        let outcome = self.calls.open(turn.at, Batch::default).outcome.take();
+        self.calls.hold(turn.at, 0);
+        self.load_first(turn).map(|()| outcome)
+    }
+
+    /// Closes the batch, unless it has a call in flight or knows something about the first message.
+    pub(super) fn end_turn(&mut self, at: InstanceIndex, instance: &Instance) {
+        let knows = |it: &Batch| 0 < it.ends || 0 < it.response_bytes || !it.reads.is_empty() || it.stays;
+        let is_needed = instance.status() == Status::Calling || self.calls.get(at).is_some_and(knows);
+        if instance.mailbox.is_empty() || !is_needed {
+            self.calls.close(at);
+        }
+    }
+
+    pub(super) fn abandon(&mut self, at: InstanceIndex, instances: &mut Instances) {
+        self.calls.close(at);
+        self.release(1, instances);
+    }
+
+    /// Returns whether the address may call now, and otherwise holds it until there are fewer calls.
+    pub(super) fn admit(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> bool {
+        let may_call = self.may_call(turn.account);
+        if !may_call {
+            self.held.push_back(turn.at);
+            turn.instances.suspend(turn.at, Status::Held);
+        }
+        may_call
+    }
+
+    pub(super) fn call(&mut self, turn: &mut Turn<'_, impl BaseRead>, request: Vec<u8>, bytes: usize) {
+        let number = self.calls.begin(turn.at, bytes);
+        turn.instances.suspend(turn.at, Status::Calling);
+        turn.outputs.request(ShellRequest::Compute { number, request });
+        self.release(usize::from(self.may_call(turn.account)), turn.instances);
+    }
+
+    /// Learns from the size of a response. Returns the arrival number of its call's last message.
+    pub(super) fn begin_response(&mut self, at: InstanceIndex, function: FunctionIndex, bytes: usize) -> u64 {
+        let usual = &mut learned(&mut self.types, function).response_bytes;
+        *usual = (*usual - *usual / 16).max(2 * bytes);
+        self.calls.batch(at).last
+    }
+
+    /// Whether the address still has a message with an arrival number up to `last`.
+    pub(super) fn has_message_until(&mut self, turn: &mut Turn<'_, impl BaseRead>, last: u64) -> bool {
+        self.calls.batch(turn.at).first <= last && !turn.instance().mailbox.is_empty()
+    }
+
+    /// Handles one step of a response. Returns whether it has filled `effects` for the first message.
+    pub(super) fn read_step(
+        &mut self,
+        turn: &mut Turn<'_, impl BaseRead>,
+        function: FunctionIndex,
+        step: Step,
+        effects: &mut Effects,
+    ) -> Result<bool, FunctionError> {
+        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.at));
+        match step {
+            Step::Invoked(took_us, list) => {
+                learned.cost.observe(took_us);
+                turn.history.note_duration(Some(took_us));
+                turn.collect(effects, |context| list.iter().try_for_each(|effect| effect.replay(context)))?;
+                return turn.check_tokens(effects).map(|()| true);
+            }
+            Step::Failed(text) => return Err(FunctionError::new(text)),
+            Step::Needs(read) if learned.reads.learn(&read) => {}
+            Step::Needs(read) => batch.reads.add(read),
+            Step::TooLong(bytes) => {
+                batch.response_bytes = bytes.saturating_add(bytes / 4);
+                learned.response_bytes = batch.response_bytes;
+            }
+        }
+        Ok(false)
     }
 
     /// Brings an address's first message into memory, since it may have been spilled during the call.
-    fn load_first(&mut self, at: InstanceIndex) -> Result<(), BaseError> {
-        let Instance { address, mailbox, .. } = self.instances.at(at);
-        if let Some(first) = mailbox.first(address, &self.base, self.account.page_bytes())? {
-            self.offload.batch(at).advance(first.arrival);
+    pub(super) fn load_first(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> Result<(), BaseError> {
+        let Instance { address, mailbox, .. } = turn.instances.at(turn.at);
+        if let Some(first) = mailbox.first(address, turn.storage.base(), turn.account.page_bytes())? {
+            self.calls.batch(turn.at).advance(first.arrival);
         }
         Ok(())
-    }
-
-    fn submit(&mut self, now: Instant, at: InstanceIndex, function: FunctionIndex) -> Result<(), BaseError> {
-        if !self.may_call() {
-            self.offload.held.push_back(at);
-            self.instances.at(at).status = Status::Held;
-            return Ok(());
-        }
-        let Some((request, bytes)) = self.build_request(now, at, function)? else {
-            self.keep_here(now, at);
-            return Ok(());
-        };
-        if !self.fits(bytes) {
-            self.wait_for_memory(at, bytes);
-            return Ok(());
-        }
-        self.offload.hold(at, bytes);
-        self.offload.calls_made += 1;
-        let number = self.offload.calls_made;
-        self.offload.calls.insert(number, at);
-        self.instances.at(at).status = Status::Calling;
-        self.shell_request(ShellRequest::Compute { number, request });
-        self.release_held_addresses(usize::from(self.may_call()));
-        Ok(())
-    }
-
-    fn may_call(&self) -> bool {
-        let (calls, bytes) = (self.offload.calls.len(), self.offload.memory_bytes);
-        calls == 0 || calls < CALLS_MAX && bytes < self.account.call_bytes_max()
-    }
-
-    fn release_held_addresses(&mut self, count: usize) {
-        for _ in 0..count {
-            let Some(at) = self.offload.held.pop_front() else { return };
-            self.requeue(at);
-        }
     }
 
     /// Returns the encoded request and the memory that its call takes, or `None` if that is too much.
-    fn build_request(
+    pub(super) fn build_request(
         &mut self,
-        now: Instant,
-        at: InstanceIndex,
+        turn: &mut Turn<'_, impl BaseRead>,
         function: FunctionIndex,
     ) -> Result<Option<(Vec<u8>, usize)>, BaseError> {
-        let Self { instances, base, logged, offload, scratch, account, config, .. } = self;
-        let Instance { address, mailbox, states, .. } = instances.at(at);
-        let (learned, batch) =
-            (learned(&mut offload.types, function), offload.batches.entry(at).or_default());
+        let (account, config) = (turn.account, turn.config);
+        let Instance { address, mailbox, states, .. } = turn.instances.at(turn.at);
+        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.at));
         let bytes_max = config.limits.effects_bytes_max;
         let usual =
-            learned.response_bytes.min(account.call_bytes_max().min(bytes_max) / 4).max(RESPONSE_BYTES_MIN);
-        let (now_ms, room) = (now.as_millis(), usual.max(batch.response_bytes));
+            learned.response_bytes.min(account.share(Share::Call).min(bytes_max) / 4).max(RESPONSE_BYTES_MIN);
+        let (now_ms, room) = (turn.now.as_millis(), usual.max(batch.response_bytes));
         let mut request = Request::new(address, now_ms, room);
         let mut bytes = 0;
         for waiting in mailbox.in_memory().take(if 0 < batch.ends { 1 } else { learned.cost.batch() }) {
@@ -280,8 +243,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         batch.is_outdated = false;
-        let base = &Behind { logged, base };
-        let mut view = StateView { states, address, base, now_ms, scratch, account_bytes: account.limit() };
+        let mut view = turn.storage.view(address, states, now_ms);
         learned.reads.copy(&mut view, &mut request)?;
         if !batch.reads.copy(&mut view, &mut request, bytes_max / 2)? {
             return Ok(None);
@@ -293,92 +255,49 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Has this worker invoke the first message, unless it is known to have ended a helper. One end may
     /// be the fault of another message in the same call.
-    fn keep_here(&mut self, now: Instant, at: InstanceIndex) {
-        if 1 < self.offload.batch(at).ends {
-            return self.blame_for_end(now, at, "it is too large for another attempt");
+    pub(super) fn keep_here(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> Next {
+        if 1 < self.calls.batch(turn.at).ends {
+            return self.blame_for_end(turn, "it is too large for another attempt");
         }
-        self.count("too-large-for-helper");
-        self.offload.batch(at).stays = true;
-        self.requeue(at);
-    }
-
-    /// Applies the steps in order, and schedules the address again. An error concerns its first message.
-    fn apply_response(
-        &mut self,
-        now: Instant,
-        at: InstanceIndex,
-        function: FunctionIndex,
-        response: &[u8],
-        effects: &mut Effects,
-    ) -> Result<(), FunctionError> {
-        let usual = &mut learned(&mut self.offload.types, function).response_bytes;
-        *usual = (*usual - *usual / 16).max(2 * response.len());
-        let last = self.offload.batch(at).last;
-        for step in steps(response) {
-            let Offload { types, batches, .. } = &mut self.offload;
-            let (learned, batch) = (learned(types, function), batches.entry(at).or_default());
-            if last < batch.first || self.instances.at(at).mailbox.is_empty() {
-                break;
-            }
-            match step {
-                Step::Invoked(took_us, list) => {
-                    learned.cost.observe(took_us);
-                    self.calls.took_us = Some(took_us);
-                    self.replay_effects(now, at, &list, effects)?;
-                    match self.apply(now, at, 1, effects) {
-                        Ok(()) => self.load_first(at)?,
-                        Err(Unapplied::Failed(error)) => return Err(error),
-                        Err(Unapplied::NoRoom(bytes)) => {
-                            self.wait_for_memory(at, bytes);
-                            return Ok(());
-                        }
-                    }
-                }
-                Step::Failed(text) => return Err(FunctionError::new(text)),
-                Step::Needs(read) if learned.reads.learn(&read) => {}
-                Step::Needs(read) => batch.reads.add(read),
-                Step::TooLong(bytes) => {
-                    batch.response_bytes = bytes.saturating_add(bytes / 4);
-                    learned.response_bytes = batch.response_bytes;
-                }
-            }
-        }
-        self.queue_next(at);
-        Ok(())
-    }
-
-    /// Fills `effects` from a step, with the checks that follow an invocation on this worker.
-    fn replay_effects(
-        &mut self,
-        now: Instant,
-        at: InstanceIndex,
-        list: &[Effect],
-        effects: &mut Effects,
-    ) -> Result<(), FunctionError> {
-        let Self { instances, base, logged, scratch, config, delayed, account, .. } = self;
-        let Instance { address, states, .. } = instances.at(at);
-        let (base, now_ms) = (&Behind { logged, base }, now.as_millis());
-        let mut view = StateView { states, address, base, now_ms, scratch, account_bytes: account.limit() };
-        effects.clear();
-        let mut context = Context::new(address, None, None, now_ms, effects, &mut view, &*config.application);
-        list.iter().try_for_each(|effect| effect.replay(&mut context))?;
-        check_tokens(effects, |token| delayed.recall(base.base, address.id(), token))
+        turn.outputs.count("too-large-for-helper");
+        self.calls.batch(turn.at).stays = true;
+        turn.requeue()
     }
 
     /// Counts a helper's end against every message of its call, and gives up the first after too many.
-    fn blame_for_end(&mut self, now: Instant, at: InstanceIndex, why: &str) {
-        let batch = self.offload.batch(at);
+    pub(super) fn blame_for_end(&mut self, turn: &mut Turn<'_, impl BaseRead>, why: &str) -> Next {
+        let batch = self.calls.batch(turn.at);
         (batch.ends, batch.suspects_until) = (batch.ends + 1, batch.suspects_until.max(batch.last));
         let ends = batch.ends;
-        let address = self.instances.at(at).address.clone();
-        self.event("helper-ended", format!("{address}: attempt {ends} ended its helper process: {why}"));
+        let address = turn.instance().address.clone();
+        turn.outputs
+            .event("helper-ended", format!("{address}: attempt {ends} ended its helper process: {why}"));
         if ends < UNCLEAN_ENDS_MAX {
-            return self.requeue(at);
+            return turn.requeue();
         }
         let reason = format!("it ended its helper process {ends} times: {why}");
-        self.look_at_failure(now, at, &reason);
-        self.instances.at(at).failures = u32::try_from(ends).unwrap_or(u32::MAX);
-        self.give_up(now, at, &reason);
+        turn.history.record_failure(turn.now, turn.instances.at(turn.at), &reason);
+        turn.instance().failures = u32::try_from(ends).unwrap_or(u32::MAX);
+        Next::GiveUp(reason)
+    }
+
+    fn may_call(&self, account: &Account) -> bool {
+        let (calls, bytes) = (self.calls.in_flight(), self.calls.memory_bytes());
+        calls == 0 || calls < CALLS_MAX && bytes < account.share(Share::Call)
+    }
+
+    fn release(&mut self, count: usize, instances: &mut Instances) {
+        self.held.drain(..count.min(self.held.len())).for_each(|at| instances.requeue(at));
+    }
+}
+
+impl Batch {
+    /// Forgets what concerned only the previous first message.
+    fn advance(&mut self, first: u64) {
+        if self.first != first {
+            let (suspects_until, ends) = (self.suspects_until, u64::from(first <= self.suspects_until));
+            *self = Self { first, suspects_until, ends, ..Self::default() };
+        }
     }
 }
 

@@ -12,38 +12,37 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use embassy_time::Instant;
-
 use crate::function::{OperationOutcome, OperationResult};
 use crate::limits::{OPERATIONS_RUNNING_MAX, VALUE_BYTES_MAX};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
 use crate::state::value::encode_operation;
-use crate::store::BaseRead;
+
 use crate::value::key_group::KeyGroup;
 use crate::value::message::Message;
 use crate::value::{Address, TypeName, TypedValue};
 
+use super::GroupSet;
 use super::io::{OperationNumber, ShellRequest};
-use super::{Notes, Worker};
+use super::outputs::Outputs;
 
 #[derive(Default, Debug)]
 pub(crate) struct Operations {
-    pending: BTreeMap<Place, Operation>,
+    pending: BTreeMap<OperationKey, Operation>,
     /// Operations that no frame holds yet.
-    fresh: Vec<Place>,
+    fresh: Vec<OperationKey>,
     /// Operations in the frame of an uncommitted epoch.
-    put: VecDeque<(Epoch, Place)>,
-    ready: VecDeque<Place>,
-    running: BTreeMap<OperationNumber, Place>,
+    put: VecDeque<(Epoch, OperationKey)>,
+    ready: VecDeque<OperationKey>,
+    running: BTreeMap<OperationNumber, OperationKey>,
     begun: u64,
     memory_bytes: usize,
 }
 
 /// An operation's identity: the group of its address, and a number in it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Place {
+pub(crate) struct OperationKey {
     pub(crate) group: KeyGroup,
     pub(crate) number: u64,
 }
@@ -56,51 +55,21 @@ pub(crate) struct Operation {
 }
 
 impl Operations {
-    pub(crate) fn insert(&mut self, place: Place, operation: Operation) {
-        self.fresh.push(place);
+    pub(crate) fn insert(&mut self, key: OperationKey, operation: Operation) {
+        self.fresh.push(key);
         self.memory_bytes += operation.memory_bytes();
-        self.pending.insert(place, operation);
+        self.pending.insert(key, operation);
     }
 
-    /// Puts the operations that no frame holds yet, and calls `put` with the group of each.
-    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, mut put: impl FnMut(KeyGroup)) {
-        for place in self.fresh.drain(..) {
-            if let Some(Operation { address, operation, request }) = self.pending.get(&place) {
-                frame.put(&place.key(address), |out| encode_operation(operation, request, out));
-                put(place.group);
-                self.put.push_back((epoch, place));
+    /// Puts the operations that no frame holds yet.
+    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) {
+        for key in self.fresh.drain(..) {
+            if let Some(Operation { address, operation, request }) = self.pending.get(&key) {
+                frame.put(&key.stored(address), |out| encode_operation(operation, request, out));
+                counters.insert(key.group);
+                self.put.push_back((epoch, key));
             }
         }
-    }
-
-    /// The epoch is durable, so its operations may begin.
-    pub(crate) fn committed(&mut self, epoch: Epoch) {
-        while let Some(&(put, place)) = self.put.front()
-            && put <= epoch
-        {
-            self.put.pop_front();
-            self.ready.push_back(place);
-        }
-    }
-
-    /// Begins the next ready operation, if the bound allows.
-    fn begin(&mut self) -> Option<ShellRequest> {
-        if OPERATIONS_RUNNING_MAX <= self.running.len() {
-            return None;
-        }
-        let place = self.ready.pop_front()?;
-        let Operation { operation, request, .. } = self.pending.get(&place)?.clone();
-        self.begun += 1;
-        let number = OperationNumber(self.begun);
-        self.running.insert(number, place);
-        Some(ShellRequest::Operate { number, operation, request })
-    }
-
-    fn end(&mut self, number: OperationNumber) -> Option<(Place, Operation)> {
-        let place = self.running.remove(&number)?;
-        let operation = self.pending.remove(&place)?;
-        self.memory_bytes -= operation.memory_bytes();
-        Some((place, operation))
     }
 
     pub(crate) fn running_count(&self) -> usize {
@@ -122,10 +91,38 @@ impl Operations {
             self.pending.values().map(Operation::memory_bytes).sum::<usize>()
         );
     }
+
+    /// The epoch is durable, so its operations may begin.
+    pub(crate) fn committed(&mut self, epoch: Epoch, outputs: &mut Outputs) {
+        while let Some((_, key)) = self.put.pop_front_if(|(put, _)| *put <= epoch) {
+            self.ready.push_back(key);
+        }
+        self.begin(outputs);
+    }
+
+    /// Begins ready operations as far as the bound allows.
+    pub(crate) fn begin(&mut self, outputs: &mut Outputs) {
+        while self.running.len() < OPERATIONS_RUNNING_MAX
+            && let Some(key) = self.ready.pop_front()
+        {
+            let Operation { operation, request, .. } = self.pending[&key].clone();
+            self.begun += 1;
+            let number = OperationNumber(self.begun);
+            self.running.insert(number, key);
+            outputs.request(ShellRequest::Operate { number, operation, request });
+        }
+    }
+
+    pub(crate) fn end(&mut self, number: OperationNumber) -> (OperationKey, Operation) {
+        let ended = self.running.remove(&number).and_then(|key| self.pending.remove_entry(&key));
+        let Some((key, operation)) = ended else { unreachable!("an operation ends once") };
+        self.memory_bytes -= operation.memory_bytes();
+        (key, operation)
+    }
 }
 
-impl Place {
-    pub(crate) fn key<'a>(&self, address: &'a Address) -> Key<'a> {
+impl OperationKey {
+    pub(crate) fn stored<'a>(&self, address: &'a Address) -> Key<'a> {
         let (id, function_type) = (address.id(), address.function_type().as_str());
         Key::AsyncOperation { id, function_type, number: self.number }
     }
@@ -135,48 +132,11 @@ impl Operation {
     fn memory_bytes(&self) -> usize {
         2 * size_of::<Self>() + self.request.heap_bytes()
     }
-}
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    pub(crate) fn register(&mut self, operation: Operation) {
-        let group = operation.address.key_group();
-        let place = Place { group, number: self.next_arrival(group) };
-        self.operations.insert(place, operation);
-    }
+    /// The message that tells the operation's address its outcome.
+    pub(crate) fn into_message(self, outcome: OperationOutcome) -> Message {
+        let Self { address, operation, request } = self;
 
-    pub(crate) fn begin_operations(&mut self) {
-        while let Some(shell_request) = self.operations.begin() {
-            self.shell_request(shell_request);
-        }
-    }
-
-    pub(crate) fn handle_operated(
-        &mut self,
-        now: Instant,
-        number: OperationNumber,
-        result: Result<TypedValue, String>,
-    ) {
-        let Some((place, operation)) = self.operations.end(number) else {
-            unreachable!("an operation ends once")
-        };
-        let outcome = match result {
-            Ok(value) => OperationOutcome::Success(value),
-            Err(text) => OperationOutcome::Failure(text),
-        };
-        self.tell_outcome(now, place, operation, outcome);
-        self.begin_operations();
-    }
-
-    /// Delivers an operation's outcome to its address, and deletes the operation in the same epoch.
-    pub(crate) fn tell_outcome(
-        &mut self,
-        now: Instant,
-        place: Place,
-        operation: Operation,
-        outcome: OperationOutcome,
-    ) {
-        let Operation { address, operation, request } = operation;
-        self.frame.delete(&place.key(&address));
         let mut result = OperationResult { operation, request, outcome };
         let mut argument = TypedValue::of(&result);
         if VALUE_BYTES_MAX < argument.typename.len() + argument.bytes().len() {
@@ -185,8 +145,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             result.outcome = OperationOutcome::Failure(text);
             argument = TypedValue::of(&result);
         }
-        self.count("operations-ended");
-        let message = Message { target: address.clone(), caller: Some(address), argument, headers: None };
-        self.deliver(now, place.group, message);
+        Message { target: address.clone(), caller: Some(address), argument, headers: None }
     }
 }

@@ -1,26 +1,63 @@
-//! Shell requests that wait for a commit: admin answers, replies, and the parcels of connectors.
+//! What a worker has to tell its shell, and the counters of its events.
+//!
+//! Invariant: a promised request leaves only when the epoch whose data it reveals is committed. Admin
+//! answers, replies and the parcels of connectors are promised.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use super::io::ShellRequest;
+use super::io::{ShellRequest, WorkerOutput};
 use crate::state::epoch::Epoch;
 
-/// Requests in epoch order, each with the epoch whose data it reveals.
 #[derive(Default)]
-pub(super) struct Promises(VecDeque<(Epoch, ShellRequest)>);
+pub(super) struct Outputs {
+    ready: VecDeque<WorkerOutput>,
+    /// Requests in epoch order, each with the epoch that it waits for.
+    promised: VecDeque<(Epoch, ShellRequest)>,
+    counters: BTreeMap<&'static str, u64>,
+}
 
-impl Promises {
-    pub(super) fn push(&mut self, awaited: Epoch, request: ShellRequest) {
-        self.0.push_back((awaited, request));
+impl Outputs {
+    pub(super) fn push(&mut self, output: WorkerOutput) {
+        self.ready.push_back(output);
     }
 
-    /// Returns the next request that may leave now that `committed` is durable.
-    pub(super) fn pop(&mut self, committed: Epoch) -> Option<ShellRequest> {
-        self.0.pop_front_if(|(awaited, _)| *awaited <= committed).map(|(_, request)| request)
+    pub(super) fn pop(&mut self) -> Option<WorkerOutput> {
+        self.ready.pop_front()
+    }
+
+    pub(super) fn request(&mut self, request: ShellRequest) {
+        self.push(WorkerOutput::ShellRequest(request));
+    }
+
+    /// Emits a request when `awaited` is committed, or at once without an epoch.
+    pub(super) fn promise(&mut self, awaited: Option<Epoch>, request: ShellRequest) {
+        match awaited {
+            Some(epoch) => self.promised.push_back((epoch, request)),
+            None => self.request(request),
+        }
+    }
+
+    pub(super) fn committed(&mut self, epoch: Epoch) {
+        while let Some((_, request)) = self.promised.pop_front_if(|(awaited, _)| *awaited <= epoch) {
+            self.request(request);
+        }
     }
 
     /// Whether an admin answer waits, which cuts the epoch at once. Other requests wait for the regular cut.
-    pub(super) fn are_urgent(&self) -> bool {
-        self.0.iter().any(|(_, request)| matches!(request, ShellRequest::Admin { .. }))
+    pub(super) fn needs_cut(&self) -> bool {
+        self.promised.iter().any(|(_, request)| matches!(request, ShellRequest::Admin { .. }))
+    }
+
+    pub(super) fn count(&mut self, kind: &'static str) {
+        *self.counters.entry(kind).or_default() += 1;
+    }
+
+    pub(super) fn event(&mut self, kind: &'static str, text: String) {
+        self.count(kind);
+        self.request(ShellRequest::Event { kind, text });
+    }
+
+    pub(super) fn counters(&self) -> impl Iterator<Item = (String, u64)> {
+        self.counters.iter().map(|(&kind, &count)| (kind.to_owned(), count))
     }
 }

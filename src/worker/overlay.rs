@@ -8,7 +8,10 @@ use std::ops::ControlFlow;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
+use crate::store::audit::Visit;
 use crate::store::{BaseError, BaseRead};
+
+use super::{REPLAYED, WORKING};
 
 #[derive(Default, Debug)]
 pub(crate) struct Overlay {
@@ -27,22 +30,28 @@ struct Entry {
 
 impl Overlay {
     /// Writes or deletes in the working epoch.
-    pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, working: Epoch) {
-        let was_dirty = self.insert(key.clone(), Entry { value, written: working, is_dirty: true });
+    pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        let was_dirty = self.insert(key.clone(), Entry { value, written: WORKING, is_dirty: true });
         if !was_dirty {
             self.dirty.push(key);
         }
     }
 
-    pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, epoch: Epoch) {
-        let value = value.map(<[u8]>::to_vec);
-        self.insert(key.to_vec(), Entry { value, written: epoch, is_dirty: false });
+    /// Replays a log record. A delete is kept only if it `hides` a key of the base.
+    pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) {
+        if value.is_some() || hides {
+            let value = value.map(<[u8]>::to_vec);
+            self.insert(key.to_vec(), Entry { value, written: REPLAYED, is_dirty: false });
+        } else if let Some(old) = self.entries.remove(key) {
+            self.memory_bytes -= entry_bytes(key, &old);
+        }
     }
 
-    /// Replays the delete of a key that the base does not hold.
-    pub(crate) fn forget_replayed(&mut self, key: &[u8]) {
-        if let Some(old) = self.entries.remove(key) {
-            self.memory_bytes -= entry_bytes(key, &old);
+    pub(crate) fn read<B: BaseRead>(&self, base: &B, key: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
+        let mut value = Vec::new();
+        match self.entries.get(key) {
+            Some(entry) => Ok(entry.value.clone()),
+            None => Ok(base.get(key, &mut value)?.then_some(value)),
         }
     }
 
@@ -51,30 +60,13 @@ impl Overlay {
         self.entries.contains_key(key)
     }
 
-    /// Reads the newest value into `value`; returns whether there is one.
-    pub(crate) fn read<B: BaseRead>(
-        &self,
-        base: &B,
-        key: &[u8],
-        value: &mut Vec<u8>,
-    ) -> Result<bool, BaseError> {
-        match self.entries.get(key) {
-            Some(entry) => {
-                value.clear();
-                value.extend_from_slice(entry.value.as_deref().unwrap_or_default());
-                Ok(entry.value.is_some())
-            }
-            None => base.get(key, value),
-        }
-    }
-
     /// Visits, in order, the newest values of the keys that have `prefix` and are greater than `after`.
     pub(crate) fn scan<B: BaseRead>(
         &self,
         base: &B,
         prefix: &[u8],
         after: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+        visit: &mut Visit<'_>,
     ) -> Result<(), BaseError> {
         let from = if after < prefix { prefix } else { after };
         let newer = self
@@ -93,12 +85,12 @@ impl Overlay {
         })
     }
 
-    pub(crate) fn cut(&mut self, frame: &mut FrameBuilder) {
+    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
         for bytes in self.dirty.drain(..) {
             let (Some(key), Some(entry)) = (Key::decode(&bytes), self.entries.get_mut(&bytes)) else {
                 unreachable!("only keys of the layout are written here, and a dirty one is not evicted")
             };
-            entry.is_dirty = false;
+            (entry.written, entry.is_dirty) = (epoch, false);
             match &entry.value {
                 Some(value) => frame.put(&key, |out| out.extend_from_slice(value)),
                 None => frame.delete(&key),
@@ -110,7 +102,7 @@ impl Overlay {
     pub(crate) fn folded(&mut self, epoch: Epoch) {
         let memory_bytes = &mut self.memory_bytes;
         self.entries.retain(|key, entry| {
-            let is_kept = entry.is_dirty || epoch < entry.written;
+            let is_kept = epoch < entry.written;
             if !is_kept {
                 *memory_bytes -= entry_bytes(key, entry);
             }
@@ -147,7 +139,7 @@ pub(super) fn seek_with_newer<'a, B: BaseRead>(
     base: &B,
     from: &[u8],
     newer: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-    visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    visit: &mut Visit<'_>,
 ) -> Result<(), BaseError> {
     let mut newer = newer.peekable();
     let mut ended = false;

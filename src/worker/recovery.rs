@@ -7,11 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
-use embassy_time::Instant;
-
-use crate::function::OperationOutcome;
 use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
-use crate::state::value::{Envelope, decode_counter, decode_envelope, decode_operation, decode_unsent};
+use crate::state::value::{decode_counter, decode_envelope, decode_operation, decode_unsent};
 use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
 use crate::value::key_group::KeyGroup;
@@ -19,31 +16,30 @@ use crate::value::message::Message;
 
 use super::channels::join;
 use super::connectors::StoredSessions;
-use super::damage::{Peek, scan, unless_damaged};
-use super::epochs::Epochs;
-use super::instances::Status;
+use super::damage::{Peek, damaged, scan, unless_damaged};
+use super::dead_letters::DeadLetters;
+use super::delayed::Timers;
+use super::instances::Instances;
 use super::mailbox::Waiting;
-use super::operations::{self, Operation};
-use super::{Notes, REPLAYED, SESSION_TYPE, Worker, WorkerStart};
+use super::operations::{Operation, OperationKey};
+use super::storage::Storage;
+use super::{REPLAYED, SESSION_TYPE};
 
 /// Replayed log records that still have to be merged with the base.
 ///
 /// A delete is kept only if the base holds its key. Otherwise recovery would keep an entry for every record
 /// and message in the log.
 #[derive(Default, Debug)]
-pub(crate) struct Replayed {
+pub(crate) struct Recovery {
     /// The base's keys of [`READ_WHOLE`]; read at the first delete.
     in_base: Option<BTreeSet<Vec<u8>>>,
     /// For each key group, a key range in which the base is known to have no delayed message. There may be a
     /// million of them, too many for `in_base`.
     without_delayed: BTreeMap<KeyGroup, Range<Vec<u8>>>,
-    pub(super) sessions: StoredSessions,
+    sessions: StoredSessions,
     counters: BTreeMap<KeyGroup, u64>,
     /// The newest value of each unsent message and operation.
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Unsent messages, decoded, that wait until the sessions are open.
-    unsent: Vec<(KeyGroup, u64, Message)>,
-    operations: BTreeMap<operations::Place, Operation>,
     /// The highest consumed arrival number of each address. Messages are consumed in order.
     consumed: BTreeMap<Address, u64>,
 }
@@ -55,147 +51,161 @@ struct InBase {
     count: u64,
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+/// What a start still has to do after [`Recovery::finish`].
+#[derive(Default)]
+pub(super) struct Unfinished {
+    pub(super) sessions: StoredSessions,
+    /// Messages to send again once the sessions are open, each with its sender's group and its number.
+    pub(super) unsent: Vec<(KeyGroup, u64, Message)>,
+    pub(super) operations: BTreeMap<OperationKey, Operation>,
+}
+
+impl Recovery {
+    /// Merges the replayed log with the pending work in the base, and queues the addresses with messages.
+    pub(super) fn finish(
+        mut self,
+        storage: &mut Storage<impl BaseRead>,
+        instances: &mut Instances,
+        timers: &mut Timers,
+        dead_letters: &mut DeadLetters,
+    ) -> Result<Unfinished, BaseError> {
+        storage.replay_into().0.shrink();
+        let mut in_base = BTreeMap::new();
+        for group in storage.groups(&[]) {
+            let mut read = || {
+                self.read_counter(storage, group)?;
+                self.scan_envelopes(storage.base(), instances, group, &mut in_base)?;
+                timers.adopt(&Peek(storage.base()), group)?;
+                for kind in [Kind::Unsent, Kind::AsyncOperation] {
+                    scan(storage.base(), &kind_prefix(group, kind), |key, value| {
+                        self.pending.entry(key.to_vec()).or_insert_with(|| Some(value.to_vec()));
+                        Some(())
+                    })?;
+                }
+                dead_letters.recover(storage, group)
+            };
+            if unless_damaged(read())?.is_none() {
+                storage.check(group);
+            }
+        }
+        for (address, InBase { from, to, count }) in in_base {
+            let at = instances.find_or_insert(&address);
+            instances.at(at).mailbox.adopt_spilled(from, to, count);
+        }
+        let waiting = instances.iter().filter(|(_, instance)| !instance.mailbox.is_empty());
+        waiting.map(|(at, _)| at).collect::<Vec<_>>().into_iter().for_each(|at| instances.requeue(at));
+        let mut unfinished = Unfinished { sessions: self.sessions, ..Unfinished::default() };
+        for (key, value) in self.pending {
+            if group_of(&key).is_none_or(|group| storage.is_sound(group))
+                && let Some(value) = value
+            {
+                unfinished.adopt(storage, &key, &value).ok_or_else(|| damaged(&key))?;
+            }
+        }
+        Ok(unfinished)
+    }
+
     /// Replays one log record. Must be called in log order. Ignores keys that other workers own.
-    pub fn replay(&mut self, bytes: &[u8], value: Option<&[u8]>) -> Result<(), BaseError> {
-        let damaged = || BaseError::Damaged { key: bytes.escape_ascii().to_string() };
+    pub(super) fn replay(
+        &mut self,
+        bytes: &[u8],
+        value: Option<&[u8]>,
+        storage: &mut Storage<impl BaseRead>,
+        instances: &mut Instances,
+        timers: &mut Timers,
+    ) -> Result<(), BaseError> {
+        let damaged = || damaged(bytes);
         let key = Key::decode(bytes).ok_or_else(damaged)?;
-        if !self.owns(key.group()) {
+        if !storage.owns(key.group()) {
             return Ok(());
         }
-        let hides = value.is_none() && unless_damaged(self.is_in_base(&key, bytes))?.unwrap_or(true);
-        let replayed = &mut self.replayed;
+        let hides = value.is_none() && unless_damaged(self.is_in_base(storage, &key, bytes))?.unwrap_or(true);
+        let (logged, overlay) = storage.replay_into();
         match key {
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {
-                replayed.sessions.replay(bytes, value, hides);
+                self.sessions.replay(bytes, value, hides);
             }
             Key::Counter { group } => {
                 let next = value.and_then(decode_counter).ok_or_else(damaged)?;
-                replayed.counters.insert(group, next);
+                self.counters.insert(group, next);
             }
             Key::Mailbox { id, function_type, .. } if function_type == SESSION_TYPE.as_str() => {
-                replayed.sessions.note_backlog(address_of(function_type, id).ok_or_else(damaged)?);
-                if value.is_some() || hides {
-                    self.overlay.replay(bytes, value, REPLAYED);
-                } else {
-                    self.overlay.forget_replayed(bytes);
-                }
+                self.sessions.note_backlog(address_of(function_type, id).ok_or_else(damaged)?);
+                overlay.replay(bytes, value, hides);
             }
             Key::Mailbox { id, function_type, arrival } => {
                 let address = address_of(function_type, id).ok_or_else(damaged)?;
-                let envelope = value.map(|value| decode_envelope(value).ok_or_else(damaged)).transpose()?;
-                self.replay_envelope(address, arrival, envelope);
+                let at = instances.find_or_insert(&address);
+                let mailbox = &mut instances.at(at).mailbox;
+                if let Some(value) = value {
+                    let envelope = decode_envelope(value).ok_or_else(damaged)?;
+                    mailbox.replay_put(Waiting { arrival, persisted: REPLAYED, envelope });
+                } else {
+                    mailbox.replay_delete(arrival);
+                    let consumed = self.consumed.entry(address).or_default();
+                    *consumed = arrival.max(*consumed);
+                }
             }
-            Key::Delayed { .. } => self.delayed.replay(bytes, value, hides).ok_or_else(damaged)?,
-            Key::Unsent { .. } | Key::AsyncOperation { .. } => {
-                replace(&mut replayed.pending, bytes.to_vec(), value.map(<[u8]>::to_vec), hides);
+            Key::Delayed { .. } => timers.replay(bytes, value, hides).ok_or_else(damaged)?,
+            Key::Unsent { .. } | Key::AsyncOperation { .. } if value.is_some() || hides => {
+                self.pending.insert(bytes.to_vec(), value.map(<[u8]>::to_vec));
             }
-            Key::Token { .. } => {}
+            Key::Unsent { .. } | Key::AsyncOperation { .. } => _ = self.pending.remove(bytes),
+
             Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } | Key::Announced { .. } => {
-                self.overlay.replay(bytes, value, REPLAYED);
+                overlay.replay(bytes, value, true);
             }
-            Key::State { .. } => self.logged.put(bytes, value),
+            Key::State { .. } => logged.put(bytes, value),
         }
         Ok(())
-    }
-
-    /// Reads pending work from the base, opens the sessions, and queues the addresses that have messages.
-    pub fn start(&mut self, now: Instant, start: WorkerStart) -> Result<(), BaseError> {
-        self.epochs = Epochs::after(start.epoch);
-        self.calls.start(now);
-        self.logged.shrink();
-        // The replayed log may hold entries that expire, so the first fold starts another sweep.
-        self.expiry.note_written(1);
-        self.account.is_log_full = start.is_log_full;
-        if start.is_log_full && start.sessions.is_some() {
-            self.delete_all_expired(now);
-        }
-        let mut in_base = BTreeMap::new();
-        for group in self.groups_behind(&[]) {
-            if unless_damaged(self.read_pending(group, &mut in_base))?.is_none() {
-                self.prove(group);
-            }
-        }
-        self.adopt_envelopes(in_base);
-        for (key, value) in std::mem::take(&mut self.replayed.pending) {
-            let value = value.filter(|_| group_of(&key).is_none_or(|group| self.is_sound(group)));
-            if value.is_some_and(|value| self.adopt_pending(&key, &value).is_none()) {
-                return Err(BaseError::Damaged { key: key.escape_ascii().to_string() });
-            }
-        }
-        match start.sessions {
-            Some(sessions) => {
-                self.open_connectors(now, &start, sessions)?;
-                self.resend(now);
-            }
-            None => {
-                self.is_at_rest = true;
-                self.count_records_at_rest(start.identity);
-            }
-        }
-        self.replayed = Replayed::default();
-        self.settle(now);
-        Ok(())
-    }
-
-    fn read_pending(
-        &mut self,
-        group: KeyGroup,
-        in_base: &mut BTreeMap<Address, InBase>,
-    ) -> Result<(), BaseError> {
-        self.read_counter(group)?;
-        self.scan_envelopes(group, in_base)?;
-        self.delayed.adopt(&Peek(&self.base), group)?;
-        for kind in [Kind::Unsent, Kind::AsyncOperation] {
-            scan(&self.base, &kind_prefix(group, kind), |key, value| {
-                self.replayed.pending.entry(key.to_vec()).or_insert_with(|| Some(value.to_vec()));
-                Some(())
-            })?;
-        }
-        self.index_dead_letters(group)
-    }
-
-    pub(crate) fn owns(&self, group: KeyGroup) -> bool {
-        self.config.placement.owner(group) == self.config.index
     }
 
     /// Whether the base holds this key. Always `false` for kinds whose replay does not need to know.
-    fn is_in_base(&mut self, key: &Key<'_>, bytes: &[u8]) -> Result<bool, BaseError> {
+    fn is_in_base(
+        &mut self,
+        storage: &Storage<impl BaseRead>,
+        key: &Key<'_>,
+        bytes: &[u8],
+    ) -> Result<bool, BaseError> {
         match key {
             Key::Mailbox { function_type, .. } if *function_type == SESSION_TYPE.as_str() => {
-                return self.base.get(bytes, &mut self.scratch);
+                return storage.base().get(bytes, &mut Vec::new());
             }
-            Key::Mailbox { .. } | Key::Counter { .. } | Key::State { .. } => return Ok(false),
-            Key::Token { .. } | Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } => {
+            Key::Mailbox { .. } | Key::Counter { .. } | Key::State { .. } | Key::Announced { .. } => {
                 return Ok(false);
             }
-            Key::Announced { .. } => return Ok(false),
-            Key::Delayed { .. } => return self.is_delayed_in_base(key.group(), bytes),
+            Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } => return Ok(false),
+            Key::Delayed { .. } => return self.is_delayed_in_base(storage.base(), key.group(), bytes),
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {}
             Key::Unsent { .. } | Key::AsyncOperation { .. } => {}
         }
-        if self.replayed.in_base.is_none() {
+        if self.in_base.is_none() {
             let mut keys = BTreeSet::new();
-            for group in self.groups_behind(&[]) {
+            for group in storage.groups(&[]) {
                 for kind in READ_WHOLE {
-                    unless_damaged(scan(&self.base, &kind_prefix(group, kind), |key, _| {
+                    unless_damaged(scan(storage.base(), &kind_prefix(group, kind), |key, _| {
                         keys.insert(key.to_vec());
                         Some(())
                     }))?;
                 }
             }
-            self.replayed.in_base = Some(keys);
+            self.in_base = Some(keys);
         }
-        Ok(self.replayed.in_base.as_ref().is_some_and(|keys| keys.contains(bytes)))
+        Ok(self.in_base.as_ref().is_some_and(|keys| keys.contains(bytes)))
     }
 
-    fn is_delayed_in_base(&mut self, group: KeyGroup, bytes: &[u8]) -> Result<bool, BaseError> {
-        let without = self.replayed.without_delayed.entry(group).or_default();
+    fn is_delayed_in_base(
+        &mut self,
+        base: &impl BaseRead,
+        group: KeyGroup,
+        bytes: &[u8],
+    ) -> Result<bool, BaseError> {
+        let without = self.without_delayed.entry(group).or_default();
         if without.start.as_slice() <= bytes && bytes < without.end.as_slice() {
             return Ok(false);
         }
-        let mut next = kind_prefix(group, Kind::Token).to_vec();
-        self.base.peek(bytes, &mut |key, _| {
+        let mut next = kind_prefix(group, Kind::Outbox).to_vec();
+        base.peek(bytes, &mut |key, _| {
             if key < next.as_slice() {
                 next = key.to_vec();
             }
@@ -205,51 +215,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(without.end == bytes)
     }
 
-    fn replay_envelope(&mut self, address: Address, arrival: u64, envelope: Option<Envelope>) {
-        let at = self.instances.find_or_insert(&address);
-        let mailbox = &mut self.instances.at(at).mailbox;
-        match envelope {
-            Some(envelope) => mailbox.replay_put(Waiting { arrival, persisted: REPLAYED, envelope }),
-            None => {
-                mailbox.replay_delete(arrival);
-                let consumed = self.replayed.consumed.entry(address).or_default();
-                *consumed = arrival.max(*consumed);
-            }
-        }
-    }
-
-    fn read_counter(&mut self, group: KeyGroup) -> Result<(), BaseError> {
-        let next = match self.replayed.counters.get(&group) {
-            Some(&next) => next,
-            None => {
-                let key = Key::Counter { group }.to_vec();
-                if !Peek(&self.base).get(&key, &mut self.scratch)? {
-                    return Ok(());
-                }
-                decode_counter(&self.scratch)
-                    .ok_or_else(|| BaseError::Damaged { key: key.escape_ascii().to_string() })?
-            }
-        };
-        self.arrivals[group.index()] = next;
-        Ok(())
-    }
-
     fn scan_envelopes(
         &mut self,
+        base: &impl BaseRead,
+        instances: &mut Instances,
         group: KeyGroup,
         in_base: &mut BTreeMap<Address, InBase>,
     ) -> Result<(), BaseError> {
-        let Self { base, replayed, instances, .. } = self;
         scan(base, &kind_prefix(group, Kind::Mailbox), |key, value| {
             let Key::Mailbox { id, function_type, arrival } = key else {
                 return None;
             };
             let address = address_of(function_type, id)?;
             if *address.function_type() == SESSION_TYPE {
-                replayed.sessions.note_backlog(address);
+                self.sessions.note_backlog(address);
                 return Some(());
             }
-            let consumed = replayed.consumed.get(&address).copied().unwrap_or_default();
+            let consumed = self.consumed.get(&address).copied().unwrap_or_default();
             if arrival <= consumed {
                 return Some(());
             }
@@ -268,60 +250,38 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         })
     }
 
-    fn adopt_pending(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
+    fn read_counter(&self, storage: &mut Storage<impl BaseRead>, group: KeyGroup) -> Result<(), BaseError> {
+        let (key, mut value) = (Key::Counter { group }.to_vec(), Vec::new());
+        if let Some(&last) = self.counters.get(&group) {
+            storage.restore_arrival(group, last);
+        } else if Peek(storage.base()).get(&key, &mut value)? {
+            storage.restore_arrival(group, decode_counter(&value).ok_or_else(|| damaged(&key))?);
+        }
+        Ok(())
+    }
+}
+
+impl Unfinished {
+    fn adopt(&mut self, storage: &mut Storage<impl BaseRead>, key: &[u8], value: &[u8]) -> Option<()> {
         let key = Key::decode(key)?;
         // If epochs were lost during an unfinished fold, the base may hold numbers beyond the counter.
         if let Key::Unsent { number, .. } | Key::AsyncOperation { number, .. } = key {
-            let last = &mut self.arrivals[key.group().index()];
-            *last = number.max(*last);
+            storage.restore_arrival(key.group(), number);
         }
         match key {
             Key::Unsent { group, number } => {
                 let (target, envelope) = decode_unsent(value)?;
-                self.replayed.unsent.push((group, number, join(target, envelope)));
+                self.unsent.push((group, number, join(target, envelope)));
             }
             Key::AsyncOperation { id, function_type, number } => {
                 let address = address_of(function_type, id)?;
                 let (operation, request) = decode_operation(value)?;
-                let place = operations::Place { group: address.key_group(), number };
-                self.replayed.operations.insert(place, Operation { address, operation, request });
+                let key = OperationKey { group: address.key_group(), number };
+                self.operations.insert(key, Operation { address, operation, request });
             }
             _ => unreachable!("no other kind is kept so"),
         }
         Some(())
-    }
-
-    fn adopt_envelopes(&mut self, in_base: BTreeMap<Address, InBase>) {
-        for (address, InBase { from, to, count }) in in_base {
-            let at = self.instances.find_or_insert(&address);
-            self.instances.at(at).mailbox.adopt_spilled(from, to, count);
-        }
-        let waiting = self.instances.iter().filter(|(_, instance)| !instance.mailbox.is_empty());
-        self.run_queue.extend(waiting.map(|(at, _)| at));
-        for &at in &self.run_queue {
-            self.instances.at(at).status = Status::Queued;
-        }
-    }
-
-    /// Resends unsent messages, and reports the outcome of each interrupted operation as unknown.
-    fn resend(&mut self, now: Instant) {
-        for (group, number, message) in std::mem::take(&mut self.replayed.unsent) {
-            self.mark_dirty(now);
-            self.frame.delete(&Key::Unsent { group, number });
-            self.send(now, group, message);
-        }
-        for (place, operation) in std::mem::take(&mut self.replayed.operations) {
-            self.tell_outcome(now, place, operation, OperationOutcome::Unknown);
-        }
-    }
-}
-
-/// Stores a key's newest replayed value. A delete is stored only if it `hides` a key of the base.
-fn replace<K: Ord, V>(map: &mut BTreeMap<K, Option<V>>, key: K, value: Option<V>, hides: bool) {
-    if value.is_some() || hides {
-        map.insert(key, value);
-    } else {
-        map.remove(&key);
     }
 }
 

@@ -6,7 +6,7 @@
 
 use embassy_time::Instant;
 
-use super::overlay::Overlay;
+use super::storage::Storage;
 use crate::connector::RENEWAL_MS;
 use crate::limits::REMEMBERED_MS;
 use crate::state::key::Key;
@@ -27,9 +27,9 @@ impl Remembered {
     }
 
     /// Reads the newest value. Returns whether there is one.
-    pub(super) fn read(&mut self, overlay: &Overlay, base: &impl BaseRead) -> Result<bool, BaseError> {
-        let mut value = Vec::new();
-        let is_found = overlay.read(base, &self.key, &mut value)?;
+    pub(super) fn read(&mut self, storage: &Storage<impl BaseRead>) -> Result<bool, BaseError> {
+        let found = storage.read(&self.key)?;
+        let (is_found, mut value) = (found.is_some(), found.unwrap_or_default());
         let (expires_at_ms, data) = decode_remembered(&value);
         value.drain(..value.len() - data.len());
         (self.data, self.expires_at_ms) = (value, expires_at_ms);

@@ -23,12 +23,11 @@
 //!
 //! Source: StateFun's `RequestReplyFunction`.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
-use foldhash::fast::FixedState;
 
 use crate::function::effects::StateAccess;
 use crate::module::Application;
@@ -45,30 +44,25 @@ use crate::remote::url::Url;
 use crate::store::{BaseError, BaseRead};
 use crate::value::TypeName;
 
+use super::call_table::CallTable;
 use super::functions::RemoteIndex;
-use super::instances::{Instance, InstanceIndex, Status};
+use super::instances::{Instance, InstanceIndex, Instances, Status};
 use super::io::ShellRequest;
 use super::mailbox::Waiting;
-use super::states::StateView;
-use super::{Behind, Notes, Worker};
+use super::memory::Share;
+use super::turn::{Next, Turn};
 use failures::Failure;
 
-mod again;
-mod dropped;
 mod failures;
 mod replies;
 mod status;
+mod waiting;
 
 #[derive(Default)]
 pub(crate) struct Remote {
     types: Vec<RemoteType>,
     breakers: Vec<UrlBreaker>,
-    /// Addresses with a batch that is not finished.
-    batches: Batches,
-    calls: HashMap<CallNumber, InstanceIndex, FixedState>,
-    calls_made: u64,
-    /// Bytes of the requests and replies that batches hold.
-    memory_bytes: usize,
+    calls: CallTable<Batch>,
 }
 
 struct RemoteType {
@@ -105,8 +99,6 @@ struct UrlBreaker {
     down_since: Option<Instant>,
     last_error: Option<String>,
 }
-
-type Batches = HashMap<InstanceIndex, Batch, FixedState>;
 
 /// The progress of an address's current call.
 #[derive(Debug)]
@@ -145,17 +137,9 @@ struct Batch {
     failed: u32,
     /// The function's error in the latest of these attempts that it answered.
     error: Option<String>,
-    holds: Holds,
-}
-
-/// The memory that a batch holds besides its messages.
-#[derive(Debug)]
-enum Holds {
-    Nothing,
-    /// Bytes reserved for the request in flight and its reply.
-    Request(usize),
+    is_in_flight: bool,
     /// A reply that waits to be applied.
-    Reply(Bytes),
+    reply: Option<Bytes>,
 }
 
 impl Remote {
@@ -198,32 +182,6 @@ impl Remote {
         self.breakers.len() - 1
     }
 
-    fn batch(&mut self, at: InstanceIndex) -> &mut Batch {
-        batch_of(&mut self.batches, at)
-    }
-
-    fn hold(&mut self, at: InstanceIndex, holds: Holds) {
-        let batch = batch_of(&mut self.batches, at);
-        self.memory_bytes += holds.memory_bytes();
-        self.memory_bytes -= std::mem::replace(&mut batch.holds, holds).memory_bytes();
-    }
-
-    /// Makes an address repeat its current call instead of applying the reply.
-    pub(super) fn outdate(&mut self, at: InstanceIndex) {
-        if let Some(batch) = self.batches.get_mut(&at) {
-            batch.is_outdated = true;
-        }
-    }
-
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.memory_bytes
-    }
-
-    pub(crate) fn assert_sum(&self) {
-        let batches = self.batches.values();
-        debug_assert_eq!(self.memory_bytes, batches.map(|batch| batch.holds.memory_bytes()).sum::<usize>());
-    }
-
     /// The next time at which a held address may proceed.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let probes = self.breakers.iter().filter_map(|url| url.breaker.poll_timeout());
@@ -231,52 +189,46 @@ impl Remote {
         probes.chain(self.types.iter().flat_map(waits).flatten()).min()
     }
 
-    pub(crate) fn calls_out(&self) -> usize {
-        self.calls.len()
-    }
-
-    /// The number of addresses with a pending call to a URL.
-    fn addresses_at(&self, breaker: usize) -> usize {
-        self.batches.values().filter(|batch| self.types[batch.function.0].breaker == breaker).count()
-    }
-
     pub(crate) fn held(&self) -> usize {
         self.types.iter().map(|function| function.held.len()).sum()
     }
-}
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Runs an address whose function is remote: applies the reply if there is one, or else makes a call.
-    pub(crate) fn turn_remote(&mut self, now: Instant, at: InstanceIndex, function: RemoteIndex) {
-        let new = || Batch::new(function, now);
-        let batch = self.remote.batches.entry(at).or_insert_with(new);
-        match &batch.holds {
-            Holds::Reply(_) if batch.is_outdated => {
-                self.discard_reply(at);
-                self.ask(now, at);
-            }
-            Holds::Reply(body) => {
-                let body = body.clone();
-                let mut effects = std::mem::take(&mut self.effects);
-                self.apply_remote(now, at, &body, &mut effects);
-                self.effects = effects;
-            }
-            Holds::Nothing | Holds::Request(_) => self.ask(now, at),
+    /// Opens an address's batch, and returns its reply if one waits to be applied.
+    pub(super) fn reply(
+        &mut self,
+        now: Instant,
+        at: InstanceIndex,
+        function: RemoteIndex,
+        instances: &mut Instances,
+    ) -> Option<Bytes> {
+        let batch = self.calls.open(at, || Batch::new(function, now));
+        if batch.reply.is_none() || !batch.is_outdated {
+            return batch.reply.clone();
         }
+        self.discard_reply(at, instances);
+        None
     }
 
-    pub(crate) fn handle_called(&mut self, now: Instant, number: CallNumber, outcome: &CallOutcome) {
-        let Some(at) = self.remote.calls.remove(&number) else { unreachable!("a call is answered once") };
-        self.remote.hold(at, Holds::Nothing);
-        let batch = self.remote.batch(at);
+    /// Returns the address of a call that has ended. [`handle_outcome`](Self::handle_outcome) follows.
+    pub(super) fn end_call(&mut self, number: CallNumber) -> InstanceIndex {
+        self.calls.end(number.0)
+    }
+
+    pub(super) fn handle_outcome(
+        &mut self,
+        turn: &mut Turn<'_, impl BaseRead>,
+        outcome: &CallOutcome,
+    ) -> Next {
+        let batch = self.calls.batch(turn.at);
+        batch.is_in_flight = false;
         let (began, function, probe) = (batch.began, batch.function, batch.probe.take());
         let timed_out =
             matches!(outcome, CallOutcome::Failed { failure: CallFailure::TimedOut | CallFailure::Hung, .. });
-        batch.took = now - began;
+        batch.took = turn.now - began;
         batch.timed_out_since = timed_out.then(|| batch.timed_out_since.unwrap_or(began));
-        let function = &self.remote.types[function.0];
+        let function = &self.types[function.0];
         let verdict = judge(outcome, &function.config.retry);
-        let is_down = self.remote.breakers[function.breaker].breaker.is_down().is_some();
+        let is_down = self.breakers[function.breaker].breaker.is_down().is_some();
         let ended = match &verdict {
             // The messages may have caused it. A probe will show.
             Verdict::Broken(_) | Verdict::Hung(_) if probe.is_none() && !is_down => Ended::Unused,
@@ -284,167 +236,128 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Verdict::Reply(_) | Verdict::TooLong(_) | Verdict::Failed(_) => Ended::Answered,
         };
         let is_reply = matches!(verdict, Verdict::Reply(_));
-        let instance = self.instances.at(at);
+        let instance = turn.instances.at(turn.at);
         if instance.pace != Pace::Offender || is_reply && probe.is_none() {
-            instance.pace = if is_reply && now < began + SLOW { Pace::Quick } else { Pace::Unproven };
+            instance.pace = if is_reply && turn.now < began + SLOW { Pace::Quick } else { Pace::Unproven };
         }
         if !is_reply {
             instance.called_envelopes = 0;
         }
         if let Some(function) = instance.function {
-            let counts = self.functions.counts(function);
-            counts.call_latency.observe((now - began).as_micros());
+            let counts = turn.functions.counts(function);
+            counts.call_latency.observe((turn.now - began).as_micros());
             counts.call_failures += u64::from(!is_reply);
         }
-        let breaker = self.leave_breaker(now, at, ended);
+        let breaker = self.leave_breaker(turn, ended);
         match &verdict {
             // The address keeps its permit for the probe, which the next suspect could hang.
-            Verdict::Hung(_) if probe.is_none() => self.note_hang(now, at),
+            Verdict::Hung(_) if probe.is_none() => self.note_hang(turn),
             Verdict::Reply(_) if probe.is_none() => {
-                self.note_reply(at);
-                self.return_permit(now, at);
+                self.note_reply(turn);
+                self.return_permit(turn);
             }
-            _ => self.return_permit(now, at),
+            _ => self.return_permit(turn),
         }
-        self.release(now, breaker);
-        if std::mem::take(&mut self.remote.batch(at).is_dropped) {
-            self.discard_reply(at);
-            self.requeue(at);
-            return;
+        self.release(turn.now, breaker, turn.instances);
+        if std::mem::take(&mut self.calls.batch(turn.at).is_dropped) {
+            self.discard_reply(turn.at, turn.instances);
+            return turn.requeue();
         }
         if let Some(failure) = probe {
-            self.probed(now, at, failure, &verdict);
-            return;
+            return self.handle_probe(turn, failure, &verdict);
         }
         match verdict {
             Verdict::Reply(body) => {
-                self.remote.hold(at, Holds::Reply(body));
-                self.requeue(at);
+                self.calls.hold(turn.at, body.len());
+                self.calls.batch(turn.at).reply = Some(body);
+                turn.requeue()
             }
-            Verdict::Down(text) if timed_out => self.halve(now, at, &text),
-            Verdict::Down(text) => self.stand_by(now, at, &text),
-            Verdict::Broken(text) => self.fail_remote(now, at, Failure::Broken(text)),
-            Verdict::Hung(text) => self.fail_remote(now, at, Failure::Hung(text)),
-            Verdict::TooLong(text) => self.ask_for_less(now, at, &text),
-            Verdict::Failed(text) => self.fail_remote(now, at, Failure::Error(text)),
-        }
-    }
-
-    /// Releases the held addresses whose wait is over.
-    pub(crate) fn release_due(&mut self, now: Instant) {
-        for breaker in 0..self.remote.breakers.len() {
-            self.release(now, breaker);
-        }
-        for function in 0..self.remote.types.len() {
-            if self.remote.types[function].held_until().is_some_and(|until| until <= now) {
-                self.release_held(function);
-            }
-            self.release_permits(now, function);
+            Verdict::Down(text) if timed_out => self.halve(turn, &text),
+            Verdict::Down(text) => self.retry_while_down(turn, &text),
+            Verdict::Broken(text) => self.fail(turn, Failure::Broken(text)),
+            Verdict::Hung(text) => self.fail(turn, Failure::Hung(text)),
+            Verdict::TooLong(text) => self.ask_for_less(turn, &text),
+            Verdict::Failed(text) => self.fail(turn, Failure::Error(text)),
         }
     }
 
     /// Returns an address's permit and its slot at the circuit breaker, and wakes the next in line.
-    fn leave(&mut self, now: Instant, at: InstanceIndex) {
-        let breaker = self.leave_breaker(now, at, Ended::Unused);
-        self.return_permit(now, at);
-        self.release(now, breaker);
+    fn leave(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
+        let breaker = self.leave_breaker(turn, Ended::Unused);
+        self.return_permit(turn);
+        self.release(turn.now, breaker, turn.instances);
     }
 
     /// Ends an address's call at its circuit breaker, and returns the breaker's index.
-    fn leave_breaker(&mut self, now: Instant, at: InstanceIndex, ended: Ended) -> usize {
-        let jitter = self.random.u64(..);
-        let batch = self.remote.batch(at);
+    fn leave_breaker(&mut self, turn: &mut Turn<'_, impl BaseRead>, ended: Ended) -> usize {
+        let jitter = turn.instances.jitter();
+        let batch = self.calls.batch(turn.at);
         batch.is_granted = false;
         let (function, began) = (batch.function.0, batch.began);
-        let breaker = self.remote.types[function].breaker;
-        let url = &mut self.remote.breakers[breaker];
-        url.breaker.ended(now, ended, began, jitter);
+        let breaker = self.types[function].breaker;
+        let url = &mut self.breakers[breaker];
+        url.breaker.ended(turn.now, ended, began, jitter);
         if url.breaker.is_down().is_some() {
-            url.down_since.get_or_insert(now);
+            url.down_since.get_or_insert(turn.now);
         } else if let Some(since) = url.down_since.take() {
             let name = url.url.to_string();
-            self.tell_up(&name, breaker, now - since);
+            self.report_up(&name, breaker, turn.now - since, turn.outputs);
         }
         breaker
     }
 
-    fn return_permit(&mut self, now: Instant, at: InstanceIndex) {
-        let batch = self.remote.batch(at);
+    fn return_permit(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
+        let batch = self.calls.batch(turn.at);
         let function = batch.function.0;
         if let Some(pace) = batch.permit.take() {
-            self.remote.types[function].permits.leave(pace);
+            self.types[function].permits.leave(pace);
         }
-        self.release_permits(now, function);
-    }
-
-    fn release_permits(&mut self, now: Instant, function: usize) {
-        while let Some((next, pace)) = self.remote.types[function].permits.released(now) {
-            self.remote.batch(next).permit = Some(pace);
-            self.requeue(next);
-        }
+        self.release_permits(turn.now, function, turn.instances);
     }
 
     /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
-    pub(super) fn abandon_call(&mut self, now: Instant, at: InstanceIndex) {
-        let Some(&Batch { function, is_granted, .. }) = self.remote.batches.get(&at) else { return };
+    pub(super) fn abandon(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
+        let Some(&Batch { function, is_granted, .. }) = self.calls.get(turn.at) else { return };
         if is_granted {
-            self.leave(now, at);
+            self.leave(turn);
         }
-        self.return_permit(now, at);
-        let learning = &mut self.remote.types[function.0].learning;
+        self.return_permit(turn);
+        let learning = &mut self.types[function.0].learning;
         if *learning == Learning::Unknown {
             // The address may have been woken to ask for the states, and the others wait for it.
-            *learning = Learning::Asking { leader: at, until: None };
+            *learning = Learning::Asking { leader: turn.at, until: None };
         }
-        self.hand_on_learning(at);
-        self.discard_reply(at);
-        self.remote.batches.remove(&at);
-    }
-
-    fn tell_up(&mut self, name: &str, breaker: usize, time: Duration) {
-        let (seconds, waited) = (time.as_secs(), self.remote.addresses_at(breaker));
-        self.event(
-            "endpoint-up",
-            format!("{name} answers again after {seconds} s; {waited} addresses waited"),
-        );
-    }
-
-    /// Queues the addresses that a circuit breaker admits. Must be called whenever a call ends.
-    fn release(&mut self, now: Instant, breaker: usize) {
-        while let Some(at) = self.remote.breakers[breaker].breaker.released(now) {
-            let batch = self.remote.batch(at);
-            (batch.is_granted, batch.began) = (true, now);
-            self.requeue(at);
-        }
+        self.hand_on_learning(turn);
+        self.discard_reply(turn.at, turn.instances);
+        self.calls.close(turn.at);
     }
 
     /// Sends a request, unless the address must wait for the type's states, memory, a permit or the breaker.
-    fn ask(&mut self, now: Instant, at: InstanceIndex) {
-        let Remote { types, batches, .. } = &mut self.remote;
-        let batch = batch_of(batches, at);
-        let function = &mut types[batch.function.0];
+    /// `room` is the memory that effects may still take.
+    pub(super) fn call(&mut self, turn: &mut Turn<'_, impl BaseRead>, room: usize) -> Next {
+        let batch = self.calls.batch(turn.at);
+        let function = &mut self.types[batch.function.0];
         match function.learning {
             Learning::Known => {}
             // An address with a permit is never held here, because others may wait for that permit.
             Learning::Unknown | Learning::Asking { .. } if batch.permit.is_some() => {}
-            Learning::Unknown => function.learning = Learning::Asking { leader: at, until: None },
+            Learning::Unknown => function.learning = Learning::Asking { leader: turn.at, until: None },
             Learning::Asking { leader, until } => {
-                if leader != at && until.is_none_or(|until| now < until) {
-                    function.held.push_back(at);
-                    self.instances.at(at).status = Status::Held;
-                    return;
+                if leader != turn.at && until.is_none_or(|until| turn.now < until) {
+                    function.held.push_back(turn.at);
+                    turn.instances.suspend(turn.at, Status::Held);
+                    return Next::Nothing;
                 }
             }
         }
         // Reserves room for the largest reply. One call is always allowed, because only replies free memory.
-        let reply_bytes_max = function.config.transport.payload_bytes_max.min(self.account.call_bytes_max());
-        if 0 < self.remote.calls_out() && !self.fits(reply_bytes_max) {
-            self.wait_for_memory(at, reply_bytes_max);
-            return;
+        let reply_bytes_max =
+            function.config.transport.payload_bytes_max.min(turn.account.share(Share::Call));
+        if 0 < self.calls.in_flight() && room < reply_bytes_max {
+            return Next::WaitForMemory(reply_bytes_max);
         }
-        let Remote { types, breakers, batches, .. } = &mut self.remote;
-        let (batch, instance) = (batch_of(batches, at), self.instances.at(at));
-        let function = &mut types[batch.function.0];
+        let (batch, instance) = (self.calls.batch(turn.at), turn.instances.at(turn.at));
+        let function = &mut self.types[batch.function.0];
         if batch.permit.is_none() {
             let pace = match instance.pace {
                 _ if !function.is_program() => instance.pace,
@@ -452,65 +365,60 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Pace::Quick | Pace::Unproven if batch.is_suspect => Pace::Suspect,
                 pace => pace,
             };
-            batch.permit = function.permits.ask(now, at, pace);
+            batch.permit = function.permits.ask(turn.now, turn.at, pace);
         }
         if batch.permit == Some(Pace::Offender) {
             (batch.is_suspect, batch.envelopes) = (true, batch.envelopes.min(1));
         }
-        let may_go =
-            batch.permit.is_some() && (batch.is_granted || breakers[function.breaker].breaker.ask(now, at));
+        let may_go = batch.permit.is_some()
+            && (batch.is_granted || self.breakers[function.breaker].breaker.ask(turn.now, turn.at));
         if !may_go {
-            instance.status = Status::Held;
-            return;
+            turn.instances.suspend(turn.at, Status::Held);
+            return Next::Nothing;
         }
         if !std::mem::replace(&mut batch.is_granted, true) {
-            batch.began = now;
+            batch.began = turn.now;
         }
         if let Learning::Asking { leader, until } = &mut function.learning
-            && *leader == at
+            && *leader == turn.at
         {
-            until.get_or_insert(now + HELD_MAX);
+            until.get_or_insert(turn.now + HELD_MAX);
         }
         // Probes keep a message that hangs its function from marking a live URL as down. They alternate with
         // real requests, because an endpoint without an SDK may not answer probes.
-        let failures = breakers[function.breaker].breaker.is_down().map_or(0, |(failures, _)| failures);
+        let failures = self.breakers[function.breaker].breaker.is_down().map_or(0, |(failures, _)| failures);
         if failures % 2 == 1 {
             batch.probe.get_or_insert(Failure::Silence);
         }
-        match self.request(now, at) {
-            Ok(body) => self.transmit_call(at, body, reply_bytes_max),
+        match self.request(turn) {
+            Ok(body) => self.transmit(turn, body, reply_bytes_max),
             Err(error) => {
-                self.leave(now, at);
-                self.blame(now, at, &Failure::Error(error));
+                self.leave(turn);
+                self.blame(turn, &Failure::Error(error))
             }
         }
     }
 
-    fn transmit_call(&mut self, at: InstanceIndex, body: Bytes, reply_bytes_max: usize) {
-        let Remote { types, breakers, batches, calls, calls_made, .. } = &mut self.remote;
-        let batch = batch_of(batches, at);
-        let function = &types[batch.function.0];
-        *calls_made += 1;
-        let number = CallNumber(*calls_made);
-        calls.insert(number, at);
-        let instance = self.instances.at(at);
-        instance.status = Status::Calling;
-        instance.called_envelopes = batch.envelopes;
-        let (endpoint, url) = (function.endpoint, Arc::clone(&breakers[function.breaker].url));
+    fn transmit(&mut self, turn: &mut Turn<'_, impl BaseRead>, body: Bytes, reply_bytes_max: usize) -> Next {
+        let batch = self.calls.batch(turn.at);
+        let function = &self.types[batch.function.0];
+        batch.is_in_flight = true;
+        turn.instances.suspend(turn.at, Status::Calling);
+        turn.instance().called_envelopes = batch.envelopes;
+        let (endpoint, url) = (function.endpoint, Arc::clone(&self.breakers[function.breaker].url));
         let trial = batch.trial();
         // Capped at the share reserved for a call, so that the account stays within its bound.
-        let bytes = (body.len() + reply_bytes_max).min(self.account.call_bytes_max());
-        self.remote.hold(at, Holds::Request(bytes));
-        self.shell_request(ShellRequest::Call(Call { number, endpoint, url, body, trial }));
+        let bytes = (body.len() + reply_bytes_max).min(turn.account.share(Share::Call));
+        let number = CallNumber(self.calls.begin(turn.at, bytes));
+        turn.outputs.request(ShellRequest::Call(Call { number, endpoint, url, body, trial }));
+        Next::Nothing
     }
 
     /// Builds a request from messages and states. The caller has already loaded the first message.
-    fn request(&mut self, now: Instant, at: InstanceIndex) -> Result<Bytes, String> {
-        let Self { instances, base, logged, remote, scratch, .. } = self;
-        let Remote { types, batches, .. } = remote;
-        let batch = batch_of(batches, at);
-        let RemoteType { config, specs, size, .. } = &types[batch.function.0];
-        let Instance { address, mailbox, states, timed_size, .. } = instances.at(at);
+    fn request(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> Result<Bytes, String> {
+        let batch = self.calls.batch(turn.at);
+        let RemoteType { config, specs, size, .. } = &self.types[batch.function.0];
+        let Instance { address, mailbox, states, timed_size, .. } = turn.instances.at(turn.at);
         if batch.probe.is_some() {
             return Ok(encode_request(address, std::iter::empty(), std::iter::empty()));
         }
@@ -518,21 +426,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if batch.envelopes == 0 {
             let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
             let most = if batch.permit == Some(Pace::Offender) { 1 } else { most };
-            batch.envelopes = letters_of(mailbox.in_memory(), most, config.batch.bytes_max);
-            batch.asked_at = now;
+            batch.envelopes = messages_that_fit(mailbox.in_memory(), most, config.batch.bytes_max);
+            batch.asked_at = turn.now;
         }
         // Some messages of an earlier attempt may have been spilled since.
         batch.envelopes = batch.envelopes.min(mailbox.in_memory().count().try_into().unwrap_or(u32::MAX));
-        let behind = &Behind { logged, base };
-        let account_bytes = self.account.limit();
-        let mut view = StateView {
-            states,
-            address,
-            base: behind,
-            now_ms: batch.asked_at.as_millis(),
-            scratch,
-            account_bytes,
-        };
+        let mut view = turn.storage.view(address, states, batch.asked_at.as_millis());
         let mut values = Vec::with_capacity(specs.len());
         for spec in specs.iter() {
             values.push((spec.name.as_str(), view.entry(&spec.name, &[]).map_err(text)?.cloned()));
@@ -549,47 +448,38 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Ends a batch whose `envelopes` messages were consumed or became dead letters.
-    fn finish_batch(&mut self, at: InstanceIndex, envelopes: u32) {
-        self.instances.at(at).called_envelopes = 0;
-        let batch = self.remote.batch(at);
+    fn finish_batch(&mut self, turn: &mut Turn<'_, impl BaseRead>, envelopes: u32) {
+        turn.instance().called_envelopes = 0;
+        let batch = self.calls.batch(turn.at);
         batch.split.consumed(envelopes);
         (batch.envelopes, batch.is_suspect) = (0, false);
         (batch.tries, batch.failed_again, batch.failed, batch.error) = (0, None, 0, None);
         if batch.split.now().is_none() {
-            self.remote.batches.remove(&at);
-        }
-    }
-
-    /// Marks a type's states as known, and releases the held addresses.
-    fn learnt(&mut self, function: RemoteIndex) {
-        self.remote.types[function.0].learning = Learning::Known;
-        self.release_held(function.0);
-    }
-
-    fn release_held(&mut self, function: usize) {
-        for at in std::mem::take(&mut self.remote.types[function].held) {
-            self.requeue(at);
+            self.calls.close(turn.at);
         }
     }
 
     /// If this address has failed to learn its type's states, lets another one try.
-    fn hand_on_learning(&mut self, at: InstanceIndex) {
-        let function = self.remote.batch(at).function;
-        let function = &mut self.remote.types[function.0];
-        if matches!(function.learning, Learning::Asking { leader, .. } if leader == at) {
+    fn hand_on_learning(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
+        let function = self.calls.batch(turn.at).function;
+        let function = &mut self.types[function.0];
+        if matches!(function.learning, Learning::Asking { leader, .. } if leader == turn.at) {
             function.learning = Learning::Unknown;
             if let Some(next) = function.held.pop_front() {
-                self.requeue(next);
+                turn.instances.requeue(next);
             }
         }
     }
-}
 
-/// The batch of an address with an unfinished call.
-fn batch_of(batches: &mut Batches, at: InstanceIndex) -> &mut Batch {
-    match batches.get_mut(&at) {
-        Some(batch) => batch,
-        None => unreachable!("a batch lives until its letters are consumed or given up"),
+    /// Makes an address repeat its current call instead of applying the reply.
+    pub(super) fn outdate(&mut self, at: InstanceIndex) {
+        if self.calls.get(at).is_some() {
+            self.calls.batch(at).is_outdated = true;
+        }
+    }
+
+    pub(super) fn calls(&self) -> &CallTable<impl Sized + use<>> {
+        &self.calls
     }
 }
 
@@ -603,16 +493,6 @@ impl RemoteType {
         match self.learning {
             Learning::Asking { until, .. } if !self.held.is_empty() => until,
             Learning::Asking { .. } | Learning::Unknown | Learning::Known => None,
-        }
-    }
-}
-
-impl Holds {
-    fn memory_bytes(&self) -> usize {
-        match self {
-            Self::Nothing => 0,
-            Self::Request(bytes) => *bytes,
-            Self::Reply(body) => body.len(),
         }
     }
 }
@@ -638,7 +518,8 @@ impl Batch {
             failed_again: None,
             failed: 0,
             error: None,
-            holds: Holds::Nothing,
+            is_in_flight: false,
+            reply: None,
         }
     }
 
@@ -660,7 +541,7 @@ impl Batch {
 }
 
 /// How many of these messages fit in one request; at least one.
-fn letters_of<'a>(envelopes: impl Iterator<Item = &'a Waiting>, most: u32, bytes_max: usize) -> u32 {
+fn messages_that_fit<'a>(envelopes: impl Iterator<Item = &'a Waiting>, most: u32, bytes_max: usize) -> u32 {
     let (mut count, mut bytes) = (0, 0);
     for waiting in envelopes {
         bytes += invocation_bytes(&waiting.envelope);

@@ -15,7 +15,8 @@ use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
 use crate::value::payload::Payload;
 
-use super::table::{Entries, Table, WORKING, read_state};
+use super::WORKING;
+use super::table::{Entries, Table, read_state};
 
 #[derive(Default, Debug)]
 pub(crate) struct States {
@@ -147,7 +148,7 @@ impl States {
     }
 
     /// Evicts the states if the base holds them all.
-    pub(crate) fn give_back(&mut self, folded: Epoch) {
+    pub(crate) fn evict(&mut self, folded: Epoch) {
         if self.is_evictable(folded) {
             self.states.clear();
         }

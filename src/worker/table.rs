@@ -12,6 +12,9 @@ use crate::state::value::{StateValue, decode_state};
 use crate::store::{BaseError, BaseRead};
 use crate::value::payload::Payload;
 
+use super::WORKING;
+use super::damage::damaged;
+
 pub(super) type Entries = BTreeMap<Payload, StateValue>;
 
 #[derive(Default, Debug)]
@@ -43,9 +46,6 @@ struct Whole {
     bytes: usize,
     bytes_max: usize,
 }
-
-/// Stands for the working epoch until the cut. No fold covers it.
-pub(super) const WORKING: Epoch = Epoch(u64::MAX);
 
 impl Table {
     pub(super) fn new(prefix: Vec<u8>) -> Self {
@@ -287,10 +287,6 @@ pub(super) fn read_state(
     scratch: &mut Vec<u8>,
 ) -> Result<Option<StateValue>, BaseError> {
     base.get(key, scratch)?.then(|| decode_state(scratch).ok_or_else(|| damaged(key))).transpose()
-}
-
-fn damaged(key: &[u8]) -> BaseError {
-    BaseError::Damaged { key: key.escape_ascii().to_string() }
 }
 
 /// A function can get or remove a key that is too long to be set. The base must not see it.

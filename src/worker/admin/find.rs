@@ -19,9 +19,11 @@ use crate::store::BaseRead;
 use crate::value::Builtin;
 use crate::value::key_group::KeyGroup;
 use crate::worker::damage::unless_damaged;
-use crate::worker::instances::Instance;
+use crate::worker::dead_letters::DeadLetters;
+use crate::worker::history::History;
+use crate::worker::instances::{Instance, Instances};
 use crate::worker::overlay::seek_with_newer;
-use crate::worker::{Behind, Notes, Worker};
+use crate::worker::storage::Storage;
 
 /// The budget of a request that is not for a single id, in entries read: about 1 ms on a PC. A record
 /// waits for one request at each step of its way.
@@ -37,12 +39,12 @@ const COUNTED_MAX: u64 = if cfg!(test) { 10 } else { 1_000 };
 /// A filter for states. `None` matches everything.
 #[derive(Default)]
 pub(super) struct Wanted {
-    pub(super) function_type: Option<String>,
-    pub(super) id: Option<String>,
-    pub(super) name: Option<String>,
-    pub(super) id_prefix: Option<String>,
+    function_type: Option<String>,
+    id: Option<String>,
+    name: Option<String>,
+    id_prefix: Option<String>,
     /// The search text, in lower case.
-    pub(super) text: Option<String>,
+    text: Option<String>,
 }
 
 impl Wanted {
@@ -99,13 +101,13 @@ impl Wanted {
 
 /// Where a request may stop when its budget is spent.
 #[derive(Clone, Copy)]
-enum EndsBehind {
+enum EndsAfter {
     Entry,
     /// After all states of an address, because a list of ids shows them together.
     Address,
 }
 
-impl EndsBehind {
+impl EndsAfter {
     fn is_between(self, last: &[u8], next: &[u8]) -> bool {
         match (self, Key::decode(last), Key::decode(next)) {
             (
@@ -123,94 +125,111 @@ enum Go {
     On,
     /// Skip the rest of this table or buffer.
     ToNextState,
-    Home,
+    Stop,
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+/// A search through the newest states, as they are at one time.
+pub(in crate::worker) struct Search<'a, B> {
+    now_ms: u64,
+    storage: &'a Storage<B>,
+    instances: &'a Instances,
+}
+
+impl<'s, B: BaseRead> Search<'s, B> {
+    pub(in crate::worker) fn new(now: Instant, storage: &'s Storage<B>, instances: &'s Instances) -> Self {
+        Self { now_ms: now.as_millis(), storage, instances }
+    }
+
+    /// The first entries of one state.
+    pub(super) fn entries(&self, state: [&str; 3], entries_max: usize) -> Result<Vec<StateEntry>, String> {
+        let [function_type, id, name] = state.map(|part| Some(part.to_owned()));
+        Ok(self.list_state(&Wanted { function_type, id, name, ..Wanted::default() }, &[], entries_max)?.0)
+    }
+
+    /// Returns a page of entries, and the cursor of the next.
     pub(super) fn list_state(
         &self,
-        now: Instant,
         wanted: &Wanted,
         after: &[u8],
         entries_max: usize,
-    ) -> Result<AdminReply, String> {
-        let now_ms = now.as_millis();
+    ) -> Result<(Vec<StateEntry>, Option<String>), String> {
         let (mut entries, mut last, mut is_cut) = (Vec::new(), Vec::new(), false);
-        let ended = self.visit_states(now, wanted, after, EndsBehind::Entry, &mut |key, value| {
+        let ended = self.visit_states(wanted, after, EndsAfter::Entry, &mut |key, value| {
             is_cut = entries_max <= entries.len();
             if is_cut {
-                return Go::Home;
+                return Go::Stop;
             }
             last.clear();
             last.extend_from_slice(key);
-            entries.extend(state_entry(key, value, wanted, now_ms));
+            entries.extend(state_entry(key, value, wanted, self.now_ms));
             Go::On
         })?;
         let next = if is_cut { Some(last) } else { ended };
-        Ok(AdminReply::State { entries, next: next.map(|key| HEXLOWER.encode(&key)) })
+        Ok((entries, next.map(|key| HEXLOWER.encode(&key))))
     }
 
     /// Lists the ids that have state or are in memory.
     pub(super) fn list_ids(
         &self,
-        now: Instant,
         wanted: &Wanted,
         after: &[u8],
         ids_max: usize,
+        dead_letters: &DeadLetters,
+        history: &History,
     ) -> Result<AdminReply, String> {
         let mut found = BTreeMap::<Vec<u8>, Found>::new();
-        let mut until = self.visit_states(now, wanted, after, EndsBehind::Address, &mut |key, value| {
+        let mut until = self.visit_states(wanted, after, EndsAfter::Address, &mut |key, value| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
                 return Go::On;
             };
-            let place = behind_address(function_type, id);
-            if !found.contains_key(&place) {
+            let cursor = after_address(function_type, id);
+            if !found.contains_key(&cursor) {
                 found.retain(|_, found| found.is_wanted);
                 if ids_max < found.len() {
-                    return Go::Home;
+                    return Go::Stop;
                 }
             }
-            let found = found.entry(place).or_default();
+            let found = found.entry(cursor).or_default();
             found.is_wanted |= wanted.has_text(id, Some(&value));
             found.take(name, subkey, &value)
         })?;
         found.retain(|_, found| found.is_wanted);
         if ids_max < found.len() {
             // The states of the last id may be incomplete.
-            until = found.pop_last().and_then(|_| found.last_key_value()).map(|(place, _)| place.clone());
+            until = found.pop_last().and_then(|_| found.last_key_value()).map(|(cursor, _)| cursor.clone());
         } else if let Some(looked_at) = &mut until
             && let Some(Key::State { id, function_type, .. }) = Key::decode(looked_at)
         {
-            *looked_at = behind_address(function_type, id);
+            *looked_at = after_address(function_type, id);
         }
-        for group in self.groups_behind(after).filter(|group| wanted.is_in(*group)) {
+        for group in self.storage.groups(after).filter(|group| wanted.is_in(*group)) {
             if until.as_deref().and_then(group_of).is_some_and(|last| last < group) {
                 break;
             }
             for instance in self.in_memory(group, wanted) {
                 let (function_type, id) = (instance.address.function_type().as_str(), instance.address.id());
-                let place = behind_address(function_type, id);
-                let is_in_page = after < &place[..] && until.as_ref().is_none_or(|until| place <= *until);
+                let cursor = after_address(function_type, id);
+                let is_in_page = after < &cursor[..] && until.as_ref().is_none_or(|until| cursor <= *until);
                 if is_in_page && wanted.has_text(id, None) {
-                    found.entry(place).or_default();
+                    found.entry(cursor).or_default();
                 }
             }
             while ids_max < found.len() {
                 found.pop_last();
-                until = found.last_key_value().map(|(place, _)| place.clone());
+                until = found.last_key_value().map(|(cursor, _)| cursor.clone());
             }
         }
-        let letters = self.dead_letters.by_address();
+        let letters = dead_letters.by_address();
         let mut last_calls = BTreeMap::new();
-        for call in self.calls.iter().rev() {
+        for call in history.iter().rev() {
             last_calls.insert((&call.function_type[..], &call.id[..]), call.at_ms);
         }
-        let entry = |(place, found): (Vec<u8>, Found)| {
-            let (function_type, id) = address_before(&place)?;
+        let entry = |(cursor, found): (Vec<u8>, Found)| {
+            let (function_type, id) = address_before(&cursor)?;
             let address = address_of(function_type, id)?;
-            let instance = self.instances.find(&address).and_then(|at| self.instances.seen(at));
+            let instance = self.instances.get(&address);
             Some(IdEntry {
-                key: HEXLOWER.encode(&place),
+                key: HEXLOWER.encode(&cursor),
                 function_type: function_type.to_owned(),
                 id: id.to_owned(),
                 last_at_ms: last_calls.get(&(function_type, id)).copied(),
@@ -219,42 +238,40 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             })
         };
         let ids = found.into_iter().filter_map(entry).collect();
-        Ok(AdminReply::Ids { ids, next: until.map(|place| HEXLOWER.encode(&place)) })
+        Ok(AdminReply::Ids { ids, next: until.map(|cursor| HEXLOWER.encode(&cursor)) })
     }
 
     /// Visits the unexpired states after `after` until `visit` breaks or the budget runs out. Returns the
     /// cursor to continue from; `None` after the last state.
-    pub(in crate::worker) fn visit_some_states(
+    pub(in crate::worker) fn visit_some(
         &self,
-        now: Instant,
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
     ) -> Result<Option<Vec<u8>>, String> {
         let mut last = None;
         let mut go = |key: &[u8], value| {
             last = visit(key, value).is_break().then(|| key.to_vec());
-            if last.is_some() { Go::Home } else { Go::On }
+            if last.is_some() { Go::Stop } else { Go::On }
         };
-        Ok(self.visit_states(now, &Wanted::default(), after, EndsBehind::Entry, &mut go)?.or(last))
+        Ok(self.visit_states(&Wanted::default(), after, EndsAfter::Entry, &mut go)?.or(last))
     }
 
     /// Visits this worker's unexpired states after `after`, in key order. Returns a cursor if the budget ran
     /// out.
     fn visit_states(
         &self,
-        now: Instant,
         wanted: &Wanted,
         after: &[u8],
-        ends_behind: EndsBehind,
+        ends_after: EndsAfter,
         visit: &mut dyn FnMut(&[u8], StateValue) -> Go,
     ) -> Result<Option<Vec<u8>>, String> {
         if wanted.id.as_ref().is_some_and(|id| ID_BYTES_MAX < id.len()) {
             return Ok(None);
         }
-        let now_ms = now.as_millis();
+
         let work_max = if wanted.id.is_some() { usize::MAX } else { WORK_MAX };
         let (mut work, mut last) = (0, Vec::new());
-        for group in self.groups_behind(after).filter(|group| wanted.is_in(*group)) {
+        for group in self.storage.groups(after).filter(|group| wanted.is_in(*group)) {
             let newer = self.states_in_memory(group, wanted, after);
             work += self.instances.count() / INSTANCES_PER_WORK;
             let first_wanted = wanted.next_with_prefix(group, "");
@@ -268,8 +285,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 let entries = newer.range(from.clone()..);
                 let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
                 let entries = entries.map(|(key, value)| (&key[..], value.as_deref()));
-                let base = Behind { logged: &self.logged, base: &self.base };
-                let sought = seek_with_newer(&base, &from, entries, &mut |key, value| {
+
+                let sought = seek_with_newer(self.storage.states(), &from, entries, &mut |key, value| {
                     let state = Key::decode(key).filter(|_| key.starts_with(&prefix));
                     let Some(Key::State { id, function_type, name, .. }) = state else {
                         return ControlFlow::Break(());
@@ -277,7 +294,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     if key <= after {
                         return ControlFlow::Continue(());
                     }
-                    if work_max <= work && !last.is_empty() && ends_behind.is_between(&last, key) {
+                    if work_max <= work && !last.is_empty() && ends_after.is_between(&last, key) {
                         ended = Some(last.clone());
                         return ControlFlow::Break(());
                     }
@@ -295,17 +312,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                         damage = Err(format!("the base is damaged at {}", key.escape_ascii()));
                         return ControlFlow::Break(());
                     };
-                    if value.is_expired(now_ms) {
+                    if value.is_expired(self.now_ms) {
                         return ControlFlow::Continue(());
                     }
                     go = visit(key, value);
                     match go {
                         Go::On => ControlFlow::Continue(()),
                         Go::ToNextState => {
-                            next_state = behind_state(function_type, id, name);
+                            next_state = after_state(function_type, id, name);
                             ControlFlow::Break(())
                         }
-                        Go::Home => ControlFlow::Break(()),
+                        Go::Stop => ControlFlow::Break(()),
                     }
                 });
                 if unless_damaged(sought).map_err(|error| error.to_string())?.is_none() {
@@ -318,7 +335,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 match go {
                     Go::On => break,
                     Go::ToNextState => from = next_state,
-                    Go::Home => return Ok(None),
+                    Go::Stop => return Ok(None),
                 }
             }
         }
@@ -388,7 +405,7 @@ impl Found {
 type InMemory = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// A key after all states of an address and before those of the next.
-fn behind_address(function_type: &str, id: &str) -> Vec<u8> {
+fn after_address(function_type: &str, id: &str) -> Vec<u8> {
     let mut key = Key::State { id, function_type, name: "", subkey: &[] }.to_vec();
     // Replaces the length of the name, which is always smaller.
     key.pop();
@@ -396,9 +413,9 @@ fn behind_address(function_type: &str, id: &str) -> Vec<u8> {
     key
 }
 
-/// Function type and id of a key that [`behind_address`] has made.
-fn address_before(place: &[u8]) -> Option<(&str, &str)> {
-    let rest = place.get(kind_prefix(KeyGroup::of(""), Kind::State).len()..)?;
+/// Function type and id of a key that [`after_address`] has made.
+fn address_before(cursor: &[u8]) -> Option<(&str, &str)> {
+    let rest = cursor.get(kind_prefix(KeyGroup::of(""), Kind::State).len()..)?;
     let (&length, rest) = rest.split_first()?;
     let (id, rest) = rest.split_at_checked(usize::from(length))?;
     let (&length, rest) = rest.split_first()?;
@@ -407,7 +424,7 @@ fn address_before(place: &[u8]) -> Option<(&str, &str)> {
 }
 
 /// The first key after all entries of a state. UTF-8 has no byte 0xFF, so the increment cannot overflow.
-fn behind_state(function_type: &str, id: &str, name: &str) -> Vec<u8> {
+fn after_state(function_type: &str, id: &str, name: &str) -> Vec<u8> {
     let mut key = Key::State { id, function_type, name, subkey: &[] }.to_vec();
     if let Some(last) = key.last_mut() {
         *last = last.saturating_add(1);

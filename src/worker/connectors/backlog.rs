@@ -17,12 +17,12 @@
 
 use std::ops::ControlFlow;
 
-use crate::state::epoch::Epoch;
 use crate::state::key::{Key, Kind, address_prefix};
 use crate::state::value::{Envelope, decode_envelope, encode_envelope};
 use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
-use crate::worker::overlay::Overlay;
+use crate::worker::mailbox::key_of;
+use crate::worker::storage::Storage;
 
 /// The extent of one connector's backlog.
 #[derive(Default, Debug)]
@@ -47,9 +47,9 @@ pub(super) struct Waiting {
 
 impl Backlog {
     /// Measures the backlog of an address at a start, without loading it.
-    pub(super) fn recover(overlay: &Overlay, base: &impl BaseRead, of: &Address) -> Result<Self, BaseError> {
+    pub(super) fn recover(storage: &Storage<impl BaseRead>, of: &Address) -> Result<Self, BaseError> {
         let mut backlog = Self::default();
-        Self::default().scan(overlay, base, of, &mut |arrival, bytes, _| {
+        Self::default().scan(storage, of, &mut |arrival, bytes, _| {
             backlog.add(arrival, bytes);
             ControlFlow::Continue(())
         })?;
@@ -58,8 +58,7 @@ impl Backlog {
 
     pub(super) fn push(
         &mut self,
-        overlay: &mut Overlay,
-        working: Epoch,
+        storage: &mut Storage<impl BaseRead>,
         of: &Address,
         arrival: u64,
         envelope: &Envelope,
@@ -68,19 +67,18 @@ impl Backlog {
         encode_envelope(envelope, &mut value);
         value.shrink_to_fit();
         self.add(arrival, key.len() + value.len());
-        overlay.write(key, Some(value), working);
+        storage.write(key, Some(value));
     }
 
     /// Reads the oldest records, until moving them takes `room` bytes.
     pub(super) fn read_page(
         &self,
-        overlay: &Overlay,
-        base: &impl BaseRead,
+        storage: &Storage<impl BaseRead>,
         of: &Address,
         mut room: usize,
     ) -> Result<Vec<Waiting>, BaseError> {
         let mut page = Vec::new();
-        self.scan(overlay, base, of, &mut |arrival, bytes, value| {
+        self.scan(storage, of, &mut |arrival, bytes, value| {
             page.push(Waiting { arrival, bytes, envelope: decode_envelope(value) });
             room = room.saturating_sub(bytes + MOVED_BYTES);
             if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -126,23 +124,18 @@ impl Backlog {
     /// Visits the arrival number, stored size and value of each record.
     fn scan(
         &self,
-        overlay: &Overlay,
-        base: &impl BaseRead,
+        storage: &Storage<impl BaseRead>,
         of: &Address,
         visit: &mut dyn FnMut(u64, usize, &[u8]) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
         let prefix = address_prefix(Kind::Mailbox, of, None);
         // Arrival numbers begin at 1. The extra byte starts the seek after the previous record.
         let after = [&prefix[..], &self.first.saturating_sub(1).to_be_bytes(), &[0]].concat();
-        overlay.scan(base, &prefix, &after, &mut |key, value| match Key::decode(key) {
+        storage.scan(&prefix, &after, &mut |key, value| match Key::decode(key) {
             Some(Key::Mailbox { arrival, .. }) => visit(arrival, key.len() + value.len(), value),
             _ => ControlFlow::Continue(()),
         })
     }
-}
-
-pub(super) fn key_of(of: &Address, arrival: u64) -> Key<'_> {
-    Key::Mailbox { id: of.id(), function_type: of.function_type().as_str(), arrival }
 }
 
 /// Approximate bytes that moving a record takes beyond its stored size: an outbox entry and a delete.

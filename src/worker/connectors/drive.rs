@@ -2,7 +2,8 @@
 
 use embassy_time::Instant;
 
-use super::backlog::{Backlog, MOVED_BYTES, key_of};
+use super::StoredSessions;
+use super::backlog::{Backlog, MOVED_BYTES};
 use super::records::{Link, Via};
 use crate::connector::io::{SessionInput, SessionStart, SocketRequest};
 use crate::connector::{
@@ -12,11 +13,13 @@ use crate::state::key::{Direction, Key};
 use crate::state::value::Envelope;
 use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
-use crate::value::message::Message;
+use crate::worker::mailbox::key_of;
+
 use crate::value::{Address, TypedValue};
-use crate::worker::channels::{join, split};
+use crate::worker::channels::join;
 use crate::worker::damage::unless_damaged;
 use crate::worker::io::{Leaving, LeftBy, SessionIndex, ShellRequest};
+use crate::worker::memory::{Share, Stage};
 use crate::worker::{Notes, Worker, WorkerStart};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -26,22 +29,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         node: &WorkerStart,
         start: SessionStart,
+        mut sessions: StoredSessions,
     ) -> Result<(), BaseError> {
         let module = &self.config.application.connectors();
         for (at, config) in module.iter().enumerate() {
             let (name, mut stored) = (config.name().as_str(), Vec::new());
             let group = KeyGroup::of(name);
             if let Some(address) = self.connectors.slots[at].home.as_ref().map(|home| home.address.clone()) {
-                if !self.owns(group) {
+                if !self.storage.owns(group) {
                     continue;
                 }
-                if !self.is_sound(group) {
+                if !self.storage.is_sound(group) {
                     let request = SocketRequest::Reached { is_reached: false };
-                    self.shell_request(ShellRequest::Socket { session: SessionIndex(at), request });
+                    self.outputs.request(ShellRequest::Socket { session: SessionIndex(at), request });
                     continue;
                 }
-                stored = self.replayed.sessions.take(&self.base, name)?;
-                self.connectors.slots[at].backlog = Backlog::recover(&self.overlay, &self.base, &address)?;
+                stored = sessions.take(self.storage.base(), name)?;
+                self.connectors.slots[at].backlog = Backlog::recover(&self.storage, &address)?;
             }
             let seed = self.config.seed ^ u64::from(group.number());
             let opening = Opening { stored, start, identity: node.identity, seed, module };
@@ -53,8 +57,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.read_condition(at);
             self.connectors.flush_later(at);
         }
-        for (name, retired) in self.retire_unnamed(node.identity)? {
-            if self.is_sound(KeyGroup::of(&name)) {
+        for (name, retired) in self.retire_unnamed(node.identity, sessions)? {
+            if self.storage.is_sound(KeyGroup::of(&name)) {
                 self.end_session(now, &name, retired);
             }
         }
@@ -62,21 +66,25 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Counts the records that wait for peers. An offline command has no module, so it names no connector.
-    pub(in crate::worker) fn count_records_at_rest(&mut self, identity: u64) {
-        let unnamed = self.retire_unnamed(identity).map_err(|error| error.to_string());
+    pub(in crate::worker) fn count_records_at_rest(&mut self, identity: u64, sessions: StoredSessions) {
+        let unnamed = self.retire_unnamed(identity, sessions).map_err(|error| error.to_string());
         self.connectors.orphans = unnamed.map(|all| all.iter().map(|(_, retired)| retired.unsent).sum());
     }
 
     /// Reads the stored sessions that the module does not name. `unsent` includes the backlog of each.
-    fn retire_unnamed(&mut self, identity: u64) -> Result<Vec<(String, Retired)>, BaseError> {
-        let (groups, slots) = (self.groups_behind(&[]).collect::<Vec<_>>(), &self.connectors.slots);
+    fn retire_unnamed(
+        &mut self,
+        identity: u64,
+        mut sessions: StoredSessions,
+    ) -> Result<Vec<(String, Retired)>, BaseError> {
+        let (groups, slots) = (self.storage.groups(&[]), &self.connectors.slots);
         let is_named =
             |name: &str| slots.iter().flat_map(|slot| &slot.home).any(|home| home.address.id() == name);
         let mut all = Vec::new();
-        for (name, stored) in self.replayed.sessions.take_unnamed(&self.base, groups.into_iter(), is_named)? {
+        for (name, stored) in sessions.take_unnamed(self.storage.base(), groups, is_named)? {
             let mut retired = self.config.application.retire(&name, stored, identity);
-            if let Some(address) = self.replayed.sessions.backlog_of(&name) {
-                let backlog = unless_damaged(Backlog::recover(&self.overlay, &self.base, address))?;
+            if let Some(address) = sessions.backlog_of(&name) {
+                let backlog = unless_damaged(Backlog::recover(&self.storage, address))?;
                 retired.unsent += backlog.map_or(0, |backlog| backlog.records());
             }
             all.push((name, retired));
@@ -91,7 +99,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let text = format!(
                 "module.yaml does not name `{name}` any more, and {unsent} records wait to be sent by it: they go out once it is named again"
             );
-            return self.event("egress-removed", text);
+            return self.outputs.event("egress-removed", text);
         }
         let key = Key::Session { id: name }.to_vec();
         if let Some(value) = marked {
@@ -99,7 +107,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         if let Some((formers, value)) = farewell {
             let of = LeftBy::Unnamed { key, value };
-            self.shell_request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
+            self.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
         }
     }
 
@@ -107,8 +115,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match of {
             LeftBy::Session(session) => self.handle_session(now, session, SessionInput::Left),
             LeftBy::Unnamed { key, value } => {
-                self.overlay.write(key, Some(value), self.epochs.working);
-                self.mark_dirty(now);
+                self.storage.write(key, Some(value));
+                self.epochs.mark_dirty(now);
             }
         }
     }
@@ -171,7 +179,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             connector.flush(now, port);
         });
         if self.connectors.read_condition(at).is_dirty {
-            self.mark_dirty(now);
+            self.epochs.mark_dirty(now);
         }
     }
 
@@ -208,7 +216,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             Some(home) => {
                 let arrival = self.stored_arrival(home.group);
-                self.mark_dirty(now);
+                self.epochs.mark_dirty(now);
                 self.queue_value(now, at, arrival, envelope);
             }
             None => _ = self.send_value(now, at, 0, envelope, true),
@@ -220,24 +228,25 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(in crate::worker) fn deliver_to_connector(
         &mut self,
         now: Instant,
-        message: Message,
+        target: &Address,
+        envelope: Envelope,
         arrival: Option<u64>,
     ) -> bool {
-        let group = message.target.key_group();
-        let arrival = arrival.unwrap_or_else(|| self.next_arrival(group));
-        self.arrivals_used.insert(group);
-        let (target, envelope) = split(message);
+        let group = target.key_group();
+        let arrival = arrival.unwrap_or_else(|| self.storage.next_arrival(group));
+        self.epochs.store_counter(group);
+
         if let Some(at) = self.connectors.find(target.id()) {
             return self.queue_value(now, at, arrival, envelope);
         }
         // A connector in a damaged key group is not opened. The next start measures its backlog.
-        if !self.is_sound(group) {
-            Backlog::default().push(&mut self.overlay, self.epochs.working, &target, arrival, &envelope);
+        if !self.storage.is_sound(group) {
+            Backlog::default().push(&mut self.storage, target, arrival, &envelope);
             return true;
         }
         self.bury(
             now,
-            &target,
+            target,
             envelope,
             Reason::new("no-session", "the module has no session of this name"),
             1,
@@ -251,7 +260,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &self.connectors.slots[at];
         let has_room = slot.backlog.is_empty()
             && (!slot.condition.is_away
-                || self.connectors.has_outbox_room(at, self.account.outboxes_bytes()));
+                || self.connectors.has_outbox_room(at, self.account.share(Share::Outboxes)));
         self.send_value(now, at, arrival, envelope, has_room)
     }
 
@@ -285,7 +294,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Checks that a connector's dead letter can be retried.
     pub(in crate::worker) fn check_retry(&self, target: &Address, envelope: &Envelope) -> Result<(), String> {
         let name = target.id();
-        if self.is_at_rest {
+        if self.lifecycle.is_at_rest() {
             return Err(format!("`{name}`: records of a session are sent again by a running node only"));
         }
         if self.connectors.find(name).is_none() {
@@ -303,7 +312,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Some(at) => {
                 self.call_connector(now, at, Via::Peer, |ingress, port| ingress.accept_again(&envelope, port))
             }
-            None => _ = self.deliver_to_connector(now, join(target.clone(), envelope), None),
+            None => _ = self.deliver_to_connector(now, target, envelope, None),
         }
     }
 
@@ -312,9 +321,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let key = key_of(target, arrival);
         if self.connectors.has_backlog() {
             // The key may lie inside a backlog, whose reads must skip it until the delete is folded.
-            self.overlay.write(key.to_vec(), None, self.epochs.working);
+            self.storage.write(key.to_vec(), None);
         } else {
-            self.frame.delete(&key);
+            self.epochs.delete(&key);
         }
     }
 
@@ -325,40 +334,42 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if self.connectors.slots[at].backlog.is_empty() {
                 continue;
             }
-            let is_sound = self.is_sound(self.connectors.slots[at].home().group);
-            if self.stop.is_none()
+            let is_sound = self.storage.is_sound(self.connectors.slots[at].home().group);
+            if !self.lifecycle.is_stopping()
                 && is_sound
-                && self.connectors.has_outbox_room(at, self.account.outboxes_bytes())
+                && self.connectors.has_outbox_room(at, self.account.share(Share::Outboxes))
                 && self.has_room_to_refill(self.connectors.slots[at].condition.bytes.outbox)
                 && let Err(error) = unless_damaged(self.refill_outbox(now, at))
             {
-                self.event("backlog-unread", format!("{}: {error}", self.connectors.slots[at].config.name()));
+                self.outputs
+                    .event("backlog-unread", format!("{}: {error}", self.connectors.slots[at].config.name()));
             }
             let bytes_max = self.config.limits.backlog_bytes_max / self.connectors.egress_count() as u64;
-            let (slot, growth_max) = (&mut self.connectors.slots[at], self.account.backlog_growth_bytes());
+            let (slot, growth_max) = (&mut self.connectors.slots[at], self.account.stage(Stage::OpenIntake));
             is_any_full |=
                 slot.backlog.check_full(is_sound && !slot.condition.is_away, growth_max as u64, bytes_max);
         }
-        self.account.is_backlog_full = is_any_full;
+        self.account.set_backlog_full(is_any_full);
     }
 
     fn refill_outbox(&mut self, now: Instant, at: usize) -> Result<(), BaseError> {
         let slot = &mut self.connectors.slots[at];
         let (address, direction) = (slot.home().address.clone(), slot.config.direction());
-        let page = slot.backlog.read_page(&self.overlay, &self.base, &address, self.account.page_bytes())?;
+        let page = slot.backlog.read_page(&self.storage, &address, self.account.page_bytes())?;
         if page.is_empty() {
             let lost = std::mem::take(&mut slot.backlog).records();
-            self.event("backlog-damaged", format!("{}: storage has lost {lost} records", address.id()));
+            self.outputs
+                .event("backlog-damaged", format!("{}: storage has lost {lost} records", address.id()));
         }
         for record in page {
-            self.mark_dirty(now);
-            self.account.add_dirty(record.bytes + MOVED_BYTES);
+            self.epochs.mark_dirty(now);
+            self.epochs.add_dirty(record.bytes + MOVED_BYTES);
             self.connectors.slots[at].backlog.remove(&record);
             // Reads begin behind the record, so its delete needs no memory until the next fold.
             let (key, arrival) = (key_of(&address, record.arrival), record.arrival);
             match key.to_vec() {
-                bytes if self.overlay.shadows(&bytes) => self.overlay.write(bytes, None, self.epochs.working),
-                _ => self.frame.delete(&key),
+                bytes if self.storage.overlay().shadows(&bytes) => self.storage.write(bytes, None),
+                _ => self.epochs.delete(&key),
             }
             match (record.envelope, direction) {
                 (Some(envelope), Direction::Out) => _ = self.send_value(now, at, arrival, envelope, true),
@@ -367,7 +378,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                         ingress.accept_again(&envelope, port)
                     });
                 }
-                (None, _) => self.event(
+                (None, _) => self.outputs.event(
                     "backlog-damaged",
                     format!("{}: storage has damaged record {arrival}", address.id()),
                 ),

@@ -44,42 +44,42 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
     fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope) {
         let (worker, now, at) = (&mut *self.worker, self.now, self.at);
         if self.via == Via::Peer {
-            worker.count("records-in");
+            worker.outputs.count("records-in");
         }
-        worker.mark_dirty(now);
+        worker.epochs.mark_dirty(now);
         let record = match record {
             Ok(record) => record,
-            Err(Undecodable::Ignored(kind)) => return worker.count(kind),
+            Err(Undecodable::Ignored(kind)) => return worker.outputs.count(kind),
             Err(Undecodable::Invalid(reason)) => return worker.bury_for(now, at, undecoded(), reason),
         };
         // A record waits in the backlog until its repeat key can be looked up, and behind others that wait.
         let slot = &worker.connectors.slots[at];
         let (group, has_key) = (slot.home().group, record.repeat_key.is_some());
         let is_behind_others = self.via == Via::Peer && !slot.backlog.is_empty();
-        if !has_key || !is_behind_others && worker.is_sound(group) {
+        if !has_key || !is_behind_others && worker.storage.is_sound(group) {
             match worker.route(now, at, record) {
-                Ok(Taken::Accepted) => return worker.account.add_dirty(ACCEPTED_BYTES),
+                Ok(Taken::Accepted) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
                 Ok(_) => return,
-                Err(_) if has_key && !worker.is_sound(group) => {}
+                Err(_) if has_key && !worker.storage.is_sound(group) => {}
                 Err(reason) => return worker.bury_for(now, at, undecoded(), reason),
             }
         }
         let (envelope, arrival) = (undecoded(), worker.stored_arrival(group));
-        worker.account.add_dirty(ACCEPTED_BYTES + envelope.argument.bytes().len());
+        worker.epochs.add_dirty(ACCEPTED_BYTES + envelope.argument.bytes().len());
         worker.push_backlog(at, arrival, &envelope);
     }
 
     fn offer(&mut self, record: Decoded<'_>) -> Taken {
         let worker = &mut *self.worker;
         // A full epoch refuses nothing: only few senders wait at a time.
-        let taken = if worker.account.is_intake_open() && worker.stop.is_none() {
+        let taken = if worker.account.is_intake_open() && !worker.lifecycle.is_stopping() {
             worker.route(self.now, self.at, record).unwrap_or_else(|reason| Taken::Refused(reason.text))
         } else {
             Taken::Refused("the node accepts no records at the moment".to_owned())
         };
         match taken {
-            Taken::Accepted => worker.count("records-in"),
-            Taken::Refused(_) => worker.count("records-refused"),
+            Taken::Accepted => worker.outputs.count("records-in"),
+            Taken::Refused(_) => worker.outputs.count("records-refused"),
             Taken::Repeated => {}
         }
         taken
@@ -90,22 +90,23 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
     }
 
     fn promise(&mut self, parcel: Parcel) {
-        self.worker.promise(ShellRequest::Parcel { session: SessionIndex(self.at), parcel });
+        let request = ShellRequest::Parcel { session: SessionIndex(self.at), parcel };
+        self.worker.outputs.promise(self.worker.epochs.uncommitted(), request);
     }
 
     fn request(&mut self, request: SocketRequest) {
-        self.worker.shell_request(ShellRequest::Socket { session: SessionIndex(self.at), request });
+        self.worker.outputs.request(ShellRequest::Socket { session: SessionIndex(self.at), request });
     }
 
     fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>) {
         let session = SessionIndex(self.at);
-        self.worker.outputs.push_back(WorkerOutput::SessionEntry { session, number, deadline, key, value });
+        self.worker.outputs.push(WorkerOutput::SessionEntry { session, number, deadline, key, value });
     }
 
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8> {
         let mut entry = Remembered::new(key);
         // An entry that cannot be read counts as absent, so the connector at worst repeats something.
-        let _unread = entry.read(&self.worker.overlay, &self.worker.base);
+        let _unread = entry.read(&self.worker.storage);
         let before = entry.replace(data);
         self.worker.remember(self.now, entry);
         before
@@ -113,17 +114,17 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
 
     fn give_way(&mut self, until: Instant) {
         let broadcast = Broadcast::GiveWay(SessionIndex(self.at), until);
-        self.worker.outputs.push_back(WorkerOutput::Broadcast(broadcast));
+        self.worker.outputs.push(WorkerOutput::Broadcast(broadcast));
     }
 
     fn leave(&mut self, formers: Parcel) {
         let of = LeftBy::Session(SessionIndex(self.at));
-        self.worker.shell_request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
+        self.worker.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
     }
 
     fn event(&mut self, kind: &'static str, text: &str) {
         let text = format!("{}: {text}", self.worker.connectors.slots[self.at].config.name());
-        self.worker.event(kind, text);
+        self.worker.outputs.event(kind, text);
     }
 }
 
@@ -138,10 +139,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
             let id = slot.home.as_ref().map_or(id, |home| home.address.id());
             let mut entry = Remembered::new(&Key::Seen { id, scope: &scope });
-            entry.read(&self.overlay, &self.base).map_err(|error| Reason::new("storage", error))?;
+            entry.read(&self.storage).map_err(|error| Reason::new("storage", error))?;
             if !entry.insert(&message_id, remembered) {
                 self.remember(now, entry);
-                self.count("records-repeated");
+                self.outputs.count("records-repeated");
                 return Ok(Taken::Repeated);
             }
             seen = Some(entry);
@@ -152,9 +153,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.remember(now, entry);
         }
         for message in messages.drain(..) {
-            self.account.add_dirty(credit_of(&message) as usize);
+            self.epochs.add_dirty(credit_of(&message) as usize);
             if let Some(to) = self.send(now, from, message).to {
-                self.flows.came_in(flow, to);
+                self.functions.flows().came_in(flow, to);
             }
         }
         messages.shrink_to(ROUTED_KEPT);
@@ -170,29 +171,29 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn push_backlog(&mut self, at: usize, arrival: u64, envelope: &Envelope) {
         let slot = &mut self.connectors.slots[at];
         let address = slot.home().address.clone();
-        slot.backlog.push(&mut self.overlay, self.epochs.working, &address, arrival, envelope);
+        slot.backlog.push(&mut self.storage, &address, arrival, envelope);
     }
 
     /// Issues an arrival number that the working epoch's frame will use.
     pub(super) fn stored_arrival(&mut self, group: KeyGroup) -> u64 {
-        self.arrivals_used.insert(group);
-        self.next_arrival(group)
+        self.epochs.store_counter(group);
+        self.storage.next_arrival(group)
     }
 
     /// Writes an entry with a new expiry time, if it has changed or is due for renewal.
     fn remember(&mut self, now: Instant, entry: Remembered) {
         let Some((key, value)) = entry.into_write(now) else { return };
-        self.mark_dirty(now);
-        self.account.add_dirty(key.len() + value.len());
-        self.expiry.note_written(usize::from(!self.overlay.shadows(&key)));
-        self.overlay.write(key, Some(value), self.epochs.working);
+        self.epochs.mark_dirty(now);
+        self.epochs.add_dirty(key.len() + value.len());
+        self.expiry.note_written(usize::from(!self.storage.overlay().shadows(&key)));
+        self.storage.write(key, Some(value));
     }
 
     /// Whether the sweep may delete a remembered entry that it has found due. One without an expiry time gets
     /// one.
     pub(in crate::worker) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
         let mut entry = Remembered::new(key);
-        if self.is_at_rest || !entry.read(&self.overlay, &self.base)? {
+        if self.lifecycle.is_at_rest() || !entry.read(&self.storage)? {
             return Ok(false);
         }
         if !entry.expires() {

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use embassy_time::{Duration, Instant};
+use embassy_time::Duration;
 
 use crate::remote::config::{EndpointConfig, OnFailure};
 use crate::remote::outcome::Verdict;
@@ -15,9 +15,9 @@ use crate::remote::permits::Pace;
 use crate::remote::quarantine::Hang;
 use crate::store::BaseRead;
 
-use super::super::instances::InstanceIndex;
-use super::super::{Notes, Worker};
-use super::{Remote, batch_of};
+use super::Remote;
+use crate::backoff::Backoff;
+use crate::worker::turn::{Next, Turn};
 
 /// A failure whose cause may be the messages or the endpoint.
 #[derive(Debug)]
@@ -31,109 +31,111 @@ pub(super) enum Failure {
     Silence,
 }
 
-impl<B: BaseRead, N: Notes> Worker<B, N> {
+impl Remote {
     /// The endpoint is down: schedules a retry of the same request.
-    pub(super) fn stand_by(&mut self, now: Instant, at: InstanceIndex, text: &str) {
-        self.hand_on_learning(at);
-        let (policy, text) = self.told(now, at, text);
-        self.event("endpoint-down", text);
-        self.try_again(now, at, &policy);
+    pub(super) fn retry_while_down(&mut self, turn: &mut Turn<'_, impl BaseRead>, text: &str) -> Next {
+        self.hand_on_learning(turn);
+        let (policy, text) = self.record_failure(turn, text);
+        turn.outputs.event("endpoint-down", text);
+        self.try_again(turn, &policy)
     }
 
     /// The request timed out: schedules a retry with half of its messages. If a part times out too, a program
     /// gets them one by one, because local calls are cheap and each timeout may stop all its functions.
-    pub(super) fn halve(&mut self, now: Instant, at: InstanceIndex, text: &str) {
-        let Remote { types, batches, .. } = &mut self.remote;
-        let batch = batch_of(batches, at);
+    pub(super) fn halve(&mut self, turn: &mut Turn<'_, impl BaseRead>, text: &str) -> Next {
+        let batch = self.calls.batch(turn.at);
         batch.is_suspect = true;
         if batch.envelopes == 1 {
-            return self.stand_by(now, at, text);
+            return self.retry_while_down(turn, text);
         }
-        let is_program = types[batch.function.0].is_program();
+        let is_program = self.types[batch.function.0].is_program();
         let envelopes = std::mem::take(&mut batch.envelopes);
         let fewer = if is_program && batch.split.now().is_some() { 1 } else { envelopes / 2 };
         batch.split.begin(envelopes, fewer);
-        self.stand_by(now, at, &format!("{text}; {envelopes} messages, now {fewer} at a time"));
+        self.retry_while_down(turn, &format!("{text}; {envelopes} messages, now {fewer} at a time"))
     }
 
     /// Counts a hang towards the function's quarantine.
-    pub(super) fn note_hang(&mut self, now: Instant, at: InstanceIndex) {
-        let Remote { types, batches, .. } = &mut self.remote;
-        let batch = batch_of(batches, at);
-        let function = &mut types[batch.function.0];
-        let workers = u32::try_from(self.config.placement.worker_count()).unwrap_or(u32::MAX);
+    pub(super) fn note_hang(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
+        let batch = self.calls.batch(turn.at);
+        let function = &mut self.types[batch.function.0];
+        let workers = u32::try_from(turn.config.placement.worker_count()).unwrap_or(u32::MAX);
         let timeout = function.config.transport.work_time_max().saturating_mul(workers);
         let hang = Hang {
             is_first_of_message: batch.failed == 0,
             is_of_offender: batch.permit == Some(Pace::Offender),
             timeout: Duration::try_from(timeout).unwrap_or(Duration::MAX),
         };
-        function.permits.quarantine.hung(now, hang);
+        function.permits.quarantine.hung(turn.now, hang);
         if function.permits.quarantine.covers_all() {
-            function.health.fails_for_all(now);
+            function.health.fails_for_all(turn.now);
         }
     }
 
-    pub(super) fn note_reply(&mut self, at: InstanceIndex) {
-        let batch = self.remote.batch(at);
+    pub(super) fn note_reply(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
+        let batch = self.calls.batch(turn.at);
         let (function, is_offender) = (batch.function, batch.permit == Some(Pace::Offender));
-        self.remote.types[function.0].permits.quarantine.answered(is_offender);
+        self.types[function.0].permits.quarantine.answered(is_offender);
     }
 
     /// Blames the messages if the function has answered other addresses meanwhile. Otherwise sends a probe.
-    pub(super) fn fail_remote(&mut self, now: Instant, at: InstanceIndex, failure: Failure) {
-        self.hand_on_learning(at);
-        let Remote { types, batches, .. } = &mut self.remote;
-        let batch = batch_of(batches, at);
-        if types[batch.function.0].health.has_answered_since(batch.began) {
-            self.return_permit(now, at);
-            self.blame(now, at, &failure);
+    pub(super) fn fail(&mut self, turn: &mut Turn<'_, impl BaseRead>, failure: Failure) -> Next {
+        self.hand_on_learning(turn);
+        let batch = self.calls.batch(turn.at);
+        if self.types[batch.function.0].health.has_answered_since(batch.began) {
+            self.return_permit(turn);
+            self.blame(turn, &failure)
         } else {
             batch.probe = Some(failure);
-            self.requeue(at);
+            turn.requeue()
         }
     }
 
     /// Handles the result of the probe that followed `failure`.
-    pub(super) fn probed(&mut self, now: Instant, at: InstanceIndex, failure: Failure, verdict: &Verdict) {
+    pub(super) fn handle_probe(
+        &mut self,
+        turn: &mut Turn<'_, impl BaseRead>,
+        failure: Failure,
+        verdict: &Verdict,
+    ) -> Next {
         match (&failure, verdict) {
-            (Failure::Silence, Verdict::Broken(text) | Verdict::Down(text)) => self.stand_by(now, at, text),
-            (Failure::Silence, _) => self.requeue(at),
+            (Failure::Silence, Verdict::Broken(text) | Verdict::Down(text)) => {
+                self.retry_while_down(turn, text)
+            }
+            (Failure::Silence, _) => turn.requeue(),
             (Failure::Broken(_) | Failure::Hung(_), Verdict::Broken(text) | Verdict::Down(text)) => {
-                self.remote.batch(at).probe = Some(failure);
-                self.stand_by(now, at, text);
+                self.calls.batch(turn.at).probe = Some(failure);
+                self.retry_while_down(turn, text)
             }
             (Failure::Broken(_) | Failure::Hung(_), _) | (Failure::Error(_), Verdict::Reply(_)) => {
-                self.blame(now, at, &failure)
+                self.blame(turn, &failure)
             }
-            (Failure::Error(reason), _) => self.excuse(now, at, reason),
+            (Failure::Error(reason), _) => self.excuse(turn, reason),
         }
     }
 
     /// The reply was too long: reduces the batch size for all addresses of the function.
-    pub(super) fn ask_for_less(&mut self, now: Instant, at: InstanceIndex, reason: &str) {
-        let Remote { types, batches, .. } = &mut self.remote;
-        let batch = batch_of(batches, at);
+    pub(super) fn ask_for_less(&mut self, turn: &mut Turn<'_, impl BaseRead>, reason: &str) -> Next {
+        let batch = self.calls.batch(turn.at);
         if batch.envelopes == 1 {
-            self.fail_remote(now, at, Failure::Error(reason.to_owned()));
-            return;
+            return self.fail(turn, Failure::Error(reason.to_owned()));
         }
-        let size = &mut types[batch.function.0].size;
+        let size = &mut self.types[batch.function.0].size;
         size.too_long(batch.envelopes);
         let (envelopes, fewer) = (std::mem::take(&mut batch.envelopes), size.now());
-        let (_, text) = self.told(now, at, reason);
-        self.event(
+        let (_, text) = self.record_failure(turn, reason);
+        turn.outputs.event(
             "batch-failed",
             format!("{text}; {envelopes} messages were too many, now {fewer} at a time"),
         );
-        self.requeue(at);
+        turn.requeue()
     }
 
     /// The messages caused the failure. A batch is split into single messages; a single message is retried,
     /// and finally becomes a dead letter.
-    pub(super) fn blame(&mut self, now: Instant, at: InstanceIndex, failure: &Failure) {
-        if self.waits_for_repair(now, at) {
-            return;
+    pub(super) fn blame(&mut self, turn: &mut Turn<'_, impl BaseRead>, failure: &Failure) -> Next {
+        if !turn.storage.is_sound(turn.instances.at(turn.at).group) {
+            return Next::WaitForRepair;
         }
         let (reason, attempts_min, attempts_max) = match failure {
             // The endpoint may have restarted, so the message gets a retry regardless of `attempts`.
@@ -142,18 +144,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Failure::Error(reason) => (reason, 1, u32::MAX),
             Failure::Silence => unreachable!("silence is not blamed on messages"),
         };
-        if let Some(function) = self.instances.at(at).function {
-            self.functions.counts(function).failures += 1;
+        if let Some(function) = turn.instance().function {
+            turn.functions.counts(function).failures += 1;
         }
-        let (policy, mut text) = self.told(now, at, reason);
-        let batch = self.remote.batch(at);
-        batch.note_failure(now);
+        let (policy, mut text) = self.record_failure(turn, reason);
+        let batch = self.calls.batch(turn.at);
+        batch.note_failure(turn.now);
         if 1 < batch.envelopes {
             batch.split.begin(batch.envelopes, 1);
             batch.envelopes = 0;
-            self.event("batch-failed", format!("{text}; its messages are tried one by one"));
-            self.requeue(at);
-            return;
+            turn.outputs.event("batch-failed", format!("{text}; its messages are tried one by one"));
+            return turn.requeue();
         }
         batch.failed = batch.failed.saturating_add(1);
         match (failure, &batch.error) {
@@ -164,79 +165,87 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let is_last = policy.retry.attempts_max.clamp(attempts_min, attempts_max) <= batch.failed;
         if !is_last || policy.on_failure == OnFailure::Block {
-            self.event("invocation-failed", text);
-            self.try_again(now, at, &policy);
-        } else if self.fails_for_all(now, at) {
-            self.remote.batch(at).failed = 0;
-            self.wait_for_function(now, at, &policy, &text);
+            turn.outputs.event("invocation-failed", text);
+            self.try_again(turn, &policy)
+        } else if self.fails_for_all(turn) {
+            self.calls.batch(turn.at).failed = 0;
+            self.wait_for_function(turn, &policy, &text)
         } else {
-            let instance = self.instances.at(at);
+            let instance = turn.instances.at(turn.at);
             instance.failures += 1;
             if matches!(failure, Failure::Hung(_)) {
                 instance.pace = Pace::Offender;
             }
-            self.finish_batch(at, 1);
-            self.give_up(now, at, &text);
+            self.finish_batch(turn, 1);
+            Next::GiveUp(text)
         }
     }
 
     /// The probe failed too, so the batch is retried unchanged. After `ALONE * attempts_max` failures it is
     /// blamed instead, unless another address of the function fails too.
-    fn excuse(&mut self, now: Instant, at: InstanceIndex, reason: &str) {
-        let batch = self.remote.batch(at);
-        batch.note_failure(now);
+    fn excuse(&mut self, turn: &mut Turn<'_, impl BaseRead>, reason: &str) -> Next {
+        let batch = self.calls.batch(turn.at);
+        batch.note_failure(turn.now);
         let tries = batch.tries;
-        let (policy, text) = self.told(now, at, reason);
-        if ALONE * policy.retry.attempts_max < tries && !self.others_fail(at) {
-            self.blame(now, at, &Failure::Error(reason.to_owned()));
+        let (policy, text) = self.record_failure(turn, reason);
+        if ALONE * policy.retry.attempts_max < tries && !self.others_fail(turn) {
+            self.blame(turn, &Failure::Error(reason.to_owned()))
         } else {
-            self.wait_for_function(now, at, &policy, &text);
+            self.wait_for_function(turn, &policy, &text)
         }
     }
 
     /// Whether the function itself seems broken: another address fails too, and none has had a reply since
     /// this one's second failure.
-    fn fails_for_all(&mut self, now: Instant, at: InstanceIndex) -> bool {
-        let others_fail = self.others_fail(at);
-        let batch = self.remote.batch(at);
+    fn fails_for_all(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> bool {
+        let others_fail = self.others_fail(turn);
+        let batch = self.calls.batch(turn.at);
         let (function, since) = (batch.function, batch.failed_again.unwrap_or(batch.began));
-        let health = &mut self.remote.types[function.0].health;
-        others_fail && !health.has_answered_since(since) && !health.gives_one_up(now)
+        let health = &mut self.types[function.0].health;
+        others_fail && !health.has_answered_since(since) && !health.gives_one_up(turn.now)
     }
 
-    fn others_fail(&mut self, at: InstanceIndex) -> bool {
-        let function = self.remote.batch(at).function;
-        let mut others = self.remote.batches.iter().filter(|(other, _)| **other != at);
+    fn others_fail(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> bool {
+        let function = self.calls.batch(turn.at).function;
+        let mut others = self.calls.iter().filter(|(other, _)| *other != turn.at);
         others.any(|(_, batch)| batch.function == function && 0 < batch.tries)
     }
 
-    fn wait_for_function(&mut self, now: Instant, at: InstanceIndex, policy: &EndpointConfig, text: &str) {
-        let function = self.remote.batch(at).function;
-        self.remote.types[function.0].health.fails_for_all(now);
-        self.event(
+    fn wait_for_function(
+        &mut self,
+        turn: &mut Turn<'_, impl BaseRead>,
+        policy: &EndpointConfig,
+        text: &str,
+    ) -> Next {
+        let function = self.calls.batch(turn.at).function;
+        self.types[function.0].health.fails_for_all(turn.now);
+        turn.outputs.event(
             "endpoint-failing",
             format!("{text}; the function fails for every id, so its messages wait"),
         );
-        self.try_again(now, at, policy);
+        self.try_again(turn, policy)
     }
 
-    fn try_again(&mut self, now: Instant, at: InstanceIndex, policy: &EndpointConfig) {
-        let instance = self.instances.at(at);
+    fn try_again(&mut self, turn: &mut Turn<'_, impl BaseRead>, policy: &EndpointConfig) -> Next {
+        let instance = turn.instances.at(turn.at);
         instance.failures = instance.failures.saturating_add(1).min(FAILURES_COUNTED_MAX);
         let failures = instance.failures;
-        let wait = self.backoff(failures, policy.retry.backoff_first, policy.retry.backoff_max);
-        self.retry_after(now, at, wait);
+        let backoff = Backoff::configured(policy.retry.backoff_first, policy.retry.backoff_max);
+        Next::Retry(turn.instances.backoff(failures, backoff))
     }
 
     /// Records a failure. Returns the endpoint's configuration and the text for the log.
-    fn told(&mut self, now: Instant, at: InstanceIndex, text: &str) -> (Arc<EndpointConfig>, String) {
-        self.look_at_failure(now, at, text);
-        let Remote { types, breakers, batches, .. } = &mut self.remote;
-        let batch = batch_of(batches, at);
-        let function = &mut types[batch.function.0];
+    fn record_failure(
+        &mut self,
+        turn: &mut Turn<'_, impl BaseRead>,
+        text: &str,
+    ) -> (Arc<EndpointConfig>, String) {
+        turn.history.record_failure(turn.now, turn.instances.at(turn.at), text);
+        let batch = self.calls.batch(turn.at);
+        let function = &mut self.types[batch.function.0];
         function.last_error = Some(text.to_owned());
-        let url = &mut breakers[function.breaker];
-        let instance = self.instances.at(at);
+        let url = &mut self.breakers[function.breaker];
+        let instance = turn.instances.at(turn.at);
         let text = format!("{} at {}, attempt {}: {text}", instance.address, url.url, instance.failures + 1);
         url.last_error = Some(text.clone());
         (Arc::clone(&function.config), text)

@@ -1,136 +1,120 @@
-//! Applies the reply of a remote function, or discards it.
+//! Reads the reply of a remote function, or discards it.
 
 use bytes::Bytes;
-use embassy_time::Instant;
 
+use crate::function::FunctionError;
 use crate::function::effects::Effects;
-use crate::function::{Context, FunctionError};
 use crate::remote::reply::{Reply, apply_reply};
 use crate::store::BaseRead;
+use crate::worker::instances::{InstanceIndex, Instances};
+use crate::worker::turn::{Next, Turn, Unapplied};
 
-use super::super::functions::RemoteIndex;
-use super::super::instances::{Instance, InstanceIndex};
-use super::super::invoke::{Unapplied, check_tokens};
-use super::super::states::StateView;
-use super::super::{Behind, Notes, Worker};
 use super::failures::Failure;
-use super::{Holds, Remote, batch_of};
+use super::{Batch, Remote};
 
-enum Read {
-    /// The reply was decoded into effects.
-    Effects,
-    /// The reply declared the function's states.
-    Learnt,
-}
-
-impl<B: BaseRead, N: Notes> Worker<B, N> {
-    pub(super) fn apply_remote(
+impl Remote {
+    /// Decodes a reply into effects, and returns how many messages they consume. If the reply declares
+    /// missing states instead, registers them and queues the address again.
+    pub(in crate::worker) fn read_reply(
         &mut self,
-        now: Instant,
-        at: InstanceIndex,
+        turn: &mut Turn<'_, impl BaseRead>,
         body: &Bytes,
         effects: &mut Effects,
-    ) {
-        let read = self.read_reply(now, at, body, effects);
-        let batch = self.remote.batch(at);
-        let (envelopes, function, began) = (batch.envelopes, batch.function, batch.began);
-        let applied = match read {
-            Ok(Read::Effects) => {
-                self.calls.took_us = Some((now - began).as_micros());
-                self.apply(now, at, envelopes, effects).map(|()| self.queue_next(at))
-            }
-            Ok(Read::Learnt) => {
-                self.remote.hold(at, Holds::Nothing);
-                self.requeue(at);
-                self.learnt(function);
-                return;
-            }
-            Err(error) => Err(Unapplied::Failed(error)),
-        };
-        if let Err(Unapplied::NoRoom(mut bytes)) = applied {
-            if self.forgets_reply(at) {
-                bytes += body.len();
-            }
-            self.wait_for_memory(at, bytes);
-            return;
-        }
-        self.remote.hold(at, Holds::Nothing);
-        match applied {
-            Err(Unapplied::Failed(error)) => self.fail_remote(now, at, Failure::Error(error.to_string())),
-            _ => {
-                self.note_answer(now, at, function, envelopes);
-                self.finish_batch(at, envelopes);
-                self.learnt(function);
-            }
-        }
-    }
-
-    /// Decodes a reply into effects, or registers the states that it reports as missing.
-    fn read_reply(
-        &mut self,
-        now: Instant,
-        at: InstanceIndex,
-        body: &Bytes,
-        effects: &mut Effects,
-    ) -> Result<Read, FunctionError> {
-        let Self { instances, base, logged, remote, scratch, config, delayed, .. } = self;
-        let Remote { types, batches, .. } = remote;
-        let batch = batch_of(batches, at);
-        let specs = &mut types[batch.function.0].specs;
-        let Instance { address, states, .. } = instances.at(at);
-        effects.clear();
-        let base = &Behind { logged, base };
-        let account_bytes = self.account.limit();
-        let mut view = StateView { states, address, base, now_ms: now.as_millis(), scratch, account_bytes };
-        let application = &*config.application;
-        let mut context = Context::new(address, None, None, now.as_millis(), effects, &mut view, application);
-        let reply = apply_reply(body, specs, &mut context);
+    ) -> Result<Option<u32>, FunctionError> {
+        let &mut Batch { function, envelopes, began, states_sent, .. } = self.calls.batch(turn.at);
+        let specs = &mut self.types[function.0].specs;
+        let reply = turn.collect(effects, |context| apply_reply(body, specs, context));
         match reply.map_err(|error| FunctionError::new(error.to_string()))? {
             Reply::Done => {
                 effects.round_delays_up();
-                check_tokens(effects, |token| delayed.recall(base.base, address.id(), token))?;
-                Ok(Read::Effects)
+                turn.check_tokens(effects)?;
+                turn.history.note_duration(Some((turn.now - began).as_micros()));
+                Ok(Some(envelopes))
             }
             Reply::Missing(missing) => {
                 let new = specs.register(missing).map_err(|error| FunctionError::new(error.to_string()))?;
-                if new == 0 && specs.len() == batch.states_sent {
+                if new == 0 && specs.len() == states_sent {
                     return Err(FunctionError::new("it asks for states that it was sent"));
                 }
-                Ok(Read::Learnt)
+                self.free_reply(turn.at);
+                turn.instances.requeue(turn.at);
+                self.states_known(function.0, turn.instances);
+                Ok(None)
             }
         }
     }
 
-    fn note_answer(&mut self, now: Instant, at: InstanceIndex, function: RemoteIndex, envelopes: u32) {
-        let took_us = self.remote.batch(at).took.as_micros();
-        let function = &mut self.remote.types[function.0];
-        self.instances.at(at).timed_size.measured(
-            envelopes,
-            took_us,
-            function.config.transport.work_time_max(),
-        );
-        let breaker = function.breaker;
-        function.size.fits(envelopes);
-        if let Some(time) = function.health.answered(now) {
-            let name = self.instances.at(at).address.function_type();
-            let name = format!("{name} at {}", self.remote.breakers[breaker].url);
-            self.tell_up(&name, breaker, time);
+    /// Continues after the worker has tried to apply a reply of `reply_bytes`.
+    pub(in crate::worker) fn finish_reply(
+        &mut self,
+        turn: &mut Turn<'_, impl BaseRead>,
+        applied: Result<(), Unapplied>,
+        reply_bytes: usize,
+    ) -> Next {
+        match applied {
+            Err(Unapplied::NoRoom(bytes)) => {
+                let is_yielded = self.yield_reply(turn.at, turn.instances);
+                Next::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
+            }
+            Err(Unapplied::Failed(error)) => {
+                self.free_reply(turn.at);
+                self.fail(turn, Failure::Error(error.to_string()))
+            }
+            Ok(()) => {
+                self.free_reply(turn.at);
+                self.consumed(turn);
+                Next::Nothing
+            }
         }
+    }
+
+    fn consumed(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
+        let &mut Batch { function, envelopes, took, .. } = self.calls.batch(turn.at);
+        turn.instances.queue_next(turn.at);
+        let (remote, instance) = (&mut self.types[function.0], turn.instances.at(turn.at));
+        instance.timed_size.measured(envelopes, took.as_micros(), remote.config.transport.work_time_max());
+        remote.size.fits(envelopes);
+        if let Some(down_for) = remote.health.answered(turn.now) {
+            let breaker = remote.breaker;
+            let name = format!("{} at {}", remote.name, self.breakers[breaker].url);
+            self.report_up(&name, breaker, down_for, turn.outputs);
+        }
+        self.finish_batch(turn, envelopes);
+        self.states_known(function.0, turn.instances);
     }
 
     /// Discards an address's reply if another address already waits for memory, and returns whether it did.
     /// If all kept their replies, they could deadlock. The address calls again when there is room.
-    pub(in crate::worker) fn forgets_reply(&mut self, at: InstanceIndex) -> bool {
-        let forgets = !self.memory_waiters.is_empty() && 0 < self.instances.at(at).called_envelopes;
-        if forgets {
-            self.discard_reply(at);
+    pub(in crate::worker) fn yield_reply(&mut self, at: InstanceIndex, instances: &mut Instances) -> bool {
+        let yields = instances.awaited_bytes().is_some() && 0 < instances.at(at).called_envelopes;
+        if yields {
+            self.discard_reply(at, instances);
         }
-        forgets
+        yields
     }
 
-    pub(super) fn discard_reply(&mut self, at: InstanceIndex) {
-        self.remote.batch(at).envelopes = 0;
-        self.instances.at(at).called_envelopes = 0;
-        self.remote.hold(at, Holds::Nothing);
+    /// Forgets all that a batch knows about messages that the operator has dropped. A call in flight will be
+    /// ignored. The address keeps its position in whichever queue it waits. At its next turn it finds no
+    /// message, and only then returns what it holds, so no queue needs a way to remove it.
+    pub(in crate::worker) fn drop_batch(&mut self, at: InstanceIndex, instances: &mut Instances) {
+        let Some(&Batch { function, began, permit, is_granted, is_in_flight, .. }) = self.calls.get(at)
+        else {
+            return;
+        };
+        let new = Batch::new(function, began);
+        *self.calls.batch(at) = Batch { permit, is_granted, is_in_flight, is_dropped: is_in_flight, ..new };
+        if !is_in_flight {
+            self.discard_reply(at, instances);
+        }
+    }
+
+    pub(super) fn discard_reply(&mut self, at: InstanceIndex, instances: &mut Instances) {
+        (self.calls.batch(at).envelopes, instances.at(at).called_envelopes) = (0, 0);
+        self.free_reply(at);
+    }
+
+    fn free_reply(&mut self, at: InstanceIndex) {
+        self.calls.batch(at).reply = None;
+        self.calls.hold(at, 0);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::admin::{EndpointStatus, FailingFunction};
 
-use super::{Batch, Holds, Remote, UrlBreaker};
+use super::{Batch, Remote, UrlBreaker};
 
 impl Remote {
     pub(crate) fn status(&self) -> Vec<EndpointStatus> {
@@ -10,8 +10,12 @@ impl Remote {
             let functions = || self.types.iter().enumerate().filter(|(_, function)| function.breaker == at);
             let for_permits: usize = functions().map(|(_, function)| function.permits.waiting()).sum();
             let failing: Vec<_> = functions().filter_map(|(function, _)| self.failing(function)).collect();
-            let batches = self.batches.values().filter(|batch| self.types[batch.function.0].breaker == at);
-            let in_flight = |batch: &Batch| matches!(batch.holds, Holds::Request(_)).then_some(batch.began);
+            let batches = self
+                .calls
+                .iter()
+                .map(|(_, batch)| batch)
+                .filter(|batch| self.types[batch.function.0].breaker == at);
+            let in_flight = |batch: &Batch| batch.is_in_flight.then_some(batch.began);
             let unanswered = batches.filter_map(|batch| batch.timed_out_since.or(in_flight(batch))).min();
             EndpointStatus {
                 url: url.url.to_string(),
@@ -34,12 +38,12 @@ impl Remote {
     fn failing(&self, at: usize) -> Option<FailingFunction> {
         let function = &self.types[at];
         let since = function.health.fails_since()?;
-        self.batches.values().any(|batch| batch.function.0 == at && 0 < batch.tries).then(|| {
-            FailingFunction {
+        self.calls.iter().map(|(_, batch)| batch).any(|batch| batch.function.0 == at && 0 < batch.tries).then(
+            || FailingFunction {
                 function_type: function.name.to_string(),
                 since_ms: since.as_millis(),
                 error: function.last_error.clone().unwrap_or_default(),
-            }
-        })
+            },
+        )
     }
 }

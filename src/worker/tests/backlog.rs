@@ -55,7 +55,7 @@ fn a_full_backlog_pauses_the_worker_and_says_why() {
     assert!((90..110).contains(&stored), "{stored}");
     assert_eq!(bench.status(0).messages_waiting, 150 - stored);
     bench.pass_time(Duration::from_secs(5));
-    assert!(bench.told("nothing-comes-in")[0].contains("`base_bytes`"));
+    assert!(bench.events_of("nothing-comes-in")[0].contains("`base_bytes`"));
     bench.limits.backlog_bytes_max *= 2;
     bench.restart(1);
     bench.live();
@@ -83,7 +83,7 @@ fn a_backlog_drains_into_a_full_log_if_folds_fail() {
     bench.restart(1);
     bench.tell(0, WorkerInput::Broadcast(Broadcast::NotFolded));
     bench.live();
-    assert_eq!(bench.workers[0].overlay.memory_bytes(), 0, "no fold is needed to free memory");
+    assert_eq!(bench.workers[0].storage.overlay().memory_bytes(), 0, "no fold is needed to free memory");
     bench.fold();
     assert_eq!((waiting(&mut bench), bench.stored(|key| matches!(key, Key::Mailbox { .. }))), (300, 0));
 }
@@ -93,7 +93,7 @@ fn qos_0_records_do_not_enter_a_backlog() {
     let mut bench = bench(1, u64::MAX);
     publish(&mut bench, 50, "");
     publish(&mut bench, 5, "qos 0");
-    assert_eq!((waiting(&mut bench), bench.told("qos-0-dropped").len()), (50, 5));
+    assert_eq!((waiting(&mut bench), bench.events_of("qos-0-dropped").len()), (50, 5));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_removed_egress_keeps_its_backlog() {
     publish(&mut bench, 50, "");
     bench.remove_egress();
     bench.live();
-    assert!(bench.told("egress-removed")[0].contains("50 records"));
+    assert!(bench.events_of("egress-removed")[0].contains("50 records"));
     assert_eq!(bench.status(0).records_without_session, 50);
     bench.restart_with(1, module(|_, _| Ok(())));
     assert_eq!(waiting(&mut bench), 50);

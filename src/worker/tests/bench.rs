@@ -344,7 +344,7 @@ impl Bench {
     }
 
     fn invocations(&self) -> u64 {
-        self.workers.iter().map(|worker| worker.invocations).sum()
+        self.workers.iter().map(|worker| worker.functions.invocations()).sum()
     }
 
     /// Advances the time and handles the timeouts.
@@ -435,7 +435,7 @@ impl Bench {
                 self.end_job(None);
                 any = true;
             }
-            if self.workers.iter().any(|worker| worker.activity.first_effect.is_some()) {
+            if self.workers.iter().any(|worker| worker.epochs.first_effect().is_some()) {
                 self.commit();
                 any = true;
             }
@@ -517,7 +517,7 @@ impl Bench {
         status.counters.iter().find(|(counter, _)| counter == name).map_or(0, |(_, count)| *count)
     }
 
-    pub(super) fn told(&self, kind: &str) -> Vec<&str> {
+    pub(super) fn events_of(&self, kind: &str) -> Vec<&str> {
         self.events.iter().filter(|(told, _)| *told == kind).map(|(_, text)| text.as_str()).collect()
     }
 }

@@ -104,7 +104,7 @@ fn count_through_damage(seed: u64, plant: fn(&SimBase)) -> Result<(), String> {
         group if hit.contains(&Some(group)) || stopped.contains(&group.number()) => Some("12"),
         _ => Some("12345"),
     })?;
-    assert_eq!(bench.told("dead-letter").len() + bench.told("invocation-failed").len(), 0);
+    assert_eq!(bench.events_of("dead-letter").len() + bench.events_of("invocation-failed").len(), 0);
     repair(&mut bench, &whole);
     bench.pass_time(Duration::from_secs(10));
     bench.live();
@@ -192,7 +192,7 @@ fn records_for_an_egress_in_a_damaged_group_wait_for_the_repair() {
     bench.live();
     assert_eq!(bench.status(0).stopped.unwrap().sessions, [OUT.as_str()]);
     repair(&mut bench, &whole);
-    assert_eq!((waiting(&mut bench), bench.told("dead-letter").len()), (2, 0));
+    assert_eq!((waiting(&mut bench), bench.events_of("dead-letter").len()), (2, 0));
 }
 
 #[test]
@@ -220,5 +220,5 @@ fn a_record_whose_message_id_cannot_be_looked_up_waits_for_the_repair() {
     receive(&mut bench, "second");
     assert_eq!(ear.take(), ["a 1"]);
     repair(&mut bench, &whole);
-    assert_eq!((ear.take(), bench.told("dead-letter").len()), (vec!["a 2".to_owned()], 0));
+    assert_eq!((ear.take(), bench.events_of("dead-letter").len()), (vec!["a 2".to_owned()], 0));
 }

@@ -54,7 +54,7 @@ fn delayed_messages_fire_by_time_and_then_in_the_order_of_asking() {
         "after 30 - third\nafter 10 - first\nafter 30 - fourth\nafter 20 - second",
     );
     bench.settle();
-    assert_eq!(bench.workers[0].delayed.count(), 4);
+    assert_eq!(bench.workers[0].timers.count(), 4);
     bench.pass_time(Duration::from_millis(9));
     bench.settle();
     assert!(ear.take().is_empty());
@@ -149,7 +149,7 @@ fn a_token_in_use_fails_the_invocation_without_effect() {
     bench.send(&address("test/b", "x"), "after 5 - effect\nafter 20 t second");
     bench.settle();
     assert_eq!(bench.status(0).dead_letters, 1);
-    assert!(bench.told("dead-letter")[0].contains("the token `t` is in use already"));
+    assert!(bench.events_of("dead-letter")[0].contains("the token `t` is in use already"));
     bench.pass_time(Duration::from_secs(1));
     bench.settle();
     assert_eq!(ear.take(), ["x first"]);
@@ -278,8 +278,8 @@ fn a_damaged_timer_blocks_none_of_another_key_group() {
     bench.settle();
     bench.commit();
     bench.fold();
-    let folded = bench.workers[0].epochs.folded;
-    bench.workers[0].delayed.spill(folded);
+    let folded = bench.workers[0].epochs.folded();
+    bench.workers[0].timers.spill(folded);
     bench.damage(|key| matches!(key, Key::Delayed { number, .. } if *number == 3));
     bench.pass_time(Duration::from_secs(1));
     bench.settle();
@@ -322,8 +322,8 @@ fn each_fires_once_whatever_was_committed_folded_and_left_to_the_base() {
                 7 | 8 => {
                     bench.fold();
                     for worker in &mut bench.workers {
-                        let folded = worker.epochs.folded;
-                        worker.delayed.spill(folded);
+                        let folded = worker.epochs.folded();
+                        worker.timers.spill(folded);
                     }
                 }
                 9 => {

@@ -123,7 +123,7 @@ fn timers_beyond_memory_keep_their_order_and_their_tokens() {
     tell(&mut bench, "x", "cancel 400");
     pass(&mut bench, 100 * HOUR);
     assert_eq!(ear.take(), fired(301..=399));
-    assert_eq!(bench.workers[0].delayed.count(), 0);
+    assert_eq!(bench.workers[0].timers.count(), 0);
 }
 
 #[test]
@@ -136,5 +136,5 @@ fn after_too_many_fresh_states_none_is_shortened_and_the_worker_says_so() {
     synchronise(&mut bench, 8);
     [("old", "look 2"), ("100", "look 1")].into_iter().for_each(|(id, text)| tell(&mut bench, id, text));
     assert_eq!(ear.take(), ["old fired 2", "old has 2", "100 has 2"]);
-    assert_eq!(bench.told("downtime-not-counted").len(), 1);
+    assert_eq!(bench.events_of("downtime-not-counted").len(), 1);
 }

@@ -110,8 +110,8 @@ fn what_was_written_again_stays() {
                 7 => {
                     // As if memory were short.
                     for worker in &mut bench.workers {
-                        let folded = worker.epochs.folded;
-                        worker.evict_all(folded);
+                        let folded = worker.epochs.folded();
+                        worker.instances.evict(folded, 0, |_| false);
                     }
                 }
                 8 => bench.pass_time(Duration::from_millis(random.u64(0..700))),

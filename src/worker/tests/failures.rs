@@ -42,8 +42,8 @@ fn a_failing_message_is_tried_again_after_growing_waits_and_then_is_a_dead_lette
     assert_eq!(ear.take(), ["x bad", "x good"]);
     let status = bench.status(0);
     assert_eq!((status.dead_letters, status.addresses_retrying, status.messages_waiting), (1, 0, 0));
-    assert_eq!(bench.told("invocation-failed").len(), 2);
-    assert_eq!(bench.told("dead-letter"), ["test/a/x: as asked"]);
+    assert_eq!(bench.events_of("invocation-failed").len(), 2);
+    assert_eq!(bench.events_of("dead-letter"), ["test/a/x: as asked"]);
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn a_panic_has_no_effect_and_the_next_message_gets_a_new_object() {
     bench.settle();
     assert_eq!(ear.take(), ["1 1", "1 2", "2 1"]);
     assert_eq!(other.take().len(), 3, "the one that panicked sent nothing");
-    assert!(bench.told("invocation-failed")[0].contains("it panicked: as asked"));
+    assert!(bench.events_of("invocation-failed")[0].contains("it panicked: as asked"));
     bench.commit();
     assert!(matches!(
         bench.ask("2", AdminRequest::StateGet { function_type: "test/fragile".into(), id: "2".into(), name: "count".into() }),
@@ -188,7 +188,7 @@ fn effects_over_the_bound_are_the_functions_error() {
     bench.send(&address("test/a", "x"), "much");
     bench.settle();
     assert_eq!(bench.status(0).dead_letters, 1);
-    assert!(bench.told("dead-letter")[0].contains("65536 is the bound"), "{:?}", bench.events);
+    assert!(bench.events_of("dead-letter")[0].contains("65536 is the bound"), "{:?}", bench.events);
     assert_eq!(bench.status(0).messages_waiting, 0);
 }
 
@@ -268,7 +268,7 @@ fn a_module_may_rather_wait_than_drop_dead_letters() {
     assert!(!is_open(&mut bench));
     let status = bench.status(0);
     assert_eq!((status.dead_letters, status.addresses_retrying, status.messages_waiting), (2, 1, 1));
-    assert!(!bench.told("dead-letters-full").is_empty());
+    assert!(!bench.events_of("dead-letters-full").is_empty());
     bench.commit();
     let letters = DeadLetterFilter::of_key("test/a/x");
     let dropped = bench.ask("x", AdminRequest::DeadLetterDrop { letters });

@@ -442,14 +442,14 @@ fn a_node_that_takes_nothing_in_says_why_and_folds_seldom() {
     }
     let closed = bench.status(0).intake_closed.unwrap();
     assert_eq!((closed.why.as_str(), closed.since_ms), ("records", bench.now.as_millis()));
-    assert!(bench.told("nothing-comes-in").is_empty(), "it may be over in a moment");
+    assert!(bench.events_of("nothing-comes-in").is_empty(), "it may be over in a moment");
     let before = bench.counter(0, "fold-wanted");
     for _ in 0..100 {
         bench.pass_time(Duration::from_secs(1));
         bench.send(&address("test/a", "y"), "nothing");
         bench.live();
     }
-    let [text] = bench.told("nothing-comes-in")[..] else { panic!("it is told once") };
+    let [text] = bench.events_of("nothing-comes-in")[..] else { panic!("it is told once") };
     assert!(text.contains("wait for a broker") && text.contains("`memory_bytes`"), "{text}");
     let folds = bench.counter(0, "fold-wanted") - before;
     assert!((5..=12).contains(&folds), "{folds} folds in 100 s");

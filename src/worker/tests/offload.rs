@@ -98,8 +98,8 @@ fn a_failure_costs_only_its_own_message() {
             bench.live();
             bench.pass_time(Duration::from_secs(1));
         }
-        assert_eq!((bench.told("invocation-failed").len(), count(&mut bench, "x")), (2, number(2)));
-        assert!(matches!(bench.told("dead-letter")[..], [reason] if reason.contains("as asked")));
+        assert_eq!((bench.events_of("invocation-failed").len(), count(&mut bench, "x")), (2, number(2)));
+        assert!(matches!(bench.events_of("dead-letter")[..], [reason] if reason.contains("as asked")));
     }
 }
 
@@ -115,7 +115,7 @@ fn a_message_that_ends_its_helper_three_times_is_the_only_dead_letter() {
         bench.settle();
     }
     assert_eq!((ear.take(), bench.jobs.len()), (vec!["x 1 a".to_owned(), "x 2 b".to_owned()], 0));
-    assert!(matches!(bench.told("dead-letter")[..], [reason] if reason.contains("3 times: signal: 6")));
+    assert!(matches!(bench.events_of("dead-letter")[..], [reason] if reason.contains("3 times: signal: 6")));
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn the_worker_invokes_what_a_call_cannot_carry() {
         bench.live();
         assert_eq!(bench.counter(0, "too-large-for-helper"), kept, "{text}");
     }
-    assert_eq!((count(&mut bench, "x"), bench.told("invocation-failed")), (number(4), vec![]));
+    assert_eq!((count(&mut bench, "x"), bench.events_of("invocation-failed")), (number(4), vec![]));
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn a_malformed_response_is_a_failed_attempt() {
     send(&mut bench, "x", &["a"]);
     bench.end_job(Some(Outcome::Returned(vec![0xff])));
     bench.settle();
-    assert!(matches!(bench.told("invocation-failed")[..], [text] if text.contains("malformed")));
+    assert!(matches!(bench.events_of("invocation-failed")[..], [text] if text.contains("malformed")));
     bench.pass_time(Duration::from_secs(1));
     bench.live();
     assert_eq!(count(&mut bench, "x"), number(1));

@@ -41,9 +41,9 @@ fn an_empty_number_or_json_is_counted_and_makes_no_dead_letter() {
         receive(&mut bench, topic, Qos::ExactlyOnce, "");
     }
     assert_eq!(ear.take(), ["c "], "an empty text is a value");
-    assert_eq!((bench.counter(0, "records-empty"), bench.told("dead-letter").len()), (2, 0));
+    assert_eq!((bench.counter(0, "records-empty"), bench.events_of("dead-letter").len()), (2, 0));
     receive(&mut bench, "number/a", Qos::ExactlyOnce, " ");
-    assert_eq!((bench.counter(0, "records-empty"), bench.told("dead-letter").len()), (2, 1));
+    assert_eq!((bench.counter(0, "records-empty"), bench.events_of("dead-letter").len()), (2, 1));
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn copying(ingress: &'static str) -> (Bench, Ear, Ear) {
 fn the_retry_of_a_record_whose_router_failed_is_no_repeat() {
     let (mut bench, ear, flag) = copying("test/in");
     receive(&mut bench, "stamped/a", Qos::AtLeastOnce, "1");
-    assert_eq!((ear.take().len(), bench.told("dead-letter").len()), (0, 1));
+    assert_eq!((ear.take().len(), bench.events_of("dead-letter").len()), (0, 1));
     flag.tell();
     bench.ask_all(AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
     receive(&mut bench, "stamped/a", Qos::AtLeastOnce, "1");

@@ -69,7 +69,7 @@ fn keys_of_released_versions_still_count_and_get_an_end() {
         let key = Key::Seen { id, scope: b"http\0test/a" }.to_vec();
         let value = xxhash_rust::xxh3::xxh3_64(b"old").to_be_bytes().to_vec();
         let worker = &mut bench.workers[0];
-        worker.overlay.write(key, Some(value), worker.epochs.working);
+        worker.storage.write(key, Some(value));
     }
     bench.commit();
     bench.restart(1);

@@ -272,10 +272,10 @@ fn an_endpoint_that_is_down_makes_its_addresses_wait_with_the_identical_request(
     let status = bench.status(0);
     assert_eq!(status.endpoints[0].failures, 20);
     assert!(status.endpoints[0].last_error.as_deref().unwrap().contains("as planned"), "{status:?}");
-    assert!(bench.told("endpoint-down")[0].starts_with("remote/a/x at http://endpoint/a, attempt 1: "));
+    assert!(bench.events_of("endpoint-down")[0].starts_with("remote/a/x at http://endpoint/a, attempt 1: "));
     answer_all(&mut bench, &mut endpoint);
     assert_eq!(count(&mut bench, "x"), long(21));
-    assert!(bench.told("dead-letter").is_empty());
+    assert!(bench.events_of("dead-letter").is_empty());
 }
 
 #[test]
@@ -318,7 +318,7 @@ fn waiting_for_an_endpoint_writes_nothing() {
     for _ in 0..5 {
         bench.end_call(|_| failed(CallFailure::TimedOut));
         bench.settle();
-        assert!(bench.workers[0].activity.first_effect.is_none());
+        assert!(bench.workers[0].epochs.first_effect().is_none());
         bench.pass_time(Duration::from_secs(2));
         bench.settle();
     }
@@ -338,7 +338,7 @@ fn of_a_batch_that_fails_only_what_fails_alone_is_a_dead_letter() {
         bench.settle();
     }
     assert_eq!(count(&mut bench, "x"), long(3));
-    let letters = bench.told("dead-letter");
+    let letters = bench.events_of("dead-letter");
     assert_eq!(letters.len(), 1);
     assert_eq!(letters[0], "remote/a/x: remote/a/x at http://endpoint/a, attempt 3: status 500: as asked");
     let status = bench.status(0);
@@ -355,7 +355,11 @@ fn a_target_that_nothing_binds_is_the_functions_error_and_nothing_of_the_reply_c
         bench.pass_time(Duration::from_millis(500));
     }
     assert_eq!(count(&mut bench, "x"), None);
-    assert!(bench.told("dead-letter")[0].contains("`unbound/type`"), "{:?}", bench.told("dead-letter"));
+    assert!(
+        bench.events_of("dead-letter")[0].contains("`unbound/type`"),
+        "{:?}",
+        bench.events_of("dead-letter")
+    );
 }
 
 #[test]
@@ -372,7 +376,7 @@ fn a_request_that_is_too_long_gives_its_place_to_who_waits() {
     assert_eq!((bench.calls.len(), bench.status(0).endpoints[0].waiting), (2, 2));
     bench.end_call(|body| endpoint.answer(body));
     bench.settle();
-    assert!(bench.told("invocation-failed")[0].contains("`payload_max_bytes` is 65536"));
+    assert!(bench.events_of("invocation-failed")[0].contains("`payload_max_bytes` is 65536"));
     assert_eq!((bench.calls.len(), bench.status(0).endpoints[0].waiting), (2, 0));
     answer_all(&mut bench, &mut endpoint);
     assert_eq!(count(&mut bench, "c"), long(1));
@@ -387,7 +391,7 @@ fn where_failures_block_the_address_tries_for_ever() {
         bench.end_call(|_| answered(404, Some("text/html"), b"<html>".to_vec()));
         bench.pass_time(Duration::from_secs(1));
     }
-    assert!(bench.told("dead-letter").is_empty());
+    assert!(bench.events_of("dead-letter").is_empty());
     assert_eq!(bench.status(0).messages_waiting, 1);
 }
 
@@ -411,7 +415,7 @@ fn a_function_that_asks_for_what_it_was_sent_does_not_go_round_for_ever() {
         bench.pass_time(Duration::from_millis(500));
         bench.settle();
     }
-    assert!(bench.told("dead-letter")[0].contains("it asks for states that it was sent"));
+    assert!(bench.events_of("dead-letter")[0].contains("it asks for states that it was sent"));
 }
 
 #[test]
@@ -436,11 +440,11 @@ fn a_reply_waits_while_the_epoch_is_full() {
     bench.settle();
     bench.send(&address("remote/a", "x"), "count");
     bench.settle();
-    let before = bench.workers[0].invocations;
+    let before = bench.workers[0].functions.invocations();
     if !bench.calls.is_empty() {
         bench.end_call(|body| endpoint.answer(body));
         bench.settle();
-        assert_eq!(bench.workers[0].invocations, before);
+        assert_eq!(bench.workers[0].functions.invocations(), before);
     }
     bench.tell_committed();
     bench.live();

@@ -77,7 +77,7 @@ fn large_tables_and_buffers_work_by_the_entry_and_refuse_the_rest() {
             [("values", "to read whole"), ("view", "to read whole"), ("put a 1,clear", "to clear")]
         {
             run(&mut bench, "x", command);
-            let reason = bench.told("dead-letter").pop().unwrap();
+            let reason = bench.events_of("dead-letter").pop().unwrap();
             assert!(reason.contains(advice) && reason.contains("`memory_bytes`"), "{reason}");
             run(&mut bench, "y", "put a 1,values");
             assert_eq!(ear.take().pop().unwrap(), "y [1]");
@@ -96,7 +96,7 @@ fn the_limit_of_a_clear_counts_whole_keys() {
         bench.fold();
         bench.restart(1);
         run(&mut bench, &id, "empty");
-        assert_eq!(bench.told("dead-letter").len(), refusals);
+        assert_eq!(bench.events_of("dead-letter").len(), refusals);
     }
 }
 
@@ -238,7 +238,7 @@ fn match_a_model(bench: fn(&Ear) -> Bench, messages_max: u8) {
             }
             assert_eq!(ear.take(), expected, "seed {seed}, step {step}");
             for _ in 0..random.u8(0..4) {
-                let folded = bench.workers[0].epochs.folded;
+                let folded = bench.workers[0].epochs.folded();
                 match random.u8(0..12) {
                     0..4 => {
                         bench.commit();
@@ -246,7 +246,7 @@ fn match_a_model(bench: fn(&Ear) -> Bench, messages_max: u8) {
                     }
                     4 | 5 => bench.fold(),
                     6 => bench.begin_fold(|at| at % 2 == step % 2),
-                    7 | 8 => bench.workers[0].evict_all(folded),
+                    7 | 8 => bench.workers[0].instances.evict(folded, 0, |_| false),
                     9 | 10 => bench.pass_time(Duration::from_millis(random.u64(0..LIFE_MS / 2))),
                     _ => {
                         bench.restart(1);

@@ -19,7 +19,7 @@ fn a_message_on_which_the_connection_closes_is_a_dead_letter_with_others_beside_
             });
         }
         assert_eq!(count(&mut bench, "x"), long(2), "alone: {is_alone}");
-        let letters = bench.told("dead-letter");
+        let letters = bench.events_of("dead-letter");
         assert!(letters.len() == 1 && letters[0].contains("the connection broke"), "{letters:?}");
     }
 }
@@ -35,7 +35,7 @@ fn a_dead_letter_keeps_its_functions_error_if_the_last_attempt_breaks() {
         (true, false) => error.take().unwrap_or(failed(CallFailure::Broken)),
         (_, true) => failed(CallFailure::Broken),
     });
-    let letters = bench.told("dead-letter");
+    let letters = bench.events_of("dead-letter");
     let [first, second] = &letters[..] else { panic!("{letters:?}") };
     assert!(first.contains("the connection broke") && first.contains("its own fault"), "{first}");
     assert!(!second.contains("its own fault"), "{second}");
@@ -49,8 +49,8 @@ fn where_every_connection_closes_the_endpoint_is_down_and_no_message_is_given_up
     }
     // As a container's proxy does while the container is away.
     answer_for(&mut bench, Duration::from_secs(600), |_| failed(CallFailure::Broken));
-    assert!(bench.told("dead-letter").is_empty());
-    assert!(!bench.told("endpoint-down").is_empty());
+    assert!(bench.events_of("dead-letter").is_empty());
+    assert!(!bench.events_of("endpoint-down").is_empty());
     answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
     assert_eq!([count(&mut bench, "x"), count(&mut bench, "z")], [long(1), long(1)]);
 }
@@ -185,13 +185,13 @@ fn errors_of_a_whole_endpoint_are_no_errors_of_its_messages() {
         send(&mut bench);
         answer_for(&mut bench, Duration::from_secs(1), |_| answered(500, None, b"no such module".to_vec()));
     }
-    assert_eq!(bench.told("dead-letter"), [""; 0]);
-    assert!(bench.told("endpoint-failing")[0].contains("no such module"));
+    assert_eq!(bench.events_of("dead-letter"), [""; 0]);
+    assert!(bench.events_of("endpoint-failing")[0].contains("no such module"));
     answer_for(&mut bench, Duration::from_secs(5), |body| endpoint.answer(body));
     for id in IDS {
         assert_eq!(count(&mut bench, id), long(21));
     }
-    let up = bench.told("endpoint-up");
+    let up = bench.events_of("endpoint-up");
     assert!(up.len() == 1 && up[0].contains("http://endpoint/a"), "{up:?}");
 }
 
@@ -204,7 +204,7 @@ fn messages_that_are_all_bad_do_not_stop_their_function_for_ever() {
         bench.send(&address("remote/a", id), "count");
     }
     answer_for(&mut bench, Duration::from_secs(40), |body| endpoint.answer(body));
-    assert_eq!(bench.told("dead-letter").len(), IDS.len());
+    assert_eq!(bench.events_of("dead-letter").len(), IDS.len());
     for id in IDS {
         assert_eq!(count(&mut bench, id), long(1));
     }
@@ -217,9 +217,9 @@ fn an_endpoint_that_is_up_again_is_told_once_with_how_long_it_was_down_and_who_w
         bench.send(&address("remote/a", id), "count");
     }
     answer_for(&mut bench, Duration::from_secs(60), |_| failed(CallFailure::Unreachable));
-    assert!(bench.told("endpoint-up").is_empty());
+    assert!(bench.events_of("endpoint-up").is_empty());
     answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
-    let up = bench.told("endpoint-up");
+    let up = bench.events_of("endpoint-up");
     assert!(up.len() == 1 && up[0].ends_with(" s; 3 addresses waited"), "{up:?}");
     let is_long = ["59", "60"].iter().any(|time| up[0].contains(&format!("/a answers again after {time} s")));
     assert!(is_long, "{up:?}");

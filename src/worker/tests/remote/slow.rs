@@ -52,7 +52,7 @@ fn a_batch_that_times_out_is_halved() {
     send_many(&mut bench, 400);
     let batches = serve(&mut bench, &mut endpoint, Duration::from_secs(1));
     assert_eq!(batches[..4], [(400, false), (200, false), (100, true), (5, true)]);
-    assert_eq!((bench.counter(0, "invocations"), bench.told("dead-letter").len()), (600, 0));
+    assert_eq!((bench.counter(0, "invocations"), bench.events_of("dead-letter").len()), (600, 0));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_message_that_hangs_its_program_three_times_is_a_dead_letter() {
         });
     }
     assert_eq!(trials, [Trial::Ordinary, Trial::Ordinary, Trial::Suspect, Trial::Suspect, Trial::Suspect]);
-    let letters = bench.told("dead-letter");
+    let letters = bench.events_of("dead-letter");
     assert!(letters.len() == 1 && letters[0].contains("the program hung"), "{letters:?}");
     assert_eq!(count(&mut bench, "x"), long(3));
 }

@@ -38,7 +38,7 @@ fn one_message_each_for_many_ids_of_a_bad_endpoint_leaves_the_intake_open() {
         answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
         bench.live();
         answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
-        assert_eq!((bench.counter(0, "invocations"), bench.told("dead-letter").len()), (200, 0));
+        assert_eq!((bench.counter(0, "invocations"), bench.events_of("dead-letter").len()), (200, 0));
     }
 }
 
@@ -80,7 +80,7 @@ fn dropped_messages_have_no_effect_and_hold_nothing_wherever_their_addresses_wai
             }
         }
         drop_all(&mut bench);
-        let (before, letters) = (bench.counter(0, "invocations"), bench.told("dead-letter").len());
+        let (before, letters) = (bench.counter(0, "invocations"), bench.events_of("dead-letter").len());
         let later = random.usize(0..3);
         ids[..later].iter().for_each(|id| bench.send(&address("remote/a", id), "count"));
         answer_for(&mut bench, Duration::from_secs(3), |body| endpoint.answer(body));
@@ -91,7 +91,7 @@ fn dropped_messages_have_no_effect_and_hold_nothing_wherever_their_addresses_wai
         // All permits are back.
         ids.iter().for_each(|id| bench.send(&address("remote/a", id), "count"));
         answer_for(&mut bench, Duration::from_secs(1), |body| endpoint.answer(body));
-        assert_eq!((bench.status(0).messages_waiting, bench.told("dead-letter").len()), (0, letters));
+        assert_eq!((bench.status(0).messages_waiting, bench.events_of("dead-letter").len()), (0, letters));
     }
 }
 

@@ -1,0 +1,230 @@
+//! Lists, finds and groups a worker's dead letters.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use data_encoding::HEXLOWER;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::decode_hex;
+use crate::admin::{AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup};
+use crate::module::Application;
+use crate::state::key::{Key, Kind, group_of, kind_prefix};
+use crate::state::value::{DeadLetter, decode_dead_letter};
+use crate::store::BaseRead;
+use crate::value::key_group::KeyGroup;
+use crate::worker::SESSION_TYPE;
+use crate::worker::damage::unless_damaged;
+use crate::worker::dead_letters::topic_of;
+use crate::worker::history::short;
+use crate::worker::storage::Storage;
+
+/// The stored dead letters. The module names the topic patterns by which they are grouped.
+pub(super) struct Letters<'a, B>(pub(super) &'a Storage<B>, pub(super) &'a Application);
+
+impl<B: BaseRead> Letters<'_, B> {
+    pub(super) fn list(
+        &self,
+        letters: &DeadLetterFilter,
+        after: &[u8],
+        entries_max: usize,
+    ) -> Result<AdminReply, String> {
+        let (mut found, mut is_cut) = (Vec::<DeadLetterEntry>::new(), false);
+        self.visit(letters, after, &mut |key, dead| {
+            is_cut = entries_max <= found.len();
+            if is_cut {
+                return ControlFlow::Break(());
+            }
+            found.push(shown(key, dead));
+            ControlFlow::Continue(())
+        })?;
+        let next = found.last().filter(|_| is_cut).map(|last| last.key.clone());
+        Ok(AdminReply::DeadLetters { letters: found, next })
+    }
+
+    /// The keys of the matching dead letters, in key order, which for each address is the order of failure.
+    pub(super) fn find(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, String> {
+        let mut found = Vec::new();
+        self.visit(letters, &[], &mut |key, _| {
+            found.push(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+
+    pub(super) fn group(&self) -> Result<AdminReply, String> {
+        let mut groups = BTreeMap::<u64, DeadLetterGroup>::new();
+        self.visit(&DeadLetterFilter::default(), &[], &mut |key, dead| {
+            let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key) else {
+                return ControlFlow::Continue(());
+            };
+            let application = self.1;
+            let number = cause_of(application, function_type, id, &dead);
+            let topic = topic_of(&dead.letter);
+            let letter = DeadLetterGroup {
+                key: format!("{number:016x}"),
+                function_type: function_type.to_owned(),
+                id: Some(id.to_owned()),
+                topic: topic.map(str::to_owned),
+                pattern: pattern_of(application, &dead),
+                value: short(&dead.letter.argument),
+                reason: dead.reason,
+                kind: dead.kind.into(),
+                count: 1,
+                first_at_ms: dead.at_ms,
+                last_at_ms: dead.at_ms,
+            };
+            match groups.get_mut(&number) {
+                Some(group) => group.add(letter),
+                None => drop(groups.insert(number, letter)),
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(AdminReply::DeadLetterGroups { groups: groups.into_values().collect() })
+    }
+
+    /// Visits the matching dead letters after `after` in key order, in this worker's key groups only.
+    fn visit(
+        &self,
+        letters: &DeadLetterFilter,
+        after: &[u8],
+        visit: &mut dyn FnMut(&[u8], DeadLetter) -> ControlFlow<()>,
+    ) -> Result<(), String> {
+        let wanted = WantedLetters::parse(letters)?;
+        let mut ended = false;
+        for group in self.0.groups(after).filter(|group| wanted.group.is_none_or(|only| only == *group)) {
+            let prefix = kind_prefix(group, Kind::DeadLetter);
+            let scanned = self.0.scan(&prefix, after, &mut |key, value| {
+                let dead = if wanted.has_key(key) { decode_dead_letter(value) } else { None };
+                match dead.filter(|dead| wanted.has_reason(dead) && wanted.has_group(self.1, key, dead)) {
+                    Some(dead) => {
+                        let flow = visit(key, dead);
+                        ended = flow.is_break();
+                        flow
+                    }
+                    None => ControlFlow::Continue(()),
+                }
+            });
+            unless_damaged(scanned).map_err(|error| error.to_string())?;
+            if ended {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A parsed filter for dead letters. `None` matches everything.
+struct WantedLetters<'a> {
+    key: Option<Vec<u8>>,
+    group: Option<KeyGroup>,
+    function_type: Option<&'a str>,
+    id: Option<&'a str>,
+    reason: Option<&'a str>,
+    /// The hash that [`cause_of`] returns.
+    letter_group: Option<u64>,
+}
+
+impl<'a> WantedLetters<'a> {
+    fn parse(letters: &'a DeadLetterFilter) -> Result<Self, String> {
+        let DeadLetterFilter { key, function_type, id, reason, group: letter_group } = letters;
+        let (mut function_type, mut id) = (function_type.as_deref(), id.as_deref());
+        let mut exact = None;
+        match key.as_deref().map(|key| (key, decode_hex(key))) {
+            None => {}
+            Some((_, Ok(key))) => exact = Some(key),
+            Some((address, Err(_))) => {
+                let parts = split_address(address)?;
+                (function_type, id) = (Some(parts.0), Some(parts.1));
+            }
+        }
+        let group = exact.as_deref().and_then(group_of).or_else(|| id.map(KeyGroup::of));
+        let number =
+            |text: &str| u64::from_str_radix(text, 16).map_err(|_| format!("`{text}` is not a group"));
+        let letter_group = letter_group.as_deref().map(number).transpose()?;
+        Ok(Self { key: exact, group, function_type, id, reason: reason.as_deref(), letter_group })
+    }
+
+    fn has_key(&self, bytes: &[u8]) -> bool {
+        let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(bytes) else {
+            return false;
+        };
+        self.key.as_deref().is_none_or(|wanted| wanted == bytes)
+            && self.function_type.is_none_or(|wanted| wanted == function_type)
+            && self.id.is_none_or(|wanted| wanted == id)
+    }
+
+    fn has_reason(&self, dead: &DeadLetter) -> bool {
+        self.reason.is_none_or(|wanted| dead.kind == wanted || dead.reason.contains(wanted))
+    }
+
+    fn has_group(&self, application: &Application, key: &[u8], dead: &DeadLetter) -> bool {
+        self.letter_group.is_none_or(|wanted| match Key::decode(key) {
+            Some(Key::DeadLetter { id, function_type, .. }) => {
+                cause_of(application, function_type, id, dead) == wanted
+            }
+            _ => false,
+        })
+    }
+}
+
+fn shown(key: &[u8], dead: DeadLetter) -> DeadLetterEntry {
+    let (function_type, id) = match Key::decode(key) {
+        Some(Key::DeadLetter { id, function_type, .. }) => (function_type.to_owned(), id.to_owned()),
+        _ => Default::default(),
+    };
+    let argument = &dead.letter.argument;
+    DeadLetterEntry {
+        key: HEXLOWER.encode(key),
+        function_type,
+        id,
+        caller: dead.letter.caller.as_ref().map(ToString::to_string),
+        topic: topic_of(&dead.letter).map(str::to_owned),
+        reason: dead.reason,
+        kind: dead.kind.into(),
+        attempts: dead.attempts,
+        at_ms: dead.at_ms,
+        value: AdminValue::new(&argument.typename, argument.bytes()),
+    }
+}
+
+/// Function type and id of `namespace/name/id`; the id may hold slashes.
+fn split_address(text: &str) -> Result<(&str, &str), String> {
+    let mut slashes = text.match_indices('/');
+    match (slashes.next(), slashes.next()) {
+        (Some(_), Some((end, _))) => Ok((&text[..end], &text[end + 1..])),
+        _ => Err(format!("`{text}` is neither a key nor an address `namespace/name/id`")),
+    }
+}
+
+/// Hashes the cause of a dead letter: its reason, its topic pattern, and its function type, ingress or
+/// egress. Parts of the reason that vary between records (the id, a value, a number) are ignored.
+fn cause_of(application: &Application, function_type: &str, id: &str, dead: &DeadLetter) -> u64 {
+    let session = if function_type == SESSION_TYPE.as_str() { id } else { "" };
+    let pattern = pattern_of(application, dead);
+    let topic = pattern.as_deref().or(topic_of(&dead.letter)).unwrap_or_default();
+    let parts = [function_type, session, topic, &common_reason(&dead.reason, id)];
+    parts.iter().fold(0, |hash, part| xxh3_64_with_seed(part.as_bytes(), hash))
+}
+
+/// The topic pattern of module.yaml that matches a dead letter's topic.
+fn pattern_of(application: &Application, dead: &DeadLetter) -> Option<String> {
+    let topic = topic_of(&dead.letter)?;
+    application.connectors().iter().find_map(|config| config.pattern_of(topic)).map(str::to_owned)
+}
+
+/// Strips quoted text, the id and digits from a reason.
+fn common_reason(reason: &str, id: &str) -> String {
+    let mut common = String::new();
+    // Every second part is inside quotes.
+    for (position, part) in reason.split(['`', '"', '“', '”']).enumerate() {
+        if position % 2 == 0 {
+            let part = if id.len() < ID_IN_TEXT_BYTES_MIN { part.into() } else { part.replace(id, "") };
+            common.extend(part.chars().filter(|letter| !letter.is_ascii_digit()));
+        }
+    }
+    common
+}
+
+/// A shorter id could appear in a reason by chance, as part of a word.
+const ID_IN_TEXT_BYTES_MIN: usize = 3;

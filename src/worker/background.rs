@@ -1,0 +1,98 @@
+//! The work that time brings: timers fire, expired entries are swept, and a downtime is subtracted.
+//!
+//! Each runs a page at a time, so that records are not delayed.
+
+use embassy_time::{Duration, Instant};
+
+use crate::state::key::Key;
+use crate::store::{BaseError, BaseRead};
+
+use super::channels::{credit_of, join};
+use super::delayed::{Delayed, TimerKey};
+use super::downtime::Downtime;
+use super::expiry::is_newest_in_base;
+use super::{Notes, Worker};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Sends due messages while memory and the epoch have room. [`settle`](Self::settle) sends the rest
+    /// later.
+    pub(crate) fn fire_timers(&mut self, now: Instant) {
+        if !self.timers.resume(now) {
+            return;
+        }
+        let page_bytes = self.account.page_bytes();
+        while self.timers.first_due_ms().is_some_and(|due_ms| due_ms <= now.as_millis()) {
+            if self.epochs.is_full() || !self.has_room_to_fire() {
+                return self.timers.postpone(Instant::MAX);
+            }
+            match self.timers.pop_due(self.storage.base(), now.as_millis(), page_bytes) {
+                Ok(Some((timer, delayed))) => self.fire(now, &timer, delayed),
+                Ok(None) => {}
+                Err(error @ BaseError::Damaged { .. }) => {
+                    self.outputs.event("timer-damaged", error.to_string())
+                }
+                Err(error) => {
+                    self.timers.postpone(now + UNREAD_RETRY);
+                    self.outputs.event("timers-unread", error.to_string());
+                    return;
+                }
+            }
+        }
+    }
+
+    fn fire(&mut self, now: Instant, timer: &TimerKey, delayed: Delayed) {
+        self.epochs.mark_dirty(now);
+        delayed.delete(timer, &mut self.epochs);
+        let Delayed { target, envelope, .. } = delayed;
+        let (message, group) = (join(target, envelope), timer.group());
+        let to = message.target.key_group();
+        self.epochs.add_dirty(credit_of(&message) as usize);
+        if self.send(now, group, message).is_here {
+            self.history.fired(to, self.storage.arrivals()[to.index()]);
+        }
+    }
+
+    /// Continues the sweep for expired entries: after each commit, and when its timeout is due.
+    pub(super) fn sweep(&mut self, now: Instant) {
+        for bytes in self.expiry.step(now, &self.storage) {
+            let is_newest = |key: &Key<'_>| {
+                is_newest_in_base(key, &bytes, &self.storage, &self.instances, self.epochs.folded())
+            };
+            let Some(key) = Key::decode(&bytes).filter(is_newest) else { continue };
+            match if matches!(key, Key::State { .. }) { Ok(true) } else { self.may_forget(now, &key) } {
+                Ok(true) if self.expiry.delete(bytes) => self.epochs.mark_dirty(now),
+                Ok(_) => {}
+                Err(_) => return self.expiry.abandon_round(),
+            }
+        }
+    }
+
+    /// Prepares for [`Broadcast::Downtime`](super::io::Broadcast::Downtime). Call it right after the start.
+    pub fn await_downtime(&mut self) {
+        self.downtime = Some(Box::new(Downtime::new(self.storage.arrivals())));
+    }
+
+    pub(super) fn poll_downtime_timeout(&self) -> Option<Instant> {
+        self.downtime.as_ref()?.poll_timeout().filter(|_| !self.lifecycle.is_stopping())
+    }
+
+    /// Rewrites the next page if there is room.
+    pub(super) fn subtract_downtime(&mut self, now: Instant) {
+        let has_room = self.has_spare_room() && !self.must_pause();
+        let Self { downtime: Some(downtime), storage, timers, instances, epochs, account, .. } = self else {
+            return;
+        };
+        if !has_room {
+            return downtime.postpone(now);
+        }
+        match downtime.step(now, storage, timers, instances, epochs, account) {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(text) => self.outputs.event("downtime-not-counted", text),
+        }
+        self.downtime = None;
+    }
+}
+
+/// The delay before retrying a failed read of delayed messages.
+const UNREAD_RETRY: Duration = Duration::from_secs(1);

@@ -1,0 +1,252 @@
+//! Adds up the memory of a worker's parts, and applies the [stages](Stage) of the account to them.
+//!
+//! Each part counts its own bytes. Debug builds recount at each commit.
+
+use embassy_time::Instant;
+
+use crate::admin::IntakeClosed;
+use crate::admin::judgement::intake::words;
+use crate::connector::MemoryUse;
+use crate::connector::io::SessionInput;
+use crate::state::epoch::Epoch;
+use crate::store::BaseRead;
+
+use super::instances::{InstanceIndex, Instances};
+use super::intake::IntakeChange;
+use super::io::WorkerOutput;
+use super::memory::{Share, Stage};
+use super::{Notes, Worker};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Approximate bytes of everything that is queued or cached.
+    pub(super) fn memory_used(&self) -> usize {
+        self.instances.memory_bytes()
+            + self.channels.memory_bytes()
+            + self.timers.memory_bytes()
+            + self.operations.memory_bytes()
+            + self.remote.calls().memory_bytes()
+            + self.offload.calls().memory_bytes()
+            + self.storage.memory_bytes()
+            + self.dead_letters.memory_bytes()
+            + self.connectors.bytes().all
+    }
+
+    /// Memory in use, excluding records that wait for the intake. Their connectors bound those, and
+    /// accepting them takes no further memory.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_used() - self.connectors.bytes().held
+    }
+
+    /// Checks each component's byte count, in debug builds only.
+    pub(super) fn assert_sums(&self) {
+        self.instances.assert_sum();
+        self.connectors.assert_sum();
+        self.channels.assert_sum();
+        self.timers.assert_sum();
+        self.operations.assert_sum();
+        self.remote.calls().assert_sum();
+        self.offload.calls().assert_sum();
+        self.storage.overlay().assert_sum();
+        self.dead_letters.assert_sum();
+    }
+
+    /// Whether effects of this size fit. The rest of the account is reserved for messages from other workers
+    /// and for one remote call.
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.memory_used() + bytes <= self.account.stage(Stage::Suspend)
+    }
+
+    /// Whether this worker may grant credit to the others: all that they could send must fit, and the worker
+    /// must be able to spill meanwhile. A full epoch withholds credit until the next cut.
+    ///
+    /// Unsent messages cannot be spilled, so two workers that are full of them still grant each other credit.
+    /// If outboxes fill the account instead, the other workers wait until the outboxes shrink.
+    pub(super) fn has_room(&self) -> bool {
+        let has_unsent = 0 < self.channels.unsent_count();
+        let is_full_of_outbox = || {
+            let backlogs =
+                if self.connectors.has_backlog() { self.storage.overlay().memory_bytes() } else { 0 };
+            self.account.share(Share::Messages) < self.connectors.bytes().outbox + backlogs
+        };
+        let fits = !self.is_above(Stage::WithholdCredit) || has_unsent && !is_full_of_outbox();
+        fits && !self.is_full_of_messages() && self.account.may_grant_credit()
+    }
+
+    /// Whether there is room for writes that can wait, without delaying records.
+    pub(super) fn has_spare_room(&self) -> bool {
+        self.account.is_intake_open() && !self.is_above(Stage::Fold) && !self.epochs.is_full()
+    }
+
+    /// Whether a page of a backlog may move to an outbox of this size.
+    pub(super) fn has_room_to_refill(&self, outbox_bytes: usize) -> bool {
+        let overlay_bytes = self.storage.overlay().memory_bytes();
+        self.account.may_refill(self.memory_bytes(), outbox_bytes, overlay_bytes) && !self.epochs.is_full()
+    }
+
+    /// Whether messages take too much memory to grant credit to other workers.
+    fn is_full_of_messages(&self) -> bool {
+        // A start with another number of workers may recover more than the account. Messages must spill
+        // first.
+        let share = if self.is_above(Stage::Full) {
+            Share::Page
+        } else if self.is_above(Stage::WithholdCredit) {
+            Share::MessagesWithoutRoom
+        } else {
+            Share::Messages
+        };
+        self.account.share(share) <= self.instances.held().envelope_bytes
+    }
+
+    fn is_above(&self, stage: Stage) -> bool {
+        self.account.stage(stage) < self.memory_used()
+    }
+
+    /// Whether invocations must pause: the worker is at rest, storage is full, or the working epoch is full
+    /// while the previous one is uncommitted.
+    pub(super) fn must_pause(&self) -> bool {
+        let is_shut = self.epochs.is_full() && self.epochs.in_flight().is_some();
+        self.lifecycle.is_at_rest() || self.account.is_storage_full() || is_shut
+    }
+
+    /// The cause of the closure in one word, which [`words`] explains.
+    fn why_closed(&self) -> &'static str {
+        if let Some(why) = self.account.full_storage() {
+            return why;
+        }
+        if self.dead_letters.closes_intake() {
+            return "dead-letters";
+        }
+        if self.has_most_messages() {
+            return "messages";
+        }
+        let held = self.instances.held();
+        let unsent = self.channels.memory_bytes();
+        let states = self.instances.memory_bytes() - held.envelope_bytes;
+        // Until they are folded, the records of a backlog are most of the overlay.
+        let backlogs = if self.connectors.has_backlog() { self.storage.overlay().memory_bytes() } else { 0 };
+        let calls = self.remote.calls().memory_bytes() + self.offload.calls().memory_bytes();
+        let holders = [
+            ("records", self.connectors.bytes().all + backlogs),
+            ("messages", held.envelope_bytes + unsent + calls + self.operations.memory_bytes()),
+            ("states", states + self.storage.memory_bytes() - backlogs),
+            ("timers", self.timers.memory_bytes()),
+        ];
+        holders.into_iter().max_by_key(|(_, bytes)| *bytes).map_or("states", |(why, _)| why)
+    }
+
+    /// Whether memory use or the number of waiting messages requires a closed intake.
+    fn is_full_for_intake(&self) -> bool {
+        let stage = if self.account.is_intake_open() { Stage::CloseIntake } else { Stage::OpenIntake };
+        let MemoryUse { all, held, .. } = self.connectors.bytes();
+        let copies = SESSION_COPIES * (all - held).saturating_sub(self.account.share(Share::Sessions));
+        self.account.stage(stage) < self.memory_bytes() + copies || self.has_most_messages()
+    }
+
+    pub(super) fn has_most_messages(&self) -> bool {
+        self.config.limits.messages_max <= self.instances.held().envelopes
+    }
+
+    /// Whether an address, a due timer or another worker is blocked until messages or states leave memory.
+    fn is_blocked_on_memory(&self) -> bool {
+        let is_closed_to_peers = || self.is_full_of_messages() || self.is_above(Stage::WithholdCredit);
+        let holds_delayed = self.timers.waits_for_room() && !self.has_room_to_fire();
+        self.instances.awaited_bytes().is_some()
+            || holds_delayed
+            || !self.channels.is_empty() && is_closed_to_peers()
+    }
+
+    /// Whether there is room to deliver delayed messages and then to apply their effects.
+    pub(super) fn has_room_to_fire(&self) -> bool {
+        self.fits(0) && !self.is_full_of_messages()
+    }
+
+    /// If an address waits for its function and memory is short, releases what the base holds. Otherwise the
+    /// first messages of thousands of such addresses would close the intake for all functions.
+    pub(super) fn park(&mut self, at: InstanceIndex) {
+        if self.instances.at(at).status().waits_for_function() && self.is_above(Stage::Evict) {
+            let instance = self.instances.at(at);
+            instance.spill(self.epochs.folded(), 0);
+            instance.states.evict(self.epochs.folded());
+        }
+    }
+
+    /// Requests a fold when memory is short, opens or closes the intake, and resumes addresses that now fit.
+    pub(super) fn balance_memory(&mut self, now: Instant) {
+        let is_due = self.account.is_fold_due(now, self.memory_used());
+        if self.epochs.can_fold() && !self.account.is_fold_wanted() && (is_due || self.is_blocked_on_memory())
+        {
+            self.account.want_fold();
+            self.outputs.count("fold-wanted");
+            self.outputs.push(WorkerOutput::FoldWanted);
+        }
+        let before = self.account.intake();
+        let is_full =
+            self.is_full_for_intake() || self.dead_letters.closes_intake() || self.account.is_storage_full();
+        match self.account.update_intake(now, is_full) {
+            Some(IntakeChange::Closed) => self.outputs.count("intake-closed"),
+            Some(IntakeChange::Opened) => self.outputs.count("intake-opened"),
+            Some(IntakeChange::StaysClosed) => {
+                let (text, advice) = words(self.why_closed());
+                self.outputs.event("nothing-comes-in", format!("{text}. {advice}"));
+            }
+            None => {}
+        }
+        if self.account.update_epoch(self.epochs.is_full()) {
+            self.outputs.count("epoch-full");
+        }
+        let intake = self.account.intake();
+        if intake != before {
+            self.notify_connectors(now, || SessionInput::Intake(intake));
+        }
+        while self.instances.awaited_bytes().is_some_and(|bytes| self.fits(bytes)) {
+            self.instances.resume_memory_waiter();
+        }
+    }
+
+    pub(super) fn intake_status(&self) -> Option<IntakeClosed> {
+        let since = self.account.intake_closed_since()?;
+        Some(IntakeClosed { why: self.why_closed().to_owned(), since_ms: since.as_millis() })
+    }
+
+    /// The base holds every epoch up to `folded`. Drops redundant copies, and evicts if memory is short.
+    pub(super) fn handle_folded(&mut self, now: Instant, folded: Epoch) {
+        let before = self.memory_used();
+        self.epochs.fold(folded);
+        self.storage.folded(folded);
+        self.timers.folded(folded);
+        self.expiry.folded();
+        if self.is_above(Stage::Evict) || self.is_blocked_on_memory() {
+            self.timers.spill(folded);
+            self.evict();
+        }
+        self.account.folded(now, before, self.memory_used(), self.storage.overlay().memory_bytes());
+    }
+
+    /// Suspends an address until `bytes` fit.
+    pub(super) fn wait_for_memory(&mut self, at: InstanceIndex, bytes: usize) {
+        self.outputs.count("waited-for-memory");
+        self.instances.wait_for_memory(at, bytes, self.epochs.folded(), self.account.page_bytes());
+        // If an epoch was committed since the last fold, the next fold evicts.
+        if self.instances.is_saturated() && !self.epochs.can_fold() {
+            self.evict();
+        }
+    }
+
+    fn evict(&mut self) {
+        let kept = if self.is_blocked_on_memory() { 0 } else { MAILBOX_KEPT_MESSAGES };
+        let of_others = self.memory_used() - self.instances.memory_bytes();
+        let is_enough = |instances: &Instances| {
+            let used = of_others + instances.memory_bytes();
+            used <= self.account.stage(Stage::Calm)
+                && used + instances.awaited_bytes().unwrap_or(0) <= self.account.stage(Stage::Suspend)
+        };
+        self.instances.evict(self.epochs.folded(), kept, is_enough);
+    }
+}
+
+/// Messages that a spilled mailbox keeps in memory, unless it waits for its function, or an address or
+/// another worker waits for memory.
+const MAILBOX_KEPT_MESSAGES: usize = 16;
+/// Sessions' entries cannot be spilled, and exist this many more times outside the account: in the store's
+/// unfolded changes, and while a fold or a start merges those. See [`Share::Sessions`].
+const SESSION_COPIES: usize = 2;

@@ -1,0 +1,154 @@
+//! Runs addresses whose function is remote or invoked by a helper: each protocol takes its step, and the
+//! worker does what it asks for.
+
+use embassy_time::Instant;
+
+use crate::compute::message::Outcome;
+use crate::compute::response::steps;
+use crate::function::FunctionError;
+use crate::function::effects::Effects;
+use crate::remote::call::{CallNumber, CallOutcome};
+use crate::store::BaseRead;
+
+use super::functions::RemoteIndex;
+use super::instances::InstanceIndex;
+use super::memory::Stage;
+use super::offload::Offload;
+use super::remote::Remote;
+use super::turn::{Next, Turn, Unapplied};
+use super::{FunctionIndex, Notes, Worker};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Applies the reply of a remote function if there is one, or else makes a call.
+    #[inline(never)]
+    pub(super) fn run_remote(
+        &mut self,
+        now: Instant,
+        at: InstanceIndex,
+        function: RemoteIndex,
+        effects: &mut Effects,
+    ) {
+        let next = if let Some(body) = self.remote.reply(now, at, function, &mut self.instances) {
+            let (turn, remote, _) = &mut self.turn(now, at);
+            let applied = match remote.read_reply(turn, &body, effects) {
+                Ok(Some(messages)) => self.apply(now, at, messages, effects),
+                Ok(None) => return,
+                Err(error) => Err(Unapplied::Failed(error)),
+            };
+            let (turn, remote, _) = &mut self.turn(now, at);
+            remote.finish_reply(turn, applied, body.len())
+        } else {
+            let room = self.account.stage(Stage::Suspend).saturating_sub(self.memory_used());
+            let (turn, remote, _) = &mut self.turn(now, at);
+            remote.call(turn, room)
+        };
+        self.proceed(now, at, next);
+        self.park(at);
+    }
+
+    pub(super) fn handle_called(&mut self, now: Instant, number: CallNumber, outcome: &CallOutcome) {
+        let at = self.remote.end_call(number);
+        let (turn, remote, _) = &mut self.turn(now, at);
+        let next = remote.handle_outcome(turn, outcome);
+        self.proceed(now, at, next);
+    }
+
+    /// Handles the outcome of a helper's call if there is one, or else makes a call.
+    #[inline(never)]
+    pub(super) fn run_in_helper(
+        &mut self,
+        now: Instant,
+        at: InstanceIndex,
+        function: FunctionIndex,
+        effects: &mut Effects,
+    ) {
+        let (turn, _, offload) = &mut self.turn(now, at);
+        let next = match offload.begin_turn(turn) {
+            Ok(Some(Outcome::Returned(response))) => {
+                self.apply_response(now, at, function, &response, effects)
+            }
+            Ok(Some(Outcome::Ended(why))) => Ok(offload.blame_for_end(turn, &why)),
+            Ok(None) => self.call_helper(now, at, function),
+            Err(error) => Err(error.into()),
+        };
+        match next {
+            Ok(next) => self.proceed(now, at, next),
+            Err(error) => self.fail(now, at, &error),
+        }
+        self.instances.touch_if_dirty(at);
+        self.offload.end_turn(at, self.instances.at(at));
+    }
+
+    fn call_helper(
+        &mut self,
+        now: Instant,
+        at: InstanceIndex,
+        function: FunctionIndex,
+    ) -> Result<Next, FunctionError> {
+        let (turn, _, offload) = &mut self.turn(now, at);
+        if !offload.admit(turn) {
+            return Ok(Next::Nothing);
+        }
+        let Some((request, bytes)) = offload.build_request(turn, function)? else {
+            return Ok(offload.keep_here(turn));
+        };
+        if !self.fits(bytes) {
+            return Ok(Next::WaitForMemory(bytes));
+        }
+        let (turn, _, offload) = &mut self.turn(now, at);
+        offload.call(turn, request, bytes);
+        Ok(Next::Nothing)
+    }
+
+    /// Applies the steps in order, and schedules the address again. An error concerns its first message.
+    fn apply_response(
+        &mut self,
+        now: Instant,
+        at: InstanceIndex,
+        function: FunctionIndex,
+        response: &[u8],
+        effects: &mut Effects,
+    ) -> Result<Next, FunctionError> {
+        let last = self.offload.begin_response(at, function, response.len());
+        for step in steps(response) {
+            let (turn, _, offload) = &mut self.turn(now, at);
+            if !offload.has_message_until(turn, last) {
+                break;
+            }
+            if offload.read_step(turn, function, step, effects)? {
+                match self.apply(now, at, 1, effects) {
+                    Ok(()) => {}
+                    Err(Unapplied::Failed(error)) => return Err(error),
+                    Err(Unapplied::NoRoom(bytes)) => return Ok(Next::WaitForMemory(bytes)),
+                }
+                let (turn, _, offload) = &mut self.turn(now, at);
+                offload.load_first(turn)?;
+            }
+        }
+        self.instances.queue_next(at);
+        Ok(Next::Nothing)
+    }
+
+    /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
+    pub(super) fn abandon_call(&mut self, now: Instant, at: InstanceIndex) {
+        let (turn, remote, offload) = &mut self.turn(now, at);
+        remote.abandon(turn);
+        offload.abandon(at, turn.instances);
+    }
+
+    fn proceed(&mut self, now: Instant, at: InstanceIndex, next: Next) {
+        match next {
+            Next::Nothing => {}
+            Next::Retry(wait) => self.retry_after(now, at, wait),
+            Next::WaitForMemory(bytes) => self.wait_for_memory(at, bytes),
+            Next::WaitForRepair => _ = self.waits_for_repair(now, at),
+            Next::GiveUp(reason) => self.give_up(now, at, &reason),
+        }
+    }
+
+    fn turn(&mut self, now: Instant, at: InstanceIndex) -> (Turn<'_, B>, &mut Remote, &mut Offload) {
+        let Self { config, account, instances, storage, timers, functions, history, outputs, .. } = self;
+        let turn = Turn { now, at, config, account, instances, storage, timers, functions, history, outputs };
+        (turn, &mut self.remote, &mut self.offload)
+    }
+}

@@ -1,0 +1,115 @@
+//! A worker's part in an epoch: it cuts at the first barrier, freezes what must outlive the epoch, and never
+//! blocks.
+//!
+//! ```text
+//! working e ──cut──▶ working e+1
+//!                    in flight e: gathering ──all barriers──▶ complete ──frame durable──▶ committed
+//! ```
+//! - The first barrier of epoch e makes a worker cut e before it handles anything else from that channel. The
+//!   barrier also implies that e−1 is committed, because at most one epoch is in flight.
+//! - A *late* message arrives after the cut and before its channel's barrier. The worker processes it in e+1,
+//!   and also puts it into the frame of e as waiting.
+//! - Arrival counters are written when the section is complete, because late messages use numbers too.
+
+use embassy_time::Instant;
+
+use crate::connector::REPLY_TYPE;
+use crate::connector::io::SessionInput;
+use crate::state::epoch::Epoch;
+use crate::state::value::encode_envelope;
+use crate::store::BaseRead;
+use crate::value::message::Message;
+
+use super::channels::{credit_of, split};
+use super::io::{ChannelItem, WorkerIndex};
+use super::mailbox::key_of;
+use super::{Notes, SESSION_TYPE, Worker};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Ends the working epoch. `barrier_from` is the worker whose barrier caused the cut; `None` for the
+    /// node.
+    pub(super) fn cut(&mut self, now: Instant, epoch: Epoch, barrier_from: Option<WorkerIndex>) {
+        assert_eq!(epoch, self.epochs.working(), "a cut of an epoch that is not worked in");
+        if let Some(before) = self.epochs.in_flight() {
+            self.handle_committed(now, before);
+        }
+        // Pending outputs of connectors belong to this epoch.
+        self.flush_connectors(now);
+        let folded = self.epochs.folded();
+        let (frame, counters) = self.epochs.cut();
+        self.expiry.note_written(self.instances.cut(epoch, frame, counters));
+        self.expiry.cut(frame, &self.storage, &self.instances, folded);
+        self.channels.cut(epoch, frame, counters, barrier_from);
+        self.timers.cut(epoch, frame, counters);
+        self.operations.cut(epoch, frame, counters);
+        self.storage.cut(epoch, frame);
+        self.connectors.cut(epoch, frame);
+        self.notes.cut();
+        self.complete_if_gathered();
+    }
+
+    pub(super) fn handle_channel(&mut self, now: Instant, from: WorkerIndex, items: Vec<ChannelItem>) {
+        for item in items {
+            match item {
+                ChannelItem::Message(message) => self.receive(now, from, message),
+                ChannelItem::Barrier(epoch) if epoch == self.epochs.working() => {
+                    self.cut(now, epoch, Some(from))
+                }
+                ChannelItem::Barrier(epoch) => {
+                    assert_eq!(self.epochs.in_flight(), Some(epoch), "a barrier of an unknown epoch");
+                    self.channels.end_barrier(from);
+                    self.complete_if_gathered();
+                }
+                ChannelItem::Credit(bytes) => self.channels.add_credit(now, from, bytes, &mut self.epochs),
+            }
+        }
+    }
+
+    /// Delivers a message from a channel. If it is late, the epoch in flight stores it.
+    fn receive(&mut self, now: Instant, from: WorkerIndex, message: Message) {
+        self.epochs.mark_dirty(now);
+        let (is_late, group) = (self.channels.receive(from, &message), message.target.key_group());
+        if *message.target.function_type() == REPLY_TYPE {
+            return self.deliver(now, group, message);
+        }
+        let arrival = self.storage.next_arrival(group);
+        self.epochs.add_dirty(credit_of(&message) as usize);
+        let (target, envelope) = split(message);
+        if *target.function_type() == SESSION_TYPE {
+            if is_late && let Some((_, frame)) = self.epochs.late_frame(group) {
+                frame.put(&key_of(&target, arrival), |out| encode_envelope(&envelope, out));
+            }
+            let is_in_backlog = self.deliver_to_connector(now, &target, envelope, Some(arrival));
+            if is_late && !is_in_backlog {
+                self.delete_late(&target, arrival);
+            }
+            return;
+        }
+        let at = self.instances.find_or_insert(&target);
+        self.instances.enqueue(at, arrival, envelope);
+        if is_late && let Some((epoch, frame)) = self.epochs.late_frame(group) {
+            self.instances.at(at).mailbox.put_newest(&target, epoch, frame);
+        }
+    }
+
+    fn complete_if_gathered(&mut self) {
+        if !self.channels.awaits_barrier()
+            && let Some(section) = self.epochs.complete(self.storage.arrivals())
+        {
+            self.outputs.push(section);
+        }
+    }
+
+    /// The epoch is durable: connectors may send and acknowledge, answers may go out.
+    pub(super) fn handle_committed(&mut self, now: Instant, epoch: Epoch) {
+        if !self.epochs.commit(epoch) {
+            return;
+        }
+        self.assert_sums();
+        self.notes.committed();
+        self.operations.committed(epoch, &mut self.outputs);
+        self.outputs.committed(epoch);
+        self.notify_connectors(now, || SessionInput::Committed { epoch });
+        self.sweep(now);
+    }
+}

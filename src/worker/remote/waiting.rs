@@ -1,0 +1,71 @@
+//! Releases the addresses that wait: for a type's states, a permit, a circuit breaker or their backoff.
+
+use embassy_time::{Duration, Instant};
+
+use crate::remote::call::EndpointIndex;
+use crate::worker::instances::Instances;
+use crate::worker::outputs::Outputs;
+
+use super::{Learning, Remote};
+
+impl Remote {
+    /// Releases the held addresses whose wait is over.
+    pub(in crate::worker) fn handle_timeout(&mut self, now: Instant, instances: &mut Instances) {
+        (0..self.breakers.len()).for_each(|breaker| self.release(now, breaker, instances));
+        for function in 0..self.types.len() {
+            if self.types[function].held_until().is_some_and(|until| until <= now) {
+                self.types[function].held.drain(..).for_each(|at| instances.requeue(at));
+            }
+            self.release_permits(now, function, instances);
+        }
+    }
+
+    /// Ends the backoff of an endpoint's addresses, because it has started to serve.
+    pub(in crate::worker) fn hasten(
+        &mut self,
+        now: Instant,
+        endpoint: EndpointIndex,
+        instances: &mut Instances,
+    ) {
+        let endpoint_of = |at| self.calls.get(at).map(|batch| self.types[batch.function.0].endpoint);
+        instances.retry(Instant::MAX, |at| endpoint_of(at) == Some(endpoint));
+        for function in 0..self.types.len() {
+            if self.types[function].endpoint == endpoint {
+                let breaker = self.types[function].breaker;
+                self.breakers[breaker].breaker.hasten(now);
+                self.release(now, breaker, instances);
+            }
+        }
+    }
+
+    /// Queues the addresses that a circuit breaker admits. Must be called whenever a call ends.
+    pub(super) fn release(&mut self, now: Instant, breaker: usize, instances: &mut Instances) {
+        while let Some(at) = self.breakers[breaker].breaker.released(now) {
+            let batch = self.calls.batch(at);
+            (batch.is_granted, batch.began) = (true, now);
+            instances.requeue(at);
+        }
+    }
+
+    pub(super) fn release_permits(&mut self, now: Instant, function: usize, instances: &mut Instances) {
+        while let Some((at, pace)) = self.types[function].permits.released(now) {
+            self.calls.batch(at).permit = Some(pace);
+            instances.requeue(at);
+        }
+    }
+
+    /// Marks a type's states as known, and releases the addresses that waited for them.
+    pub(super) fn states_known(&mut self, function: usize, instances: &mut Instances) {
+        self.types[function].learning = Learning::Known;
+        self.types[function].held.drain(..).for_each(|at| instances.requeue(at));
+    }
+
+    pub(super) fn report_up(&self, name: &str, breaker: usize, down_for: Duration, outputs: &mut Outputs) {
+        let waited = self.calls.iter().filter(|(_, batch)| self.types[batch.function.0].breaker == breaker);
+        let (seconds, waited) = (down_for.as_secs(), waited.count());
+        outputs.event(
+            "endpoint-up",
+            format!("{name} answers again after {seconds} s; {waited} addresses waited"),
+        );
+    }
+}

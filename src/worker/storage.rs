@@ -1,0 +1,186 @@
+//! What a worker has stored: its key groups in the base, and the newer values that shadow them.
+//!
+//! ```text
+//! states                                    instances ─▶ replayed log ─▶ base
+//! dead letters, backlogs, remembered data   overlay ─▶ base
+//! ```
+//! Invariants:
+//! - A value that shadows the base is dropped only when a fold has carried it there.
+//! - A key group is checked before it issues an arrival number, and never issues one twice.
+//! - A group with [damage](super::damage) stays stopped.
+
+use std::ops::ControlFlow;
+
+use crate::limits::KEY_GROUPS;
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::{Kind, address_prefix, group_of};
+use crate::store::audit::Visit;
+use crate::store::{BaseError, BaseRead};
+use crate::value::Address;
+use crate::value::key_group::KeyGroup;
+
+use super::damage::Glean;
+use super::logged::{Logged, WithLog};
+use super::overlay::Overlay;
+use super::states::{StateView, States};
+use super::{GroupSet, WorkerConfig};
+
+pub(super) struct Storage<B> {
+    states: WithLog<B>,
+    overlay: Overlay,
+    scratch: Vec<u8>,
+    /// The size of the memory account, which bounds a whole read of a table.
+    account_bytes: usize,
+    owned: GroupSet,
+    checked: GroupSet,
+    stopped: GroupSet,
+    /// The last arrival number issued in each key group; 0 if none.
+    arrivals: Vec<u64>,
+}
+
+impl<B: BaseRead> Storage<B> {
+    pub(super) fn new(config: &WorkerConfig, base: B) -> Self {
+        let (mut owned, overlay, scratch, checked, stopped): (GroupSet, _, _, _, _) = Default::default();
+        let is_owned = |group: &KeyGroup| config.placement.owner(*group) == config.index;
+        KeyGroup::all().filter(is_owned).for_each(|group| owned.insert(group));
+        let (states, arrivals) = (WithLog { logged: Logged::default(), base }, vec![0; KEY_GROUPS.into()]);
+        let account_bytes = config.limits.memory_bytes;
+        Self { states, overlay, scratch, account_bytes, owned, checked, stopped, arrivals }
+    }
+
+    /// The base alone, for mailboxes and timers, which know themselves what shadows it.
+    pub(super) fn base(&self) -> &B {
+        &self.states.base
+    }
+
+    /// The states that no instance holds.
+    pub(super) fn states(&self) -> &WithLog<B> {
+        &self.states
+    }
+
+    pub(super) fn overlay(&self) -> &Overlay {
+        &self.overlay
+    }
+
+    /// The newest states of an address, as an invocation at `now_ms` sees them.
+    pub(super) fn view<'a>(
+        &'a mut self,
+        address: &'a Address,
+        states: &'a mut States,
+        now_ms: u64,
+    ) -> StateView<'a> {
+        let (base, scratch) = (&self.states, &mut self.scratch);
+        StateView { states, address, base, now_ms, scratch, account_bytes: self.account_bytes }
+    }
+
+    /// Reads the newest value of a key of the overlay's kinds.
+    pub(super) fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
+        self.overlay.read(self.base(), key)
+    }
+
+    /// Visits, in order, the newest values of the keys that have `prefix` and are greater than `after`.
+    pub(super) fn scan(&self, prefix: &[u8], after: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+        self.overlay.scan(self.base(), prefix, after, visit)
+    }
+
+    /// Writes or deletes a key of the overlay's kinds in the working epoch.
+    pub(super) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.overlay.write(key, value);
+    }
+
+    /// Where a start puts the log's records: states, and the overlay's kinds.
+    pub(super) fn replay_into(&mut self) -> (&mut Logged, &mut Overlay) {
+        (&mut self.states.logged, &mut self.overlay)
+    }
+
+    pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
+        self.overlay.cut(epoch, frame);
+    }
+
+    /// Drops what the base now holds.
+    pub(super) fn folded(&mut self, epoch: Epoch) {
+        self.overlay.folded(epoch);
+        self.states.logged = Logged::default();
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.overlay.memory_bytes() + self.states.logged.memory_bytes()
+    }
+
+    pub(super) fn owns(&self, group: KeyGroup) -> bool {
+        self.owned.contains(group)
+    }
+
+    /// This worker's key groups, beginning with that of the key `from`.
+    pub(super) fn groups(&self, from: &[u8]) -> impl Iterator<Item = KeyGroup> + use<B> {
+        let first = group_of(from);
+        self.owned.iter().filter(move |group| first.is_none_or(|first| first <= *group))
+    }
+
+    pub(super) fn next_arrival(&mut self, group: KeyGroup) -> u64 {
+        self.check(group);
+        let last = &mut self.arrivals[group.index()];
+        *last += 1;
+        *last
+    }
+
+    /// The last arrival number of each key group.
+    pub(super) fn arrivals(&self) -> &[u64] {
+        &self.arrivals
+    }
+
+    /// At a start: the group has issued this number.
+    pub(super) fn restore_arrival(&mut self, group: KeyGroup, number: u64) {
+        self.arrivals[group.index()] = number.max(self.arrivals[group.index()]);
+    }
+
+    /// Whether the worker may act in a group. The first call has the base check it.
+    #[inline]
+    pub(super) fn is_sound(&mut self, group: KeyGroup) -> bool {
+        self.check(group);
+        if self.base().is_damaged(group) {
+            self.stopped.insert(group);
+        }
+        !self.stopped.contains(group)
+    }
+
+    /// Makes sure that what the start has read of a group is right, or else stops the group.
+    #[inline]
+    pub(super) fn check(&mut self, group: KeyGroup) {
+        if !self.checked.contains(group) {
+            self.check_now(group);
+        }
+    }
+
+    #[cold]
+    fn check_now(&mut self, group: KeyGroup) {
+        self.checked.insert(group);
+        if self.base().check(group).is_err() {
+            self.stopped.insert(group);
+            // The stored counter may be lost or old, and a number that is used twice overwrites a message.
+            let highest = self.arrivals.iter().copied().max().unwrap_or(0);
+            self.arrivals[group.index()] = highest + ARRIVALS_AHEAD;
+        }
+    }
+
+    /// Whether a group is known to be damaged. Checks nothing.
+    pub(super) fn is_damaged(&self, group: KeyGroup) -> bool {
+        self.stopped.contains(group) || self.base().is_damaged(group)
+    }
+
+    /// Counts what can be read of the backlog of a session that is not opened.
+    pub(super) fn count_stored_for(&self, session: &Address) -> u64 {
+        let (prefix, mut count) = (address_prefix(Kind::Mailbox, session, None), 0);
+        let _never_fails = self.overlay.scan(&Glean(self.base()), &prefix, &[], &mut |_, _| {
+            count += 1;
+            if count < COUNTED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        count
+    }
+}
+
+/// More arrival numbers than one group can be ahead of all others: 13 years of 10 messages a second.
+const ARRIVALS_AHEAD: u64 = 1 << 32;
+/// Each `status` counts a closed session's records anew, up to this many (chosen).
+const COUNTED_MAX: u64 = 100_000;

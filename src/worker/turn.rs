@@ -1,0 +1,79 @@
+//! One address's turn at a function that runs elsewhere: what its protocol may use, and what it asks for.
+//!
+//! A protocol reads messages and states, schedules addresses and emits calls. Only the worker applies effects
+//! and makes dead letters, so a protocol cannot change an epoch.
+
+use embassy_time::{Duration, Instant};
+
+use crate::function::effects::Effects;
+use crate::function::{Context, FunctionError};
+use crate::store::BaseRead;
+
+use super::WorkerConfig;
+use super::delayed::Timers;
+use super::functions::Functions;
+use super::history::History;
+use super::instances::{Instance, InstanceIndex, Instances};
+use super::memory::Account;
+use super::outputs::Outputs;
+use super::storage::Storage;
+
+/// The arguments of each step of a protocol.
+pub(super) struct Turn<'a, B> {
+    pub(super) now: Instant,
+    pub(super) at: InstanceIndex,
+    pub(super) config: &'a WorkerConfig,
+    pub(super) account: &'a Account,
+    pub(super) instances: &'a mut Instances,
+    pub(super) storage: &'a mut Storage<B>,
+    pub(super) timers: &'a mut Timers,
+    pub(super) functions: &'a mut Functions,
+    pub(super) history: &'a mut History,
+    pub(super) outputs: &'a mut Outputs,
+}
+
+/// What the worker must do with the address after a step.
+#[must_use]
+pub(super) enum Next {
+    /// The protocol has queued or suspended the address.
+    Nothing,
+    Retry(Duration),
+    WaitForMemory(usize),
+    WaitForRepair,
+    /// Make the first message a dead letter, with this reason.
+    GiveUp(String),
+}
+
+/// Why none of an invocation's effects were applied.
+pub(crate) enum Unapplied {
+    /// The account has no room for this many bytes at the moment.
+    NoRoom(usize),
+    Failed(FunctionError),
+}
+
+impl<B: BaseRead> Turn<'_, B> {
+    pub(super) fn instance(&mut self) -> &mut Instance {
+        self.instances.at(self.at)
+    }
+
+    pub(super) fn requeue(&mut self) -> Next {
+        self.instances.requeue(self.at);
+        Next::Nothing
+    }
+
+    /// Fills `effects` from an answer, through a context that checks them as it does an invocation's.
+    pub(super) fn collect<T>(
+        &mut self,
+        effects: &mut Effects,
+        read: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
+        let (Instance { address, states, .. }, now_ms) = (self.instances.at(self.at), self.now.as_millis());
+        let mut view = self.storage.view(address, states, now_ms);
+        effects.clear();
+        read(&mut Context::new(address, None, None, now_ms, effects, &mut view, &*self.config.application))
+    }
+
+    pub(super) fn check_tokens(&mut self, effects: &Effects) -> Result<(), FunctionError> {
+        self.timers.check_tokens(self.storage.base(), self.instances.at(self.at).address.id(), effects)
+    }
+}
