@@ -68,17 +68,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(AdminReply::Why(Box::new(calls)))
             }
             AdminRequest::Timers { function_type, id, after, entries_max } => {
-                let after = TimerKey::from_bytes(cursor(after)?);
-                let (function_type, id) = (function_type.as_deref(), id.as_deref());
-                show::list_timers(
-                    now,
-                    &self.timers,
-                    self.storage.base(),
-                    function_type,
-                    id,
-                    &after,
-                    count(entries_max),
-                )
+                let (after, target) =
+                    (TimerKey::from_bytes(cursor(after)?), [function_type.as_deref(), id.as_deref()]);
+                show::list_timers(now, &self.timers, self.storage.base(), target, &after, count(entries_max))
             }
             AdminRequest::StateGet { function_type, id, name } => {
                 self.read_state(now, [&function_type, &id, &name])
@@ -90,7 +82,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if self.search(now).entries([&function_type, &id, &name], 1)?.is_empty() {
                     return Ok(AdminReply::Done { count: 0 });
                 }
-                self.change_state(now, &function_type, &id, &name, Change::Clear)?;
+                self.change_state(now, [&function_type, &id, &name], Change::Clear)?;
                 Ok(AdminReply::Done { count: 1 })
             }
             AdminRequest::DeadLetterList { letters, after, entries_max } => {
@@ -112,7 +104,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(AdminReply::Done { count })
             }
             AdminRequest::MessageCount { function_type, id } => {
-                self.count_messages(&function_type, id.as_deref())
+                let mailboxes = self.mailboxes(&function_type, id.as_deref())?;
+                Ok(AdminReply::Done { count: mailboxes.iter().map(|(_, count)| count).sum() })
             }
             AdminRequest::MessageDrop { function_type, id } => {
                 self.drop_messages(now, &function_type, id.as_deref())
@@ -186,14 +179,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         })
     }
 
-    fn change_state(
-        &mut self,
-        now: Instant,
-        function_type: &str,
-        id: &str,
-        name: &str,
-        change: Change,
-    ) -> Result<(), String> {
+    fn change_state(&mut self, now: Instant, state: [&str; 3], change: Change) -> Result<(), String> {
+        let [function_type, id, name] = state;
         let address = parse_address(function_type, id)?;
         if name.is_empty() || STATE_NAME_BYTES_MAX < name.len() {
             return Err(format!("a state's name has 1 to {STATE_NAME_BYTES_MAX} bytes"));
@@ -240,11 +227,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             // A retry that failed again at once may have displaced this dead letter.
             let Some(dead) = self.read_dead_letter(&key)? else { continue };
-            let target = match Key::decode(&key) {
-                Some(Key::DeadLetter { id, function_type, .. }) => address_of(function_type, id),
-                _ => None,
-            };
-            let Some(target) = target else { continue };
+            let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) else { continue };
+            let Some(target) = address_of(function_type, id) else { continue };
             let is_record = *target.function_type() == SESSION_TYPE;
             if is_record && let Err(text) = self.check_retry(&target, &dead.letter) {
                 error.get_or_insert(text);
@@ -293,7 +277,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let expires_in_ms = before.first().and_then(|entry| entry.expires_in_ms);
         value.expires_at_ms = expires_in_ms.map(|after| now.as_millis().saturating_add(after));
         let change = Change::Put { subkey: Payload::EMPTY, value };
-        self.change_state(now, function_type, id, name, change)?;
+        self.change_state(now, [function_type, id, name], change)?;
         Ok(AdminReply::State { entries: before, next: None })
     }
 
@@ -305,11 +289,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Err(format!("`{name}` has more than {most} entries: read it with `fogfun state list`"));
         }
         Ok(AdminReply::State { entries, next: None })
-    }
-
-    fn count_messages(&self, function_type: &str, id: Option<&str>) -> Result<AdminReply, String> {
-        let mailboxes = self.mailboxes(function_type, id)?;
-        Ok(AdminReply::Done { count: mailboxes.iter().map(|(_, count)| count).sum() })
     }
 
     /// Drops messages until the epoch is full, and at least one. Damaged mailboxes are skipped.
@@ -357,7 +336,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let instance = self.instances.at(at);
         instance.mailbox.forget_first();
         if instance.status() == Status::Unbound && instance.mailbox.is_empty() {
-            self.instances.suspend(at, Status::Idle);
+            self.instances.set_status(at, Status::Idle);
         }
         Ok(true)
     }
@@ -372,6 +351,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         });
         Ok(matching.map(|(at, instance)| (at, instance.mailbox.count())).collect())
     }
+
     /// Answers a request, and says which of the groups that it concerns the answer leaves out.
     fn answer_despite_damage(&mut self, now: Instant, question: AdminRequest) -> AdminReply {
         let answer = |worker: &mut Self, question| {
@@ -388,11 +368,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             groups.iter().for_each(|group| self.storage.check(*group));
         }
         let stopped = |worker: &Self| -> Vec<u16> {
-            groups
-                .iter()
-                .filter(|group| worker.storage.is_damaged(**group))
-                .map(|group| group.number())
-                .collect()
+            let damaged = groups.iter().filter(|group| worker.storage.is_damaged(**group));
+            damaged.map(|group| group.number()).collect()
         };
         let rest = (only.is_none() || stopped(self).is_empty()).then(|| answer(self, question));
         match (stopped(self), rest) {
@@ -427,7 +404,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn letters(&self) -> Letters<'_, B> {
-        Letters(&self.storage, &self.config.application)
+        Letters { storage: &self.storage, application: &self.config.application }
     }
 
     fn read_dead_letter(&self, key: &[u8]) -> Result<Option<DeadLetter>, String> {

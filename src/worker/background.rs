@@ -9,7 +9,7 @@ use crate::store::{BaseError, BaseRead};
 
 use super::channels::{credit_of, join};
 use super::delayed::{Delayed, TimerKey};
-use super::downtime::Downtime;
+use super::downtime::{Downtime, Pass};
 use super::expiry::is_newest_in_base;
 use super::{Notes, Worker};
 
@@ -85,7 +85,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !has_room {
             return downtime.postpone(now);
         }
-        match downtime.step(now, storage, timers, instances, epochs, account) {
+        match downtime.step(Pass { now, storage, timers, instances, epochs, account }) {
             Ok(true) => return,
             Ok(false) => {}
             Err(text) => self.outputs.event("downtime-not-counted", text),

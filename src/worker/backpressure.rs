@@ -12,9 +12,8 @@ use crate::state::epoch::Epoch;
 use crate::store::BaseRead;
 
 use super::instances::{InstanceIndex, Instances};
-use super::intake::IntakeChange;
 use super::io::WorkerOutput;
-use super::memory::{Share, Stage};
+use super::memory::{IntakeChange, Share, Stage};
 use super::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {

@@ -36,6 +36,10 @@ impl<T> CallTable<T> {
         self.batches.get(&at).map(|(batch, _)| batch)
     }
 
+    pub(super) fn get_mut(&mut self, at: InstanceIndex) -> Option<&mut T> {
+        self.batches.get_mut(&at).map(|(batch, _)| batch)
+    }
+
     /// The batch of an address that has one.
     pub(super) fn batch(&mut self, at: InstanceIndex) -> &mut T {
         &mut self.entry(at).0

@@ -275,22 +275,22 @@ impl Timers {
             self.heads.iter().map(|head| head.clone().max(after.in_group_of(head))).collect();
         let behind = (Bound::Excluded(after), Bound::Unbounded);
         let mut in_memory = self.waiting.range::<TimerKey, _>(behind).peekable();
-        let mut is_ended = false;
+        let mut flow = ControlFlow::Continue(());
         walk(base, &mut heads, &mut |timer, value| {
             while let Some((first, delayed)) = in_memory.next_if(|(first, _)| *first < timer) {
-                is_ended = visit(first, delayed).is_break();
-                if is_ended {
-                    return ControlFlow::Break(());
-                }
+                flow = visit(first, delayed);
+                flow?;
             }
             let is_wanted = after < timer && self.is_in_base_alone(timer);
             if is_wanted && let Some(delayed) = Delayed::read(value) {
-                is_ended = visit(timer, &delayed).is_break();
+                flow = visit(timer, &delayed);
             }
-            if is_ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            flow
         })?;
-        while !is_ended && let Some((timer, delayed)) = in_memory.next() {
-            is_ended = visit(timer, delayed).is_break();
+        while flow.is_continue()
+            && let Some((timer, delayed)) = in_memory.next()
+        {
+            flow = visit(timer, delayed);
         }
         Ok(())
     }

@@ -39,8 +39,9 @@ pub(super) struct Downtime {
     arrivals: Vec<u64>,
     /// Hashes of the expiring states written since the start; `None` once there are too many.
     written: Option<BTreeSet<u64>>,
-    /// The downtime, and when the next step is due; `None` until the clock is synchronised.
-    known: Option<(Duration, Instant)>,
+    time: Duration,
+    /// When the next step is due; `None` until the clock is synchronised and `time` is known.
+    due: Option<Instant>,
     cursor: Cursor,
 }
 
@@ -51,7 +52,36 @@ enum Cursor {
     States(Vec<u8>),
 }
 
+/// The arguments of a step: the parts whose entries it rewrites.
+pub(super) struct Pass<'a, B> {
+    pub(super) now: Instant,
+    pub(super) storage: &'a mut Storage<B>,
+    pub(super) timers: &'a mut Timers,
+    pub(super) instances: &'a mut Instances,
+    pub(super) epochs: &'a mut Epochs,
+    pub(super) account: &'a Account,
+}
+
 impl Downtime {
+    pub(super) fn new(arrivals: &[u64]) -> Self {
+        let (written, cursor) = (Some(BTreeSet::new()), Cursor::Timers(TimerKey::default()));
+        Self { arrivals: arrivals.to_vec(), written, time: Duration::MIN, due: None, cursor }
+    }
+
+    /// The clock is synchronised, and the board was off for this long.
+    pub(super) fn learn(&mut self, now: Instant, time: Duration) {
+        (self.time, self.due) = (time, Some(now));
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Waits, because memory, the epoch or the log is full.
+    pub(super) fn postpone(&mut self, now: Instant) {
+        self.due = Some(now + NO_ROOM_PAUSE);
+    }
+
     pub(super) fn note_written(&mut self, address: &Address, mutation: &Mutation) {
         if let (Some(written), Change::Put { subkey, value }) = (&mut self.written, &mutation.change)
             && value.expires_at_ms.is_some()
@@ -61,78 +91,35 @@ impl Downtime {
         }
     }
 
-    pub(super) fn new(arrivals: &[u64]) -> Self {
-        let cursor = Cursor::Timers(TimerKey::default());
-        Self { arrivals: arrivals.to_vec(), written: Some(BTreeSet::new()), known: None, cursor }
-    }
-
-    /// The clock is synchronised, and the board was off for this long.
-    pub(super) fn learn(&mut self, now: Instant, time: Duration) {
-        self.known = Some((time, now));
-    }
-
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.known.map(|(_, due)| due)
-    }
-
-    /// Waits, because memory, the epoch or the log is full.
-    pub(super) fn postpone(&mut self, now: Instant) {
-        self.known = self.known.map(|(time, _)| (time, now + NO_ROOM_PAUSE));
-    }
-
     /// Rewrites the next page. Returns whether another follows. The error is a text for the log.
-    pub(super) fn step(
-        &mut self,
-        now: Instant,
-        storage: &mut Storage<impl BaseRead>,
-        timers: &mut Timers,
-        instances: &mut Instances,
-        epochs: &mut Epochs,
-        account: &Account,
-    ) -> Result<bool, String> {
-        let Some((time, _)) = self.known else { return Ok(true) };
-        self.known = Some((time, now + STEP_PAUSE));
-        let page = Page { now, time_ms: time.as_millis(), storage, epochs, account };
-        let cursor = match (&self.cursor, &self.written) {
-            (Cursor::Timers(after), _) => page
-                .shorten_timers(timers, after, &self.arrivals)
-                .map(|last| Some(last.map_or(Cursor::States(Vec::new()), Cursor::Timers))),
-            (Cursor::States(after), Some(written)) => {
-                page.shorten_states(instances, after, written).map(|last| last.map(Cursor::States))
-            }
-            (Cursor::States(_), None) => Err(format!(
-                "functions wrote over {WRITTEN_MAX} states that expire before the downtime was counted"
-            )),
-        };
-        let seconds = time.as_secs();
+    pub(super) fn step(&mut self, pass: Pass<'_, impl BaseRead>) -> Result<bool, String> {
+        self.due = Some(pass.now + STEP_PAUSE);
+        let seconds = self.time.as_secs();
         let explain =
             |why| format!("{why}; some timers or states from before the start last {seconds} s longer");
-        let Some(cursor) = cursor.map_err(explain)? else { return Ok(false) };
-        self.cursor = cursor;
+        self.cursor = match &self.cursor {
+            Cursor::Timers(after) => {
+                let last = self.shorten_timers(pass, after).map_err(explain)?;
+                last.map_or(Cursor::States(Vec::new()), Cursor::Timers)
+            }
+            Cursor::States(after) => match self.shorten_states(pass, after).map_err(explain)? {
+                Some(last) => Cursor::States(last),
+                None => return Ok(false),
+            },
+        };
         Ok(true)
     }
-}
 
-/// One step of the pass.
-struct Page<'a, B> {
-    now: Instant,
-    time_ms: u64,
-    storage: &'a mut Storage<B>,
-    epochs: &'a mut Epochs,
-    account: &'a Account,
-}
-
-impl<B: BaseRead> Page<'_, B> {
     /// Returns the last timer examined, unless no other follows.
     fn shorten_timers(
-        self,
-        timers: &mut Timers,
+        &self,
+        pass: Pass<'_, impl BaseRead>,
         after: &TimerKey,
-        arrivals: &[u64],
     ) -> Result<Option<TimerKey>, String> {
-        let (mut page, mut room, mut last) = (Vec::new(), self.account.page_bytes(), None);
-        let visited = timers.visit(self.storage.base(), after, &mut |timer, delayed| {
-            if timer.number() <= arrivals[timer.group().index()] {
+        let Pass { now, storage, timers, epochs, account, .. } = pass;
+        let (mut page, mut room, mut last) = (Vec::new(), account.page_bytes(), None);
+        let visited = timers.visit(storage.base(), after, &mut |timer, delayed| {
+            if timer.number() <= self.arrivals[timer.group().index()] {
                 page.push((timer.clone(), delayed.clone()));
             }
             room = room.saturating_sub(entry_bytes(timer, delayed));
@@ -142,33 +129,36 @@ impl<B: BaseRead> Page<'_, B> {
         visited.map_err(|error| error.to_string())?;
         for (timer, delayed) in page {
             let Some(sender) = timer.sender() else { continue };
-            timers.take_shown(&timer, &delayed, self.epochs);
-            self.epochs.add_dirty(entry_bytes(&timer, &delayed));
-            let number = self.storage.next_arrival(timer.group());
-            let earlier = TimerKey::new(timer.due_ms().saturating_sub(self.time_ms), &sender, number);
+            timers.take_shown(&timer, &delayed, epochs);
+            epochs.add_dirty(entry_bytes(&timer, &delayed));
+            let number = storage.next_arrival(timer.group());
+            let earlier =
+                TimerKey::new(timer.due_ms().saturating_sub(self.time.as_millis()), &sender, number);
             timers.insert(earlier, Delayed { persisted: Epoch(0), ..delayed });
-            self.epochs.mark_dirty(self.now);
+            epochs.mark_dirty(now);
         }
         Ok(last)
     }
 
     /// Returns the key of the last state examined, unless no other follows.
-    fn shorten_states(
-        self,
-        instances: &mut Instances,
-        after: &[u8],
-        written: &BTreeSet<u64>,
-    ) -> Result<Option<Vec<u8>>, String> {
-        let (mut page, mut room) = (Vec::new(), self.account.page_bytes());
-        let last = Search::new(self.now, self.storage, instances).visit_some(after, &mut |key, value| {
+    fn shorten_states(&self, pass: Pass<'_, impl BaseRead>, after: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        let Pass { now, storage, instances, epochs, account, .. } = pass;
+        let Some(written) = &self.written else {
+            return Err(format!(
+                "functions wrote over {WRITTEN_MAX} states that expire before the downtime was counted"
+            ));
+        };
+        let (mut page, mut room) = (Vec::new(), account.page_bytes());
+        let last = Search::new(now, storage, instances).visit_some(after, &mut |key, value| {
             if let Some(at_ms) = value.expires_at_ms
                 && let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key)
                 && !written.contains(&hash(function_type, id, name, subkey))
                 && let Some(address) = address_of(function_type, id)
             {
                 let bytes = ENTRY_BYTES + key.len() + value.value.len();
-                let value = StateValue { expires_at_ms: Some(at_ms.saturating_sub(self.time_ms)), ..value };
-                let change = match value.is_expired(self.now.as_millis()) {
+                let value =
+                    StateValue { expires_at_ms: Some(at_ms.saturating_sub(self.time.as_millis())), ..value };
+                let change = match value.is_expired(now.as_millis()) {
                     true => Change::Delete { subkey: subkey.into() },
                     false => Change::Put { subkey: subkey.into(), value },
                 };
@@ -179,10 +169,10 @@ impl<B: BaseRead> Page<'_, B> {
         })?;
         for (address, mutation, bytes) in page {
             let at = instances.find_or_insert(&address);
-            instances.at(at).states.apply(&address, mutation, self.account.limit());
-            self.epochs.add_dirty(bytes);
+            instances.at(at).states.apply(&address, mutation, account.limit());
+            epochs.add_dirty(bytes);
             instances.touch(at);
-            self.epochs.mark_dirty(self.now);
+            epochs.mark_dirty(now);
         }
         Ok(last)
     }

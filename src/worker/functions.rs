@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::FixedState;
 
-use crate::admin::metrics::Histogram;
 use crate::admin::{FlowStatus, FunctionStatus};
 use crate::compute::Mode;
 use crate::function::StatefulFunction;
@@ -21,7 +20,8 @@ use super::{FunctionIndex, WorkerConfig};
 #[derive(Default)]
 pub(crate) struct Functions {
     functions: Vec<Function>,
-    counts: Vec<FunctionCounts>,
+    /// Each function's name and its counters since the process started.
+    counts: Vec<FunctionStatus>,
     indices: HashMap<TypeName, FunctionIndex, FixedState>,
     /// The buffer that invocations write to, kept to save allocations.
     effects: Effects,
@@ -31,19 +31,6 @@ pub(crate) struct Functions {
 /// The stable index of a remote function.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteIndex(pub(crate) usize);
-
-/// A function's counters since the process started. A call is one attempt to invoke a remote function.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct FunctionCounts {
-    pub(crate) consumed: u64,
-    pub(crate) sent_here: u64,
-    pub(crate) sent_elsewhere: u64,
-    /// Records sent to egresses.
-    pub(crate) sent_out: u64,
-    pub(crate) failures: u64,
-    pub(crate) call_failures: u64,
-    pub(crate) call_latency: Histogram,
-}
 
 /// What a type is bound to.
 pub(crate) enum Bound<'a> {
@@ -70,7 +57,8 @@ impl Functions {
         }
         let at = FunctionIndex(self.functions.len());
         self.functions.push(Function::Unmade);
-        self.counts.push(FunctionCounts::default());
+        self.counts
+            .push(FunctionStatus { function_type: function_type.to_string(), ..FunctionStatus::default() });
         self.indices.insert(function_type.clone(), at);
         at
     }
@@ -104,7 +92,7 @@ impl Functions {
         }
     }
 
-    pub(crate) fn counts(&mut self, at: FunctionIndex) -> &mut FunctionCounts {
+    pub(crate) fn counts(&mut self, at: FunctionIndex) -> &mut FunctionStatus {
         &mut self.counts[at.0]
     }
 
@@ -118,12 +106,11 @@ impl Functions {
 
     /// The messages that invocations have consumed since the start.
     pub(crate) fn invocations(&self) -> u64 {
-        self.counts.iter().map(|counts| counts.consumed).sum()
+        self.counts.iter().map(|counts| counts.r#in).sum()
     }
 
     pub(crate) fn flow_status(&self, connectors: &[&str]) -> Vec<FlowStatus> {
-        let mut names = vec![""; self.counts.len()];
-        self.indices.iter().for_each(|(name, at)| names[at.0] = name.as_str());
+        let names: Vec<&str> = self.counts.iter().map(|counts| counts.function_type.as_str()).collect();
         self.flows.status(connectors, &names)
     }
 
@@ -132,25 +119,12 @@ impl Functions {
         &self,
         cost: impl Fn(FunctionIndex) -> (Option<u64>, bool),
     ) -> BTreeMap<String, FunctionStatus> {
-        let of = |(function_type, at): (&TypeName, &FunctionIndex)| {
-            let counts = &self.counts[at.0];
-            let (cost_us, is_sent_out) = cost(*at);
-            let status = FunctionStatus {
-                cost_us,
-                in_helpers: is_sent_out && matches!(self.functions[at.0], Function::Movable(_)),
-                function_type: function_type.to_string(),
-                r#in: counts.consumed,
-                out_local: counts.sent_here,
-                out_remote: counts.sent_elsewhere,
-                out_egress: counts.sent_out,
-                invocation_failures: counts.failures,
-                remote_invocation_failures: counts.call_failures,
-                remote_invocation_latency: counts.call_latency,
-                ..FunctionStatus::default()
-            };
-            (function_type.to_string(), status)
+        let of = |(at, counts): (usize, &FunctionStatus)| {
+            let (cost_us, is_sent_out) = cost(FunctionIndex(at));
+            let in_helpers = is_sent_out && matches!(self.functions[at], Function::Movable(_));
+            (counts.function_type.clone(), FunctionStatus { cost_us, in_helpers, ..counts.clone() })
         };
-        self.indices.iter().map(of).collect()
+        self.counts.iter().enumerate().map(of).collect()
     }
 
     /// Discards a function that panicked, because its fields may be inconsistent.

@@ -331,7 +331,7 @@ impl Instances {
     }
 
     /// Sets the status of an instance that is in no queue and waits for something outside of this module.
-    pub(super) fn suspend(&mut self, at: InstanceIndex, status: Status) {
+    pub(super) fn set_status(&mut self, at: InstanceIndex, status: Status) {
         debug_assert!(!matches!(status, Status::Queued | Status::Retrying { .. } | Status::WaitingForMemory));
         self.at(at).status = status;
     }

@@ -65,11 +65,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.give_up(now, at, POISON_REASON);
             }
             Called::Unbound => {
-                self.instances.suspend(at, Status::Unbound);
+                self.instances.set_status(at, Status::Unbound);
                 self.park(at);
             }
             Called::NothingWaits => {
-                self.instances.suspend(at, Status::Idle);
+                self.instances.set_status(at, Status::Idle);
                 self.abandon_call(now, at);
             }
         }
@@ -87,12 +87,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         };
         let application = &config.application;
         let function_type = address.function_type();
-        let kind = *function.get_or_insert_with(|| functions.index_of(function_type));
+        let function_index = *function.get_or_insert_with(|| functions.index_of(function_type));
         let add_remote =
             |endpoint| remote.add(function_type, endpoint, application, config.placement.worker_count());
-        let (function, is_timed) = match functions.at(kind, function_type, config, add_remote) {
+        let (function, is_timed) = match functions.at(function_index, function_type, config, add_remote) {
             Bound::Embedded(function) => (function, history.may_record(now)),
-            Bound::Movable(_) if offload.sends_out(config.compute, at, kind) => return Called::Helper(kind),
+            Bound::Movable(_) if offload.sends_out(config.compute, at, function_index) => {
+                return Called::Helper(function_index);
+            }
             Bound::Movable(made) => {
                 *made = made.take().or_else(|| application.make_function(function_type));
                 let Some(function) = made else { return Called::Unbound };
@@ -120,16 +122,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(begun_us) = begun_us {
             let took_us = notes.clock_us().map(|ended_us| ended_us.saturating_sub(begun_us));
             history.note_duration(took_us);
-            offload.observe(kind, took_us.unwrap_or(0));
+            offload.observe(function_index, took_us.unwrap_or(0));
         }
         match result {
-            Ok(Ok(())) => match self.timers.check_tokens(storage.base(), address.id(), effects) {
-                Ok(()) => Called::Succeeded,
-                Err(error) => Called::Failed(error),
-            },
+            Ok(Ok(())) => {
+                let checked = self.timers.check_tokens(storage.base(), address.id(), effects);
+                checked.map_or_else(Called::Failed, |()| Called::Succeeded)
+            }
             Ok(Err(error)) => Called::Failed(error),
             Err(panic) => {
-                functions.forget(kind);
+                functions.forget(function_index);
                 Called::Failed(panicked(&*panic))
             }
         }
@@ -165,8 +167,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.apply_state(at, deletes, effects);
         let instance = self.instances.at(at);
         let (group, function) = (instance.group, instance.function);
-        let (mut sent_here, mut sent_elsewhere) = (0, 0);
-        let sent_out = effects.egress.len() as u64;
+        let (sent, sent_out, mut sent_here) = (effects.messages.len() as u64, effects.egress.len() as u64, 0);
         let is_sender_named =
             !(effects.delayed.is_empty() && effects.egress.is_empty() && effects.operations.is_empty());
         let sender = is_sender_named.then(|| instance.address.clone());
@@ -176,11 +177,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         for message in effects.messages.drain(..) {
             let Sent { is_here, to } = self.send(now, group, message);
-            if is_here {
-                sent_here += 1;
-            } else {
-                sent_elsewhere += 1;
-            }
+            sent_here += u64::from(is_here);
             if let (Some(from), Some(to)) = (function, to) {
                 self.functions.flows().passed(from, to);
             }
@@ -205,10 +202,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         if let Some(function) = function {
             let counts = self.functions.counts(function);
-            counts.consumed += u64::from(envelopes);
-            counts.sent_here += sent_here;
-            counts.sent_elsewhere += sent_elsewhere;
-            counts.sent_out += sent_out;
+            counts.r#in += u64::from(envelopes);
+            counts.out_local += sent_here;
+            counts.out_remote += sent - sent_here;
+            counts.out_egress += sent_out;
         }
         self.epochs.add_dirty(bytes);
         Ok(())
@@ -261,9 +258,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 let due = std::time::Duration::from_micros(from.as_micros()).saturating_add(delay);
                 let due_ms = u64::try_from(due.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
                 let due_ms = due_ms.min(DUE_MS_MAX);
-                let kind = TimerKey::new(due_ms, sender, self.storage.next_arrival(group));
+                let key = TimerKey::new(due_ms, sender, self.storage.next_arrival(group));
                 let (target, envelope) = split(message);
-                self.timers.insert(kind, Delayed { target, envelope, token, persisted: Epoch(0) });
+                self.timers.insert(key, Delayed { target, envelope, token, persisted: Epoch(0) });
             }
             DelayedEffect::Cancel { token } => self.timers.cancel(sender.id(), &token, &mut self.epochs),
         }
@@ -306,7 +303,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let failures = instance.failures;
         let address = instance.address.clone();
         if let Some(function) = instance.function {
-            self.functions.counts(function).failures += 1;
+            self.functions.counts(function).invocation_failures += 1;
         }
         if self.config.limits.attempts_max <= failures {
             self.give_up(now, at, &error.to_string());
@@ -359,7 +356,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.abandon_call(now, at);
 
-        self.instances.suspend(at, Status::Damaged);
+        self.instances.set_status(at, Status::Damaged);
         true
     }
 

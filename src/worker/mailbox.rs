@@ -39,11 +39,12 @@ pub(crate) struct Waiting {
     pub(crate) envelope: Envelope,
 }
 
+/// The `count` messages with arrival numbers `from..=to` that only the base holds.
 #[derive(Debug, Clone, Copy)]
-struct Spilled {
-    from: u64,
-    to: u64,
-    count: u64,
+pub(crate) struct Spilled {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    pub(crate) count: u64,
 }
 
 impl Mailbox {
@@ -160,12 +161,12 @@ impl Mailbox {
         first.is_none_or(|first| arrival <= first)
     }
 
-    /// At startup: the base holds `count` messages numbered `from..=to`, all older than those in memory.
-    pub(crate) fn adopt_spilled(&mut self, from: u64, to: u64, count: u64) {
+    /// At startup: the base holds these messages, all older than those in memory.
+    pub(crate) fn adopt_spilled(&mut self, spilled: Spilled) {
         debug_assert!(self.spilled.is_none() && self.back.is_empty());
-        debug_assert!(self.front.front().is_none_or(|first| to < first.arrival));
+        debug_assert!(self.front.front().is_none_or(|first| spilled.to < first.arrival));
         self.back = std::mem::take(&mut self.front);
-        self.spilled = Some(Spilled { from, to, count });
+        self.spilled = Some(spilled);
     }
 
     /// Inserts a replayed message in arrival order, unless it is present. Late messages make the log's order

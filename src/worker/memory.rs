@@ -8,9 +8,8 @@
 
 use embassy_time::{Duration, Instant};
 
+use crate::admin::judgement::intake::CLOSED_TOLD_AFTER_MS;
 use crate::connector::io::Intake;
-
-use super::intake::{IntakeChange, IntakeGate};
 
 /// What a worker does as its memory fills, in percent of the account.
 #[derive(Clone, Copy, Debug)]
@@ -83,10 +82,19 @@ pub(crate) struct Account {
     is_fold_failing: bool,
     /// A session's backlog has reached its bound.
     is_backlog_full: bool,
-    intake: IntakeGate,
+    intake_closed_since: Option<Instant>,
+    /// When to log the closure. A short one is not logged: storage or functions are only slightly behind.
+    log_closure_at: Option<Instant>,
     /// The working epoch has reached its size bound, which pauses the intake and channel credit until the
     /// cut. Invocations continue, since a message consumed before the cut need not be stored.
     is_epoch_full: bool,
+}
+
+pub(super) enum IntakeChange {
+    Closed,
+    /// The intake has been closed for long enough to be logged. Reported once per closure.
+    StaysClosed,
+    Opened,
 }
 
 /// When another fold is worth the disk wear, if memory is still short after the last one.
@@ -104,7 +112,7 @@ impl Account {
     }
 
     pub(crate) fn is_intake_open(&self) -> bool {
-        self.intake.closed_since().is_none()
+        self.intake_closed_since.is_none()
     }
 
     /// The state of the intake, as connectors see it.
@@ -174,12 +182,28 @@ impl Account {
         (used <= self.stage(Stage::Suspend) || is_reserved) && (!self.is_log_full || self.is_fold_failing)
     }
 
+    /// Closes the intake if the worker is full, and otherwise opens it.
+    #[inline]
     pub(super) fn update_intake(&mut self, now: Instant, is_full: bool) -> Option<IntakeChange> {
-        self.intake.update(now, is_full)
+        match (self.intake_closed_since, is_full) {
+            (None, false) => None,
+            (None, true) => {
+                self.intake_closed_since = Some(now);
+                self.log_closure_at = Some(now + Duration::from_millis(CLOSED_TOLD_AFTER_MS));
+                Some(IntakeChange::Closed)
+            }
+            (Some(_), true) => {
+                self.log_closure_at.take_if(|due| *due <= now).map(|_| IntakeChange::StaysClosed)
+            }
+            (Some(_), false) => {
+                (self.intake_closed_since, self.log_closure_at) = (None, None);
+                Some(IntakeChange::Opened)
+            }
+        }
     }
 
     pub(super) fn intake_closed_since(&self) -> Option<Instant> {
-        self.intake.closed_since()
+        self.intake_closed_since
     }
 
     /// Returns whether the working epoch has just become full.
@@ -219,9 +243,9 @@ impl Account {
 
     /// When a closed intake needs another look even if no input arrives.
     pub(super) fn poll_timeout(&self, can_fold: bool) -> Option<Instant> {
-        self.intake.closed_since()?;
+        self.intake_closed_since?;
         let fold = self.next_fold.as_ref().filter(|_| can_fold && !self.is_fold_wanted).map(|next| next.at);
-        self.intake.poll_timeout().into_iter().chain(fold).min()
+        self.log_closure_at.into_iter().chain(fold).min()
     }
 }
 

@@ -45,7 +45,6 @@ mod flows;
 mod functions;
 mod history;
 mod instances;
-mod intake;
 mod invoke;
 pub mod io;
 mod lifecycle;
@@ -218,6 +217,7 @@ pub trait Notes {
     fn clock_us(&self) -> Option<u64> {
         None
     }
+
     /// Reads the runtime time, which invocations have moved beyond the turn's `now`.
     fn runtime(&self) -> Option<Instant> {
         None

@@ -108,10 +108,7 @@ impl Offload {
 
     /// Discards the response to an address's current call, now or when it arrives.
     pub(super) fn discard_response(&mut self, at: InstanceIndex) {
-        if self.calls.get(at).is_none() {
-            return;
-        }
-        let batch = self.calls.batch(at);
+        let Some(batch) = self.calls.get_mut(at) else { return };
         batch.is_outdated = true;
         if batch.outcome.take_if(|outcome| matches!(outcome, Outcome::Returned(_))).is_some() {
             self.calls.hold(at, 0);
@@ -160,14 +157,14 @@ impl Offload {
         let may_call = self.may_call(turn.account);
         if !may_call {
             self.held.push_back(turn.at);
-            turn.instances.suspend(turn.at, Status::Held);
+            turn.instances.set_status(turn.at, Status::Held);
         }
         may_call
     }
 
     pub(super) fn call(&mut self, turn: &mut Turn<'_, impl BaseRead>, request: Vec<u8>, bytes: usize) {
         let number = self.calls.begin(turn.at, bytes);
-        turn.instances.suspend(turn.at, Status::Calling);
+        turn.instances.set_status(turn.at, Status::Calling);
         turn.outputs.request(ShellRequest::Compute { number, request });
         self.release(usize::from(self.may_call(turn.account)), turn.instances);
     }

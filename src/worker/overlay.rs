@@ -142,28 +142,21 @@ pub(super) fn seek_with_newer<'a, B: BaseRead>(
     visit: &mut Visit<'_>,
 ) -> Result<(), BaseError> {
     let mut newer = newer.peekable();
-    let mut ended = false;
+    let mut flow = ControlFlow::Continue(());
     base.seek(from, &mut |key, value| {
         let mut is_hidden = false;
         while let Some((newer_key, newer_value)) = newer.next_if(|(newer_key, _)| *newer_key <= key) {
             is_hidden = newer_key == key;
-            if newer_value.is_some_and(|value| visit(newer_key, value).is_break()) {
-                ended = true;
-                return ControlFlow::Break(());
-            }
+            flow = newer_value.map_or(flow, |value| visit(newer_key, value));
+            flow?;
         }
-        if !is_hidden && visit(key, value).is_break() {
-            ended = true;
-            return ControlFlow::Break(());
-        }
-        ControlFlow::Continue(())
+        flow = if is_hidden { flow } else { visit(key, value) };
+        flow
     })?;
-    if !ended {
-        for (key, value) in newer {
-            if value.is_some_and(|value| visit(key, value).is_break()) {
-                break;
-            }
-        }
+    while flow.is_continue()
+        && let Some((key, value)) = newer.next()
+    {
+        flow = value.map_or(flow, |value| visit(key, value));
     }
     Ok(())
 }

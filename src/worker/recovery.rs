@@ -20,7 +20,7 @@ use super::damage::{Peek, damaged, scan, unless_damaged};
 use super::dead_letters::DeadLetters;
 use super::delayed::Timers;
 use super::instances::Instances;
-use super::mailbox::Waiting;
+use super::mailbox::{Spilled, Waiting};
 use super::operations::{Operation, OperationKey};
 use super::storage::Storage;
 use super::{REPLAYED, SESSION_TYPE};
@@ -42,13 +42,6 @@ pub(crate) struct Recovery {
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// The highest consumed arrival number of each address. Messages are consumed in order.
     consumed: BTreeMap<Address, u64>,
-}
-
-/// The messages of one address that only the base holds.
-struct InBase {
-    from: u64,
-    to: u64,
-    count: u64,
 }
 
 /// What a start still has to do after [`Recovery::finish`].
@@ -88,9 +81,9 @@ impl Recovery {
                 storage.check(group);
             }
         }
-        for (address, InBase { from, to, count }) in in_base {
+        for (address, spilled) in in_base {
             let at = instances.find_or_insert(&address);
-            instances.at(at).mailbox.adopt_spilled(from, to, count);
+            instances.at(at).mailbox.adopt_spilled(spilled);
         }
         let waiting = instances.iter().filter(|(_, instance)| !instance.mailbox.is_empty());
         waiting.map(|(at, _)| at).collect::<Vec<_>>().into_iter().for_each(|at| instances.requeue(at));
@@ -151,7 +144,6 @@ impl Recovery {
                 self.pending.insert(bytes.to_vec(), value.map(<[u8]>::to_vec));
             }
             Key::Unsent { .. } | Key::AsyncOperation { .. } => _ = self.pending.remove(bytes),
-
             Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } | Key::Announced { .. } => {
                 overlay.replay(bytes, value, true);
             }
@@ -220,12 +212,10 @@ impl Recovery {
         base: &impl BaseRead,
         instances: &mut Instances,
         group: KeyGroup,
-        in_base: &mut BTreeMap<Address, InBase>,
+        in_base: &mut BTreeMap<Address, Spilled>,
     ) -> Result<(), BaseError> {
         scan(base, &kind_prefix(group, Kind::Mailbox), |key, value| {
-            let Key::Mailbox { id, function_type, arrival } = key else {
-                return None;
-            };
+            let Key::Mailbox { id, function_type, arrival } = key else { return None };
             let address = address_of(function_type, id)?;
             if *address.function_type() == SESSION_TYPE {
                 self.sessions.note_backlog(address);
@@ -243,7 +233,7 @@ impl Recovery {
                     return Some(());
                 }
             }
-            let range = in_base.entry(address).or_insert(InBase { from: arrival, to: arrival, count: 0 });
+            let range = in_base.entry(address).or_insert(Spilled { from: arrival, to: arrival, count: 0 });
             range.to = arrival;
             range.count += 1;
             Some(())
@@ -262,14 +252,11 @@ impl Recovery {
 }
 
 impl Unfinished {
+    /// Also raises the group's counter: if epochs were lost during a fold, the base may hold higher numbers.
     fn adopt(&mut self, storage: &mut Storage<impl BaseRead>, key: &[u8], value: &[u8]) -> Option<()> {
-        let key = Key::decode(key)?;
-        // If epochs were lost during an unfinished fold, the base may hold numbers beyond the counter.
-        if let Key::Unsent { number, .. } | Key::AsyncOperation { number, .. } = key {
-            storage.restore_arrival(key.group(), number);
-        }
-        match key {
+        match Key::decode(key)? {
             Key::Unsent { group, number } => {
+                storage.restore_arrival(group, number);
                 let (target, envelope) = decode_unsent(value)?;
                 self.unsent.push((group, number, join(target, envelope)));
             }
@@ -277,6 +264,7 @@ impl Unfinished {
                 let address = address_of(function_type, id)?;
                 let (operation, request) = decode_operation(value)?;
                 let key = OperationKey { group: address.key_group(), number };
+                storage.restore_arrival(key.group, number);
                 self.operations.insert(key, Operation { address, operation, request });
             }
             _ => unreachable!("no other kind is kept so"),

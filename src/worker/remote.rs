@@ -245,8 +245,8 @@ impl Remote {
         }
         if let Some(function) = instance.function {
             let counts = turn.functions.counts(function);
-            counts.call_latency.observe((turn.now - began).as_micros());
-            counts.call_failures += u64::from(!is_reply);
+            counts.remote_invocation_latency.observe((turn.now - began).as_micros());
+            counts.remote_invocation_failures += u64::from(!is_reply);
         }
         let breaker = self.leave_breaker(turn, ended);
         match &verdict {
@@ -345,7 +345,7 @@ impl Remote {
             Learning::Asking { leader, until } => {
                 if leader != turn.at && until.is_none_or(|until| turn.now < until) {
                     function.held.push_back(turn.at);
-                    turn.instances.suspend(turn.at, Status::Held);
+                    turn.instances.set_status(turn.at, Status::Held);
                     return Next::Nothing;
                 }
             }
@@ -373,7 +373,7 @@ impl Remote {
         let may_go = batch.permit.is_some()
             && (batch.is_granted || self.breakers[function.breaker].breaker.ask(turn.now, turn.at));
         if !may_go {
-            turn.instances.suspend(turn.at, Status::Held);
+            turn.instances.set_status(turn.at, Status::Held);
             return Next::Nothing;
         }
         if !std::mem::replace(&mut batch.is_granted, true) {
@@ -403,7 +403,7 @@ impl Remote {
         let batch = self.calls.batch(turn.at);
         let function = &self.types[batch.function.0];
         batch.is_in_flight = true;
-        turn.instances.suspend(turn.at, Status::Calling);
+        turn.instances.set_status(turn.at, Status::Calling);
         turn.instance().called_envelopes = batch.envelopes;
         let (endpoint, url) = (function.endpoint, Arc::clone(&self.breakers[function.breaker].url));
         let trial = batch.trial();
@@ -473,8 +473,8 @@ impl Remote {
 
     /// Makes an address repeat its current call instead of applying the reply.
     pub(super) fn outdate(&mut self, at: InstanceIndex) {
-        if self.calls.get(at).is_some() {
-            self.calls.batch(at).is_outdated = true;
+        if let Some(batch) = self.calls.get_mut(at) {
+            batch.is_outdated = true;
         }
     }
 

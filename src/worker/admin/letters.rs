@@ -20,7 +20,10 @@ use crate::worker::history::short;
 use crate::worker::storage::Storage;
 
 /// The stored dead letters. The module names the topic patterns by which they are grouped.
-pub(super) struct Letters<'a, B>(pub(super) &'a Storage<B>, pub(super) &'a Application);
+pub(super) struct Letters<'a, B> {
+    pub(super) storage: &'a Storage<B>,
+    pub(super) application: &'a Application,
+}
 
 impl<B: BaseRead> Letters<'_, B> {
     pub(super) fn list(
@@ -58,15 +61,15 @@ impl<B: BaseRead> Letters<'_, B> {
             let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key) else {
                 return ControlFlow::Continue(());
             };
-            let application = self.1;
-            let number = cause_of(application, function_type, id, &dead);
+
+            let number = cause_of(self.application, function_type, id, &dead);
             let topic = topic_of(&dead.letter);
             let letter = DeadLetterGroup {
                 key: format!("{number:016x}"),
                 function_type: function_type.to_owned(),
                 id: Some(id.to_owned()),
                 topic: topic.map(str::to_owned),
-                pattern: pattern_of(application, &dead),
+                pattern: pattern_of(self.application, &dead),
                 value: short(&dead.letter.argument),
                 reason: dead.reason,
                 kind: dead.kind.into(),
@@ -91,22 +94,19 @@ impl<B: BaseRead> Letters<'_, B> {
         visit: &mut dyn FnMut(&[u8], DeadLetter) -> ControlFlow<()>,
     ) -> Result<(), String> {
         let wanted = WantedLetters::parse(letters)?;
-        let mut ended = false;
-        for group in self.0.groups(after).filter(|group| wanted.group.is_none_or(|only| only == *group)) {
+        let mut flow = ControlFlow::Continue(());
+        for group in self.storage.groups(after).filter(|group| wanted.group.is_none_or(|only| only == *group))
+        {
             let prefix = kind_prefix(group, Kind::DeadLetter);
-            let scanned = self.0.scan(&prefix, after, &mut |key, value| {
+            let scanned = self.storage.scan(&prefix, after, &mut |key, value| {
                 let dead = if wanted.has_key(key) { decode_dead_letter(value) } else { None };
-                match dead.filter(|dead| wanted.has_reason(dead) && wanted.has_group(self.1, key, dead)) {
-                    Some(dead) => {
-                        let flow = visit(key, dead);
-                        ended = flow.is_break();
-                        flow
-                    }
-                    None => ControlFlow::Continue(()),
-                }
+                let dead = dead
+                    .filter(|dead| wanted.has_reason(dead) && wanted.has_group(self.application, key, dead));
+                flow = dead.map_or(flow, |dead| visit(key, dead));
+                flow
             });
             unless_damaged(scanned).map_err(|error| error.to_string())?;
-            if ended {
+            if flow.is_break() {
                 break;
             }
         }

@@ -52,8 +52,7 @@ pub(super) fn list_timers(
     now: Instant,
     pending: &Timers,
     base: &impl BaseRead,
-    function_type: Option<&str>,
-    id: Option<&str>,
+    [function_type, id]: [Option<&str>; 2],
     after: &TimerKey,
     entries_max: usize,
 ) -> Result<AdminReply, String> {

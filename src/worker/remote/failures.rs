@@ -145,7 +145,7 @@ impl Remote {
             Failure::Silence => unreachable!("silence is not blamed on messages"),
         };
         if let Some(function) = turn.instance().function {
-            turn.functions.counts(function).failures += 1;
+            turn.functions.counts(function).invocation_failures += 1;
         }
         let (policy, mut text) = self.record_failure(turn, reason);
         let batch = self.calls.batch(turn.at);
