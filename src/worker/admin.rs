@@ -121,8 +121,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     fn status(&self) -> Result<WorkerStatus, String> {
         let mut unbound = BTreeMap::<String, u64>::new();
-        let cost =
-            |at| (self.offload.cost(at).measured_us(), self.offload.is_sent_out(self.config.compute, at));
+        let cost = |index| {
+            (self.offload.cost(index).measured_us(), self.offload.is_sent_out(self.config.compute, index))
+        };
         let mut functions = self.functions.status(cost);
         let (mut spilled, mut retrying) = (0, 0);
         for (_, instance) in self.instances.iter() {
@@ -189,13 +190,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Err(format!("{address} lives on another worker"));
         }
         self.storage.base().check(address.key_group()).map_err(|error| error.to_string())?;
-        let at = self.instances.find_or_insert(&address);
+        let index = self.instances.find_or_insert(&address);
         // The result of a call in flight rests on the old state, and would overwrite this change.
-        self.offload.discard_response(at);
-        self.remote.outdate(at);
+        self.offload.discard_response(index);
+        self.remote.outdate(index);
         let has_room = self.lifecycle.is_at_rest() || self.fits(0);
         let (mut deletes, mut is_complete) = (Deletes::default(), true);
-        let states = &mut self.instances.at(at).states;
+        let states = &mut self.instances.at(index).states;
         if change == Change::Clear {
             // A small state can be deleted even while memory is full.
             let bytes_max =
@@ -209,7 +210,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if is_complete {
             states.apply(&address, Mutation { name: name.into(), change }, self.account.limit());
         }
-        self.instances.touch(at);
+        self.instances.touch(index);
         self.epochs.mark_dirty(now);
         is_complete.then_some(()).ok_or_else(|| {
             format!("`{name}` is too large to delete at once; a part is deleted: repeat the command")
@@ -299,9 +300,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         id: Option<&str>,
     ) -> Result<AdminReply, String> {
         let (mut count, mut unread) = (0, None);
-        for (at, _) in self.mailboxes(function_type, id)? {
+        for (index, _) in self.mailboxes(function_type, id)? {
             while count == 0 || !self.epochs.is_full() {
-                match self.drop_first(now, at) {
+                match self.drop_first(now, index) {
                     Ok(true) => count += 1,
                     Ok(false) => break,
                     Err(error) => {
@@ -321,22 +322,22 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Returns whether the address had a message.
-    fn drop_first(&mut self, now: Instant, at: InstanceIndex) -> Result<bool, BaseError> {
-        let group = self.instances.at(at).group;
+    fn drop_first(&mut self, now: Instant, index: InstanceIndex) -> Result<bool, BaseError> {
+        let group = self.instances.at(index).group;
         if !self.storage.is_sound(group) {
             return Ok(false);
         }
-        let Instance { address, mailbox, .. } = self.instances.at(at);
+        let Instance { address, mailbox, .. } = self.instances.at(index);
         if mailbox.first(address, self.storage.base(), self.account.page_bytes())?.is_none() {
             return Ok(false);
         }
-        self.remote.drop_batch(at, &mut self.instances);
-        self.offload.discard_response(at);
-        self.consume_first(now, at);
-        let instance = self.instances.at(at);
+        self.remote.drop_batch(index, &mut self.instances);
+        self.offload.discard_response(index);
+        self.consume_first(now, index);
+        let instance = self.instances.at(index);
         instance.mailbox.forget_first();
         if instance.status() == Status::Unbound && instance.mailbox.is_empty() {
-            self.instances.set_status(at, Status::Idle);
+            self.instances.set_status(index, Status::Idle);
         }
         Ok(true)
     }
@@ -349,7 +350,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 && id.is_none_or(|id| id == address.id())
                 && !mailbox.is_empty()
         });
-        Ok(matching.map(|(at, instance)| (at, instance.mailbox.count())).collect())
+        Ok(matching.map(|(index, instance)| (index, instance.mailbox.count())).collect())
     }
 
     /// Answers a request, and says which of the groups that it concerns the answer leaves out.

@@ -161,9 +161,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// If an address waits for its function and memory is short, releases what the base holds. Otherwise the
     /// first messages of thousands of such addresses would close the intake for all functions.
-    pub(super) fn park(&mut self, at: InstanceIndex) {
-        if self.instances.at(at).status().waits_for_function() && self.is_above(Stage::Evict) {
-            let instance = self.instances.at(at);
+    pub(super) fn park(&mut self, index: InstanceIndex) {
+        if self.instances.at(index).status().waits_for_function() && self.is_above(Stage::Evict) {
+            let instance = self.instances.at(index);
             instance.spill(self.epochs.folded(), 0);
             instance.states.evict(self.epochs.folded());
         }
@@ -222,9 +222,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Suspends an address until `bytes` fit.
-    pub(super) fn wait_for_memory(&mut self, at: InstanceIndex, bytes: usize) {
+    pub(super) fn wait_for_memory(&mut self, index: InstanceIndex, bytes: usize) {
         self.outputs.count("waited-for-memory");
-        self.instances.wait_for_memory(at, bytes, self.epochs.folded(), self.account.page_bytes());
+        self.instances.wait_for_memory(index, bytes, self.epochs.folded(), self.account.page_bytes());
         // If an epoch was committed since the last fold, the next fold evicts.
         if self.instances.is_saturated() && !self.epochs.can_fold() {
             self.evict();

@@ -28,51 +28,51 @@ impl<T> Default for CallTable<T> {
 
 impl<T> CallTable<T> {
     /// Returns an address's batch, which begins as `new` if there is none.
-    pub(super) fn open(&mut self, at: InstanceIndex, new: impl FnOnce() -> T) -> &mut T {
-        &mut self.batches.entry(at).or_insert_with(|| (new(), 0)).0
+    pub(super) fn open(&mut self, index: InstanceIndex, new: impl FnOnce() -> T) -> &mut T {
+        &mut self.batches.entry(index).or_insert_with(|| (new(), 0)).0
     }
 
-    pub(super) fn get(&self, at: InstanceIndex) -> Option<&T> {
-        self.batches.get(&at).map(|(batch, _)| batch)
+    pub(super) fn get(&self, index: InstanceIndex) -> Option<&T> {
+        self.batches.get(&index).map(|(batch, _)| batch)
     }
 
-    pub(super) fn get_mut(&mut self, at: InstanceIndex) -> Option<&mut T> {
-        self.batches.get_mut(&at).map(|(batch, _)| batch)
+    pub(super) fn get_mut(&mut self, index: InstanceIndex) -> Option<&mut T> {
+        self.batches.get_mut(&index).map(|(batch, _)| batch)
     }
 
     /// The batch of an address that has one.
-    pub(super) fn batch(&mut self, at: InstanceIndex) -> &mut T {
-        &mut self.entry(at).0
+    pub(super) fn batch(&mut self, index: InstanceIndex) -> &mut T {
+        &mut self.entry(index).0
     }
 
     /// Sets the bytes that a batch holds.
-    pub(super) fn hold(&mut self, at: InstanceIndex, bytes: usize) {
-        let before = std::mem::replace(&mut self.entry(at).1, bytes);
+    pub(super) fn hold(&mut self, index: InstanceIndex, bytes: usize) {
+        let before = std::mem::replace(&mut self.entry(index).1, bytes);
         self.memory_bytes = self.memory_bytes + bytes - before;
     }
 
     /// Begins a call that holds `bytes` until it ends, and returns its number.
-    pub(super) fn begin(&mut self, at: InstanceIndex, bytes: usize) -> u64 {
-        self.hold(at, bytes);
+    pub(super) fn begin(&mut self, index: InstanceIndex, bytes: usize) -> u64 {
+        self.hold(index, bytes);
         self.calls_made += 1;
-        self.in_flight.insert(self.calls_made, at);
+        self.in_flight.insert(self.calls_made, index);
         self.calls_made
     }
 
     /// Ends a call, and returns its address.
     pub(super) fn end(&mut self, number: u64) -> InstanceIndex {
-        let Some(at) = self.in_flight.remove(&number) else { unreachable!("a call is answered once") };
-        self.hold(at, 0);
-        at
+        let Some(index) = self.in_flight.remove(&number) else { unreachable!("a call is answered once") };
+        self.hold(index, 0);
+        index
     }
 
-    pub(super) fn close(&mut self, at: InstanceIndex) {
-        self.memory_bytes -= self.batches.remove(&at).map_or(0, |(_, bytes)| bytes);
+    pub(super) fn close(&mut self, index: InstanceIndex) {
+        self.memory_bytes -= self.batches.remove(&index).map_or(0, |(_, bytes)| bytes);
     }
 
     /// Iterates in arbitrary order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (InstanceIndex, &T)> {
-        self.batches.iter().map(|(at, (batch, _))| (*at, batch))
+        self.batches.iter().map(|(index, (batch, _))| (*index, batch))
     }
 
     pub(super) fn in_flight(&self) -> usize {
@@ -87,8 +87,8 @@ impl<T> CallTable<T> {
         debug_assert_eq!(self.memory_bytes, self.batches.values().map(|(_, bytes)| bytes).sum::<usize>());
     }
 
-    fn entry(&mut self, at: InstanceIndex) -> &mut (T, usize) {
-        let Some(entry) = self.batches.get_mut(&at) else {
+    fn entry(&mut self, index: InstanceIndex) -> &mut (T, usize) {
+        let Some(entry) = self.batches.get_mut(&index) else {
             unreachable!("a batch lives until its messages are consumed or given up")
         };
         entry

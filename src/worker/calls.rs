@@ -24,33 +24,33 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn run_remote(
         &mut self,
         now: Instant,
-        at: InstanceIndex,
+        index: InstanceIndex,
         function: RemoteIndex,
         effects: &mut Effects,
     ) {
-        let next = if let Some(body) = self.remote.reply(now, at, function, &mut self.instances) {
-            let (turn, remote, _) = &mut self.turn(now, at);
+        let next = if let Some(body) = self.remote.reply(now, index, function, &mut self.instances) {
+            let (turn, remote, _) = &mut self.turn(now, index);
             let applied = match remote.read_reply(turn, &body, effects) {
-                Ok(Some(messages)) => self.apply(now, at, messages, effects),
+                Ok(Some(messages)) => self.apply(now, index, messages, effects),
                 Ok(None) => return,
                 Err(error) => Err(Unapplied::Failed(error)),
             };
-            let (turn, remote, _) = &mut self.turn(now, at);
+            let (turn, remote, _) = &mut self.turn(now, index);
             remote.finish_reply(turn, applied, body.len())
         } else {
             let room = self.account.stage(Stage::Suspend).saturating_sub(self.memory_used());
-            let (turn, remote, _) = &mut self.turn(now, at);
+            let (turn, remote, _) = &mut self.turn(now, index);
             remote.call(turn, room)
         };
-        self.proceed(now, at, next);
-        self.park(at);
+        self.proceed(now, index, next);
+        self.park(index);
     }
 
     pub(super) fn handle_called(&mut self, now: Instant, number: CallNumber, outcome: &CallOutcome) {
-        let at = self.remote.end_call(number);
-        let (turn, remote, _) = &mut self.turn(now, at);
+        let index = self.remote.end_call(number);
+        let (turn, remote, _) = &mut self.turn(now, index);
         let next = remote.handle_outcome(turn, outcome);
-        self.proceed(now, at, next);
+        self.proceed(now, index, next);
     }
 
     /// Handles the outcome of a helper's call if there is one, or else makes a call.
@@ -58,34 +58,34 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn run_in_helper(
         &mut self,
         now: Instant,
-        at: InstanceIndex,
+        index: InstanceIndex,
         function: FunctionIndex,
         effects: &mut Effects,
     ) {
-        let (turn, _, offload) = &mut self.turn(now, at);
+        let (turn, _, offload) = &mut self.turn(now, index);
         let next = match offload.begin_turn(turn) {
             Ok(Some(Outcome::Returned(response))) => {
-                self.apply_response(now, at, function, &response, effects)
+                self.apply_response(now, index, function, &response, effects)
             }
             Ok(Some(Outcome::Ended(why))) => Ok(offload.blame_for_end(turn, &why)),
-            Ok(None) => self.call_helper(now, at, function),
+            Ok(None) => self.call_helper(now, index, function),
             Err(error) => Err(error.into()),
         };
         match next {
-            Ok(next) => self.proceed(now, at, next),
-            Err(error) => self.fail(now, at, &error),
+            Ok(next) => self.proceed(now, index, next),
+            Err(error) => self.fail(now, index, &error),
         }
-        self.instances.touch_if_dirty(at);
-        self.offload.end_turn(at, self.instances.at(at));
+        self.instances.touch_if_dirty(index);
+        self.offload.end_turn(index, self.instances.at(index));
     }
 
     fn call_helper(
         &mut self,
         now: Instant,
-        at: InstanceIndex,
+        index: InstanceIndex,
         function: FunctionIndex,
     ) -> Result<Next, FunctionError> {
-        let (turn, _, offload) = &mut self.turn(now, at);
+        let (turn, _, offload) = &mut self.turn(now, index);
         if !offload.admit(turn) {
             return Ok(Next::Nothing);
         }
@@ -95,7 +95,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.fits(bytes) {
             return Ok(Next::WaitForMemory(bytes));
         }
-        let (turn, _, offload) = &mut self.turn(now, at);
+        let (turn, _, offload) = &mut self.turn(now, index);
         offload.call(turn, request, bytes);
         Ok(Next::Nothing)
     }
@@ -104,51 +104,52 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn apply_response(
         &mut self,
         now: Instant,
-        at: InstanceIndex,
+        index: InstanceIndex,
         function: FunctionIndex,
         response: &[u8],
         effects: &mut Effects,
     ) -> Result<Next, FunctionError> {
-        let last = self.offload.begin_response(at, function, response.len());
+        let last = self.offload.begin_response(index, function, response.len());
         for step in steps(response) {
-            let (turn, _, offload) = &mut self.turn(now, at);
+            let (turn, _, offload) = &mut self.turn(now, index);
             if !offload.has_message_until(turn, last) {
                 break;
             }
             if offload.read_step(turn, function, step, effects)? {
-                match self.apply(now, at, 1, effects) {
+                match self.apply(now, index, 1, effects) {
                     Ok(()) => {}
                     Err(Unapplied::Failed(error)) => return Err(error),
                     Err(Unapplied::NoRoom(bytes)) => return Ok(Next::WaitForMemory(bytes)),
                 }
-                let (turn, _, offload) = &mut self.turn(now, at);
+                let (turn, _, offload) = &mut self.turn(now, index);
                 offload.load_first(turn)?;
             }
         }
-        self.instances.queue_next(at);
+        self.instances.queue_next(index);
         Ok(Next::Nothing)
     }
 
     /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
-    pub(super) fn abandon_call(&mut self, now: Instant, at: InstanceIndex) {
-        let (turn, remote, offload) = &mut self.turn(now, at);
+    pub(super) fn abandon_call(&mut self, now: Instant, index: InstanceIndex) {
+        let (turn, remote, offload) = &mut self.turn(now, index);
         remote.abandon(turn);
-        offload.abandon(at, turn.instances);
+        offload.abandon(index, turn.instances);
     }
 
-    fn proceed(&mut self, now: Instant, at: InstanceIndex, next: Next) {
+    fn proceed(&mut self, now: Instant, index: InstanceIndex, next: Next) {
         match next {
             Next::Nothing => {}
-            Next::Retry(wait) => self.retry_after(now, at, wait),
-            Next::WaitForMemory(bytes) => self.wait_for_memory(at, bytes),
-            Next::WaitForRepair => _ = self.waits_for_repair(now, at),
-            Next::GiveUp(reason) => self.give_up(now, at, &reason),
+            Next::Retry(wait) => self.retry_after(now, index, wait),
+            Next::WaitForMemory(bytes) => self.wait_for_memory(index, bytes),
+            Next::WaitForRepair => _ = self.waits_for_repair(now, index),
+            Next::GiveUp(reason) => self.give_up(now, index, &reason),
         }
     }
 
-    fn turn(&mut self, now: Instant, at: InstanceIndex) -> (Turn<'_, B>, &mut Remote, &mut Offload) {
+    fn turn(&mut self, now: Instant, index: InstanceIndex) -> (Turn<'_, B>, &mut Remote, &mut Offload) {
         let Self { config, account, instances, storage, timers, functions, history, outputs, .. } = self;
-        let turn = Turn { now, at, config, account, instances, storage, timers, functions, history, outputs };
+        let turn =
+            Turn { now, index, config, account, instances, storage, timers, functions, history, outputs };
         (turn, &mut self.remote, &mut self.offload)
     }
 }

@@ -85,10 +85,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             return;
         }
-        let at = self.instances.find_or_insert(&target);
-        self.instances.enqueue(at, arrival, envelope);
+        let index = self.instances.find_or_insert(&target);
+        self.instances.enqueue(index, arrival, envelope);
         if is_late && let Some((epoch, frame)) = self.epochs.late_frame(group) {
-            self.instances.at(at).mailbox.put_newest(&target, epoch, frame);
+            self.instances.at(index).mailbox.put_newest(&target, epoch, frame);
         }
     }
 

@@ -97,15 +97,15 @@ impl Connectors {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.open.iter().filter_map(|&at| self.slots[at].connector.as_ref()?.poll_timeout()).min()
+        self.open.iter().filter_map(|&index| self.slots[index].connector.as_ref()?.poll_timeout()).min()
     }
 
     /// Writes each connector's changes into the frame of `epoch`.
     pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
-        for at in 0..self.slots.len() {
-            if let Some(connector) = &mut self.slots[at].connector {
+        for index in 0..self.slots.len() {
+            if let Some(connector) = &mut self.slots[index].connector {
                 connector.cut(epoch, frame);
-                self.read_condition(at);
+                self.read_condition(index);
             }
         }
     }
@@ -135,7 +135,7 @@ impl Connectors {
 
     /// Whether the ingress of this name still needs its oldest message ids, however long it was away.
     pub(super) fn expects_repeats(&self, now: Instant, name: &str) -> bool {
-        let connector = self.find(name).and_then(|at| self.slots[at].connector.as_ref());
+        let connector = self.find(name).and_then(|index| self.slots[index].connector.as_ref());
         connector.is_some_and(|connector| connector.expects_repeats(now))
     }
 
@@ -174,17 +174,17 @@ impl Connectors {
     /// The slot of the connector that runs here and has its home under this name.
     fn find(&self, name: &str) -> Option<usize> {
         let is_named = |slot: &Slot| slot.home.as_ref().is_some_and(|home| home.address.id() == name);
-        self.open.iter().copied().find(|&at| is_named(&self.slots[at]))
+        self.open.iter().copied().find(|&index| is_named(&self.slots[index]))
     }
 
-    fn flush_later(&mut self, at: usize) {
-        if !std::mem::replace(&mut self.slots[at].is_unflushed, true) {
-            self.unflushed.push(at);
+    fn flush_later(&mut self, index: usize) {
+        if !std::mem::replace(&mut self.slots[index].is_unflushed, true) {
+            self.unflushed.push(index);
         }
     }
 
-    fn read_condition(&mut self, at: usize) -> Condition {
-        let slot = &mut self.slots[at];
+    fn read_condition(&mut self, index: usize) -> Condition {
+        let slot = &mut self.slots[index];
         let (old, sum) = (slot.condition.bytes, self.bytes);
         slot.condition = slot.current_condition();
         let new = slot.condition.bytes;
@@ -197,8 +197,8 @@ impl Connectors {
     }
 
     /// Whether an outbox is within its part of `outboxes_bytes`.
-    fn has_outbox_room(&self, at: usize, outboxes_bytes: usize) -> bool {
-        self.slots[at].current_condition().bytes.outbox <= outboxes_bytes / self.egress_count()
+    fn has_outbox_room(&self, index: usize, outboxes_bytes: usize) -> bool {
+        self.slots[index].current_condition().bytes.outbox <= outboxes_bytes / self.egress_count()
     }
 
     /// The number of egresses that share the bounds of outboxes and backlogs; at least 1.

@@ -330,14 +330,14 @@ impl Timers {
         id: &str,
         effects: &Effects,
     ) -> Result<(), FunctionError> {
-        for (at, effect) in effects.delayed.iter().enumerate() {
+        for (index, effect) in effects.delayed.iter().enumerate() {
             let (token, is_sent) = match effect {
                 DelayedEffect::Send { token: Some(token), .. } => (token, true),
                 DelayedEffect::Cancel { token } => (token, false),
                 DelayedEffect::Send { token: None, .. } => continue,
             };
             let mut is_live = self.recall(base, id, token)?;
-            for effect in &effects.delayed[..at] {
+            for effect in &effects.delayed[..index] {
                 match effect {
                     DelayedEffect::Send { token: Some(earlier), .. } if earlier == token => is_live = true,
                     DelayedEffect::Cancel { token: earlier } if earlier == token => is_live = false,

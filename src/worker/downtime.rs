@@ -168,10 +168,10 @@ impl Downtime {
             if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         for (address, mutation, bytes) in page {
-            let at = instances.find_or_insert(&address);
-            instances.at(at).states.apply(&address, mutation, account.limit());
+            let index = instances.find_or_insert(&address);
+            instances.at(index).states.apply(&address, mutation, account.limit());
             epochs.add_dirty(bytes);
-            instances.touch(at);
+            instances.touch(index);
             epochs.mark_dirty(now);
         }
         Ok(last)

@@ -127,7 +127,7 @@ impl Expiry {
                 }
                 let due_ms = due_ms(key, value);
                 is_any |= due_ms.is_some();
-                if due_ms.is_some_and(|at| at <= now.as_millis()) {
+                if due_ms.is_some_and(|due_ms| due_ms <= now.as_millis()) {
                     due.push(key.to_vec());
                 }
                 next = (entries == 0).then(|| [key, &[0]].concat());

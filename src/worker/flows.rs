@@ -34,18 +34,19 @@ impl Flows {
 
     /// `connectors` and `functions` map indices to names.
     pub(crate) fn status(&self, connectors: &[&str], functions: &[&str]) -> Vec<FlowStatus> {
-        let connector = |at: usize| connectors.get(at).copied().unwrap_or_default();
-        let function = |at: usize| functions.get(at).copied().unwrap_or_default();
+        let connector = |index: usize| connectors.get(index).copied().unwrap_or_default();
+        let function = |index: usize| functions.get(index).copied().unwrap_or_default();
         let mut flows = Vec::new();
         let from_ingresses = self.from_ingresses.iter().enumerate();
         let from_functions = self.from_functions.iter().enumerate();
-        let rows = from_ingresses.map(|(at, row)| (format!("in:{}", connector(at)), row));
-        let rows = rows.chain(from_functions.map(|(at, row)| (format!("fn:{}", function(at)), row)));
+        let rows = from_ingresses.map(|(index, row)| (format!("in:{}", connector(index)), row));
+        let rows = rows.chain(from_functions.map(|(index, row)| (format!("fn:{}", function(index)), row)));
         for (from, Row { to_functions, to_egresses }) in rows {
             let to_functions = to_functions.iter().enumerate();
             let to_egresses = to_egresses.iter().enumerate();
-            let ways = to_functions.map(|(at, count)| (format!("fn:{}", function(at)), *count));
-            let ways = ways.chain(to_egresses.map(|(at, count)| (format!("out:{}", connector(at)), *count)));
+            let ways = to_functions.map(|(index, count)| (format!("fn:{}", function(index)), *count));
+            let ways =
+                ways.chain(to_egresses.map(|(index, count)| (format!("out:{}", connector(index)), *count)));
             let taken = ways.filter(|(_, count)| 0 < *count);
             flows.extend(taken.map(|(to, count)| FlowStatus { from: from.clone(), to, count }));
         }
@@ -54,20 +55,20 @@ impl Flows {
 }
 
 #[inline]
-fn add(counts: &mut Vec<u64>, at: usize) {
-    *entry(counts, at) += 1;
+fn add(counts: &mut Vec<u64>, index: usize) {
+    *entry(counts, index) += 1;
 }
 
 #[inline]
-fn entry<T: Clone + Default>(entries: &mut Vec<T>, at: usize) -> &mut T {
-    if entries.len() <= at {
-        grow(entries, at);
+fn entry<T: Clone + Default>(entries: &mut Vec<T>, index: usize) -> &mut T {
+    if entries.len() <= index {
+        grow(entries, index);
     }
-    &mut entries[at]
+    &mut entries[index]
 }
 
 /// Kept out of line: it runs once per index, while `entry` runs for every message.
 #[cold]
-fn grow<T: Clone + Default>(entries: &mut Vec<T>, at: usize) {
-    entries.resize(at + 1, T::default());
+fn grow<T: Clone + Default>(entries: &mut Vec<T>, index: usize) {
+    entries.resize(index + 1, T::default());
 }

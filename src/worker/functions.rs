@@ -52,26 +52,26 @@ enum Function {
 
 impl Functions {
     pub(crate) fn index_of(&mut self, function_type: &TypeName) -> FunctionIndex {
-        if let Some(&at) = self.indices.get(function_type) {
-            return at;
+        if let Some(&index) = self.indices.get(function_type) {
+            return index;
         }
-        let at = FunctionIndex(self.functions.len());
+        let index = FunctionIndex(self.functions.len());
         self.functions.push(Function::Unmade);
         self.counts
             .push(FunctionStatus { function_type: function_type.to_string(), ..FunctionStatus::default() });
-        self.indices.insert(function_type.clone(), at);
-        at
+        self.indices.insert(function_type.clone(), index);
+        index
     }
 
-    /// Returns the function of `function_type`, whose index is `at`. `remote` registers a remote function.
+    /// Returns the function of `function_type`, at `index`. `remote` registers a remote function.
     pub(crate) fn at(
         &mut self,
-        at: FunctionIndex,
+        index: FunctionIndex,
         function_type: &TypeName,
         WorkerConfig { application, compute, .. }: &WorkerConfig,
         remote: impl FnOnce(EndpointIndex) -> Option<RemoteIndex>,
     ) -> Bound<'_> {
-        let function = &mut self.functions[at.0];
+        let function = &mut self.functions[index.0];
         if matches!(function, Function::Unmade) {
             *function = match application.binding(function_type) {
                 Some(Binding::Embedded) if *compute != Mode::Leader => Function::Movable(None),
@@ -87,13 +87,13 @@ impl Functions {
         match function {
             Function::Made(function) => Bound::Embedded(&mut **function),
             Function::Movable(function) => Bound::Movable(function),
-            Function::Remote(at) => Bound::Remote(*at),
+            Function::Remote(index) => Bound::Remote(*index),
             Function::Unbound | Function::Unmade => Bound::Nowhere,
         }
     }
 
-    pub(crate) fn counts(&mut self, at: FunctionIndex) -> &mut FunctionStatus {
-        &mut self.counts[at.0]
+    pub(crate) fn counts(&mut self, index: FunctionIndex) -> &mut FunctionStatus {
+        &mut self.counts[index.0]
     }
 
     pub(crate) fn effects(&mut self) -> &mut Effects {
@@ -119,16 +119,16 @@ impl Functions {
         &self,
         cost: impl Fn(FunctionIndex) -> (Option<u64>, bool),
     ) -> BTreeMap<String, FunctionStatus> {
-        let of = |(at, counts): (usize, &FunctionStatus)| {
-            let (cost_us, is_sent_out) = cost(FunctionIndex(at));
-            let in_helpers = is_sent_out && matches!(self.functions[at], Function::Movable(_));
+        let of = |(index, counts): (usize, &FunctionStatus)| {
+            let (cost_us, is_sent_out) = cost(FunctionIndex(index));
+            let in_helpers = is_sent_out && matches!(self.functions[index], Function::Movable(_));
             (counts.function_type.clone(), FunctionStatus { cost_us, in_helpers, ..counts.clone() })
         };
         self.counts.iter().enumerate().map(of).collect()
     }
 
     /// Discards a function that panicked, because its fields may be inconsistent.
-    pub(crate) fn forget(&mut self, at: FunctionIndex) {
-        self.functions[at.0] = Function::Unmade;
+    pub(crate) fn forget(&mut self, index: FunctionIndex) {
+        self.functions[index.0] = Function::Unmade;
     }
 }

@@ -132,7 +132,7 @@ pub(crate) struct Instances {
     /// The key group of each slot's last instance. Scanning it is much faster than scanning the slots.
     groups: Vec<KeyGroup>,
     free: Vec<InstanceIndex>,
-    index: HashMap<Address, InstanceIndex, FixedState>,
+    by_address: HashMap<Address, InstanceIndex, FixedState>,
     /// The clock hand of eviction.
     hand: usize,
     /// The instance that [`at`](Self::at) returned last.
@@ -150,14 +150,14 @@ pub(crate) struct Instances {
 
 impl Instances {
     pub(super) fn new(seed: u64) -> Self {
-        let (slots, groups, free, index, hand, lent, held_by_others) = Default::default();
+        let (slots, groups, free, by_address, hand, lent, held_by_others) = Default::default();
         let (run_queue, retries, memory_waiters, touched) = Default::default();
         let random = fastrand::Rng::with_seed(seed);
         Self {
             slots,
             groups,
             free,
-            index,
+            by_address,
             hand,
             lent,
             held_by_others,
@@ -170,8 +170,8 @@ impl Instances {
     }
 
     pub(crate) fn find_or_insert(&mut self, address: &Address) -> InstanceIndex {
-        if let Some(at) = self.find(address) {
-            return at;
+        if let Some(index) = self.find(address) {
+            return index;
         }
         let instance = Instance {
             address: address.clone(),
@@ -190,10 +190,10 @@ impl Instances {
             timed_size: TimedSize::default(),
             touched: Epoch(0),
         };
-        let at = match self.free.pop() {
-            Some(at) => {
-                (self.groups[at.0], self.slots[at.0]) = (instance.group, Some(instance));
-                at
+        let index = match self.free.pop() {
+            Some(index) => {
+                (self.groups[index.0], self.slots[index.0]) = (instance.group, Some(instance));
+                index
             }
             None => {
                 self.groups.push(instance.group);
@@ -201,22 +201,22 @@ impl Instances {
                 InstanceIndex(self.slots.len() - 1)
             }
         };
-        self.index.insert(address.clone(), at);
-        at
+        self.by_address.insert(address.clone(), index);
+        index
     }
 
     pub(crate) fn find(&self, address: &Address) -> Option<InstanceIndex> {
-        self.index.get(address).copied()
+        self.by_address.get(address).copied()
     }
 
     /// Panics if the instance was evicted. Callers keep indices only of busy or touched instances, which are
     /// never evicted.
     #[inline]
-    pub(crate) fn at(&mut self, at: InstanceIndex) -> &mut Instance {
-        if self.lent != Some(at) {
-            self.lend(at);
+    pub(crate) fn at(&mut self, index: InstanceIndex) -> &mut Instance {
+        if self.lent != Some(index) {
+            self.lend(index);
         }
-        match &mut self.slots[at.0] {
+        match &mut self.slots[index.0] {
             Some(instance) => instance,
             None => unreachable!("an index outlived its instance"),
         }
@@ -224,9 +224,9 @@ impl Instances {
 
     /// Kept out of line, because [`at`](Self::at) is inlined everywhere and mostly gets the same instance.
     #[inline(never)]
-    fn lend(&mut self, at: InstanceIndex) {
-        self.held_by_others = self.held().minus(self.held_at(at));
-        self.lent = Some(at);
+    fn lend(&mut self, index: InstanceIndex) {
+        self.held_by_others = self.held().minus(self.held_at(index));
+        self.lent = Some(index);
     }
 
     pub(crate) fn get(&self, address: &Address) -> Option<&Instance> {
@@ -254,17 +254,17 @@ impl Instances {
     }
 
     /// Drops an instance, which must be idle and in no list.
-    fn remove(&mut self, at: InstanceIndex) {
-        let address = self.at(at).address.clone();
-        (self.slots[at.0], self.lent) = (None, None);
-        self.index.remove(&address);
-        self.free.push(at);
+    fn remove(&mut self, index: InstanceIndex) {
+        let address = self.at(index).address.clone();
+        (self.slots[index.0], self.lent) = (None, None);
+        self.by_address.remove(&address);
+        self.free.push(index);
     }
 
     /// Iterates in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (InstanceIndex, &Instance)> {
         let slots = self.slots.iter().enumerate();
-        slots.filter_map(|(at, slot)| Some((InstanceIndex(at), slot.as_ref()?)))
+        slots.filter_map(|(index, slot)| Some((InstanceIndex(index), slot.as_ref()?)))
     }
 
     /// Iterates over the instances of one key group, in arbitrary order.
@@ -274,44 +274,44 @@ impl Instances {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.index.len()
+        self.by_address.len()
     }
 
-    fn held_at(&self, at: InstanceIndex) -> Held {
-        self.slots[at.0].as_ref().map(Instance::held).unwrap_or_default()
+    fn held_at(&self, index: InstanceIndex) -> Held {
+        self.slots[index.0].as_ref().map(Instance::held).unwrap_or_default()
     }
 
     #[inline]
-    pub(super) fn enqueue(&mut self, at: InstanceIndex, arrival: u64, envelope: Envelope) {
-        self.touch(at);
-        let instance = self.at(at);
+    pub(super) fn enqueue(&mut self, index: InstanceIndex, arrival: u64, envelope: Envelope) {
+        self.touch(index);
+        let instance = self.at(index);
         instance.mailbox.push(Waiting { arrival, persisted: Epoch(0), envelope });
         if instance.status == Status::Idle {
-            self.requeue(at);
+            self.requeue(index);
         }
     }
 
     /// Lists an instance for the next cut.
     #[inline]
-    pub(super) fn touch(&mut self, at: InstanceIndex) {
-        if std::mem::replace(&mut self.at(at).touched, WORKING) != WORKING {
-            self.touched.push(at);
+    pub(super) fn touch(&mut self, index: InstanceIndex) {
+        if std::mem::replace(&mut self.at(index).touched, WORKING) != WORKING {
+            self.touched.push(index);
         }
     }
 
     #[inline]
-    pub(super) fn touch_if_dirty(&mut self, at: InstanceIndex) {
-        if self.at(at).states.is_dirty() {
-            self.touch(at);
+    pub(super) fn touch_if_dirty(&mut self, index: InstanceIndex) {
+        if self.at(index).states.is_dirty() {
+            self.touch(index);
         }
     }
 
     /// Puts the new states and messages of the touched instances. Returns how many states will expire.
     pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) -> usize {
         let mut expiring = 0;
-        for at in self.touched.drain(..) {
+        for index in self.touched.drain(..) {
             // A cut does not alter an instance's size, so the running sum need not know.
-            let Some(instance) = &mut self.slots[at.0] else { continue };
+            let Some(instance) = &mut self.slots[index.0] else { continue };
             instance.touched = epoch;
             expiring += instance.states.cut(&instance.address, epoch, frame);
             if instance.mailbox.cut(&instance.address, epoch, frame) {
@@ -331,25 +331,25 @@ impl Instances {
     }
 
     /// Sets the status of an instance that is in no queue and waits for something outside of this module.
-    pub(super) fn set_status(&mut self, at: InstanceIndex, status: Status) {
+    pub(super) fn set_status(&mut self, index: InstanceIndex, status: Status) {
         debug_assert!(!matches!(status, Status::Queued | Status::Retrying { .. } | Status::WaitingForMemory));
-        self.at(at).status = status;
+        self.at(index).status = status;
     }
 
     #[inline]
-    pub(super) fn requeue(&mut self, at: InstanceIndex) {
-        self.at(at).status = Status::Queued;
-        self.run_queue.push_back(at);
+    pub(super) fn requeue(&mut self, index: InstanceIndex) {
+        self.at(index).status = Status::Queued;
+        self.run_queue.push_back(index);
     }
 
     /// Ends an instance's turn: it is queued again if it has messages.
     #[inline]
-    pub(super) fn queue_next(&mut self, at: InstanceIndex) {
-        let instance = self.at(at);
+    pub(super) fn queue_next(&mut self, index: InstanceIndex) {
+        let instance = self.at(index);
         if instance.mailbox.is_empty() {
             instance.status = Status::Idle;
         } else {
-            self.requeue(at);
+            self.requeue(index);
         }
     }
 
@@ -363,9 +363,9 @@ impl Instances {
         self.random.u64(..)
     }
 
-    pub(super) fn retry_at(&mut self, at: InstanceIndex, due: Instant) {
-        self.at(at).status = Status::Retrying { due };
-        self.retries.insert((due, at));
+    pub(super) fn retry_at(&mut self, index: InstanceIndex, due: Instant) {
+        self.at(index).status = Status::Retrying { due };
+        self.retries.insert((due, index));
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -374,20 +374,21 @@ impl Instances {
 
     /// Queues the retries that `is_ready` picks from those that are due by `until`, earliest first.
     pub(super) fn retry(&mut self, until: Instant, is_ready: impl Fn(InstanceIndex) -> bool) {
-        let ready = self.retries.extract_if(..=(until, InstanceIndex(usize::MAX)), |&(_, at)| is_ready(at));
-        ready.collect::<Vec<_>>().into_iter().for_each(|(_, at)| self.requeue(at));
+        let ready =
+            self.retries.extract_if(..=(until, InstanceIndex(usize::MAX)), |&(_, index)| is_ready(index));
+        ready.collect::<Vec<_>>().into_iter().for_each(|(_, index)| self.requeue(index));
     }
 
     /// Suspends an instance until `bytes` fit. It releases what it can read again later, so that waiting
     /// instances do not hold the memory that they wait for.
     pub(super) fn wait_for_memory(
         &mut self,
-        at: InstanceIndex,
+        index: InstanceIndex,
         bytes: usize,
         folded: Epoch,
         page_bytes: usize,
     ) {
-        let instance = self.at(at);
+        let instance = self.at(index);
         instance.status = Status::WaitingForMemory;
         instance.states.shed(folded);
         let (envelopes, states) = (instance.mailbox.memory_bytes(), instance.states.memory_bytes());
@@ -396,7 +397,7 @@ impl Instances {
         let released = states - instance.states.memory_bytes();
         // On resuming, the instance reads back what it released here or lost to eviction. It must wait for
         // those bytes too, or it would retry forever. A page may exceed its bound by one message.
-        self.memory_waiters.push_back((at, bytes + released + envelopes.min(2 * page_bytes)));
+        self.memory_waiters.push_back((index, bytes + released + envelopes.min(2 * page_bytes)));
     }
 
     /// The bytes that the first instance that waits for memory needs.
@@ -405,7 +406,7 @@ impl Instances {
     }
 
     pub(super) fn resume_memory_waiter(&mut self) {
-        self.memory_waiters.pop_front().into_iter().for_each(|(at, _)| self.requeue(at));
+        self.memory_waiters.pop_front().into_iter().for_each(|(index, _)| self.requeue(index));
     }
 
     /// Whether every instance that could run waits for memory.
@@ -424,14 +425,14 @@ impl Instances {
             if is_enough(self) {
                 return;
             }
-            let at = InstanceIndex(self.hand);
-            let instance = self.at(at);
+            let index = InstanceIndex(self.hand);
+            let instance = self.at(index);
             let is_parked = instance.status.waits_for_function();
             instance.spill(folded, if is_parked { 0 } else { kept });
             instance.states.shed(folded);
             let is_idle = instance.status == Status::Idle && instance.mailbox.is_empty();
             if is_idle && instance.touched != WORKING && instance.states.is_evictable(folded) {
-                self.remove(at);
+                self.remove(index);
             } else if is_parked || instance.status == Status::WaitingForMemory {
                 instance.states.evict(folded);
             }

@@ -33,52 +33,52 @@ use super::{FunctionIndex, Notes, Sent, Suspect, UNCLEAN_ENDS_MAX, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
-    pub(crate) fn invoke_first(&mut self, now: Instant, at: InstanceIndex, effects: &mut Effects) {
-        debug_assert_eq!(self.instances.at(at).status(), Status::Queued);
-        if self.waits_for_repair(now, at) {
+    pub(crate) fn invoke_first(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) {
+        debug_assert_eq!(self.instances.at(index).status(), Status::Queued);
+        if self.waits_for_repair(now, index) {
             return;
         }
         if !self.fits(0) {
             // Even reading the message takes memory.
-            self.remote.yield_reply(at, &mut self.instances);
-            self.offload.discard_response(at);
-            self.wait_for_memory(at, 0);
+            self.remote.yield_reply(index, &mut self.instances);
+            self.offload.discard_response(index);
+            self.wait_for_memory(index, 0);
             return;
         }
-        let called = self.call(now, at, effects);
-        self.instances.touch_if_dirty(at);
+        let called = self.call(now, index, effects);
+        self.instances.touch_if_dirty(index);
         // A function may have ignored the error of a read.
-        if self.waits_for_repair(now, at) {
+        if self.waits_for_repair(now, index) {
             return;
         }
         match called {
-            Called::Succeeded => match self.apply(now, at, 1, effects) {
-                Ok(()) => self.instances.queue_next(at),
-                Err(Unapplied::NoRoom(bytes)) => self.wait_for_memory(at, bytes),
-                Err(Unapplied::Failed(error)) => self.fail(now, at, &error),
+            Called::Succeeded => match self.apply(now, index, 1, effects) {
+                Ok(()) => self.instances.queue_next(index),
+                Err(Unapplied::NoRoom(bytes)) => self.wait_for_memory(index, bytes),
+                Err(Unapplied::Failed(error)) => self.fail(now, index, &error),
             },
-            Called::Remote(function) => self.run_remote(now, at, function, effects),
-            Called::Helper(function) => self.run_in_helper(now, at, function, effects),
-            Called::Failed(error) => self.fail(now, at, &error),
+            Called::Remote(function) => self.run_remote(now, index, function, effects),
+            Called::Helper(function) => self.run_in_helper(now, index, function, effects),
+            Called::Failed(error) => self.fail(now, index, &error),
             Called::Poisoned => {
-                self.history.record_failure(now, self.instances.at(at), POISON_REASON);
-                self.give_up(now, at, POISON_REASON);
+                self.history.record_failure(now, self.instances.at(index), POISON_REASON);
+                self.give_up(now, index, POISON_REASON);
             }
             Called::Unbound => {
-                self.instances.set_status(at, Status::Unbound);
-                self.park(at);
+                self.instances.set_status(index, Status::Unbound);
+                self.park(index);
             }
             Called::NothingWaits => {
-                self.instances.set_status(at, Status::Idle);
-                self.abandon_call(now, at);
+                self.instances.set_status(index, Status::Idle);
+                self.abandon_call(now, index);
             }
         }
     }
 
-    fn call(&mut self, now: Instant, at: InstanceIndex, effects: &mut Effects) -> Called {
+    fn call(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) -> Called {
         let page_bytes = self.account.page_bytes();
         let Self { instances, functions, storage, notes, config, remote, offload, history, .. } = self;
-        let Instance { address, mailbox, states, hash, function, .. } = instances.at(at);
+        let Instance { address, mailbox, states, hash, function, .. } = instances.at(index);
         let (address, hash) = (&*address, *hash);
         let waiting = match mailbox.first(address, storage.base(), page_bytes) {
             Ok(Some(waiting)) => waiting,
@@ -92,7 +92,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             |endpoint| remote.add(function_type, endpoint, application, config.placement.worker_count());
         let (function, is_timed) = match functions.at(function_index, function_type, config, add_remote) {
             Bound::Embedded(function) => (function, history.may_record(now)),
-            Bound::Movable(_) if offload.sends_out(config.compute, at, function_index) => {
+            Bound::Movable(_) if offload.sends_out(config.compute, index, function_index) => {
                 return Called::Helper(function_index);
             }
             Bound::Movable(made) => {
@@ -142,7 +142,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn apply(
         &mut self,
         now: Instant,
-        at: InstanceIndex,
+        index: InstanceIndex,
         envelopes: u32,
         effects: &mut Effects,
     ) -> Result<(), Unapplied> {
@@ -152,28 +152,28 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let text = format!("its effects take {bytes} bytes; {bound} is the bound");
             return Err(Unapplied::Failed(FunctionError::new(text)));
         }
-        let deletes = self.prepare_clears(at, effects, bytes).map_err(Unapplied::Failed)?;
+        let deletes = self.prepare_clears(index, effects, bytes).map_err(Unapplied::Failed)?;
         let bytes = bytes + deletes.bytes;
         if !self.fits(bytes) {
             // The address must not wait for memory that its own tables can release.
-            self.instances.at(at).states.shed(self.epochs.folded());
+            self.instances.at(index).states.shed(self.epochs.folded());
             if !self.fits(bytes) {
                 return Err(Unapplied::NoRoom(bytes));
             }
         }
         if self.history.may_record(now) {
-            self.history.record(now, self.instances.at(at), envelopes, effects, &mut self.storage);
+            self.history.record(now, self.instances.at(index), envelopes, effects, &mut self.storage);
         }
-        self.apply_state(at, deletes, effects);
-        let instance = self.instances.at(at);
+        self.apply_state(index, deletes, effects);
+        let instance = self.instances.at(index);
         let (group, function) = (instance.group, instance.function);
         let (sent, sent_out, mut sent_here) = (effects.messages.len() as u64, effects.egress.len() as u64, 0);
         let is_sender_named =
             !(effects.delayed.is_empty() && effects.egress.is_empty() && effects.operations.is_empty());
         let sender = is_sender_named.then(|| instance.address.clone());
         for _ in 0..envelopes {
-            self.consume_first(now, at);
-            self.instances.at(at).mailbox.forget_first();
+            self.consume_first(now, index);
+            self.instances.at(index).mailbox.forget_first();
         }
         for message in effects.messages.drain(..) {
             let Sent { is_here, to } = self.send(now, group, message);
@@ -214,19 +214,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Reads which entries an invocation's clears will delete. Its other effects take `bytes`.
     fn prepare_clears(
         &mut self,
-        at: InstanceIndex,
+        index: InstanceIndex,
         effects: &Effects,
         bytes: usize,
     ) -> Result<Deletes, FunctionError> {
         let mut deletes = Deletes::default();
         for Mutation { name, .. } in effects.mutations.iter().filter(|it| matches!(it.change, Change::Clear))
         {
-            let Instance { address, states, .. } = self.instances.at(at);
+            let Instance { address, states, .. } = self.instances.at(index);
 
             let bytes_max = self.account.clear_bytes_max().saturating_sub(bytes);
             if !states.prepare_clear(address, self.storage.states(), name, &mut deletes, bytes_max)? {
                 return Err(FunctionError::new(format!(
-                    "state `{name}` has too many entries to clear at once: remove single entries, \
+                    "state `{name}` has too many entries to clear index once: remove single entries, \
                      use `fogfun state delete`, or raise `memory_bytes`"
                 )));
             }

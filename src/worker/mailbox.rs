@@ -172,16 +172,16 @@ impl Mailbox {
     /// Inserts a replayed message in arrival order, unless it is present. Late messages make the log's order
     /// differ from the arrival order.
     pub(crate) fn replay_put(&mut self, waiting: Waiting) {
-        if let Err(at) = self.front.binary_search_by_key(&waiting.arrival, |other| other.arrival) {
+        if let Err(index) = self.front.binary_search_by_key(&waiting.arrival, |other| other.arrival) {
             self.memory_bytes += waiting.memory_bytes();
-            self.front.insert(at, waiting);
+            self.front.insert(index, waiting);
         }
     }
 
     /// Removes a message that the replayed log deletes.
     pub(crate) fn replay_delete(&mut self, arrival: u64) {
         let found = self.front.binary_search_by_key(&arrival, |waiting| waiting.arrival);
-        if let Some(waiting) = found.ok().and_then(|at| self.front.remove(at)) {
+        if let Some(waiting) = found.ok().and_then(|index| self.front.remove(index)) {
             self.memory_bytes -= waiting.memory_bytes();
         }
     }

@@ -103,7 +103,7 @@ struct NextFold {
     /// Fold when this much memory is in use.
     used_bytes: usize,
     /// Fold at this time if the intake is closed, because memory use cannot grow then.
-    at: Instant,
+    due: Instant,
 }
 
 impl Account {
@@ -221,7 +221,7 @@ impl Account {
         let (step, is_open) = (percent_of(self.limit, FOLD_STEP_PERCENT), self.is_intake_open());
         self.next_fold.as_mut().is_none_or(|next| {
             next.used_bytes = next.used_bytes.min(used + step);
-            next.used_bytes <= used || !is_open && next.at <= now
+            next.used_bytes <= used || !is_open && next.due <= now
         })
     }
 
@@ -237,14 +237,14 @@ impl Account {
     pub(super) fn folded(&mut self, now: Instant, before: usize, used: usize, overlay_bytes: usize) {
         (self.is_fold_wanted, self.is_fold_failing) = (false, false);
         let step = percent_of(self.limit, FOLD_STEP_PERCENT);
-        let at = if used + step <= before || step <= overlay_bytes { now } else { now + FRUITLESS_WAIT };
-        self.next_fold = Some(NextFold { used_bytes: used + step, at });
+        let due = if used + step <= before || step <= overlay_bytes { now } else { now + FRUITLESS_WAIT };
+        self.next_fold = Some(NextFold { used_bytes: used + step, due });
     }
 
     /// When a closed intake needs another look even if no input arrives.
     pub(super) fn poll_timeout(&self, can_fold: bool) -> Option<Instant> {
         self.intake_closed_since?;
-        let fold = self.next_fold.as_ref().filter(|_| can_fold && !self.is_fold_wanted).map(|next| next.at);
+        let fold = self.next_fold.as_ref().filter(|_| can_fold && !self.is_fold_wanted).map(|next| next.due);
         self.log_closure_at.into_iter().chain(fold).min()
     }
 }

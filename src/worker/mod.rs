@@ -405,10 +405,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if self.must_pause() {
                 break;
             }
-            let Some(at) = self.instances.pop_runnable() else {
+            let Some(index) = self.instances.pop_runnable() else {
                 break;
             };
-            self.invoke_first(now, at, &mut effects);
+            self.invoke_first(now, index, &mut effects);
         }
         *self.functions.effects() = effects;
         self.settle(now);
@@ -461,12 +461,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Delivers a message locally or over a channel. `from` is the sender's key group.
     fn send(&mut self, now: Instant, from: KeyGroup, message: Message) -> Sent {
         self.epochs.mark_dirty(now);
-        if let Some(at) = self.instances.find(&message.target) {
+        if let Some(index) = self.instances.find(&message.target) {
             // An instance in memory belongs to one of this worker's groups, and is never a session.
-            let Instance { address, function, group, .. } = self.instances.at(at);
+            let Instance { address, function, group, .. } = self.instances.at(index);
             let function = *function.get_or_insert_with(|| self.functions.index_of(address.function_type()));
             let (arrival, (_, envelope)) = (self.storage.next_arrival(*group), split(message));
-            self.instances.enqueue(at, arrival, envelope);
+            self.instances.enqueue(index, arrival, envelope);
             return Sent { is_here: true, to: Some(function) };
         }
         let group = message.target.key_group();
@@ -493,8 +493,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         } else if *target.function_type() == SESSION_TYPE {
             self.deliver_to_connector(now, &target, envelope, None);
         } else {
-            let (arrival, at) = (self.storage.next_arrival(group), self.instances.find_or_insert(&target));
-            self.instances.enqueue(at, arrival, envelope);
+            let (arrival, index) = (self.storage.next_arrival(group), self.instances.find_or_insert(&target));
+            self.instances.enqueue(index, arrival, envelope);
         }
     }
 

@@ -74,10 +74,10 @@ struct Batch {
 
 impl Offload {
     /// Decides whether a helper invokes an address's first message.
-    pub(super) fn sends_out(&mut self, mode: Mode, at: InstanceIndex, function: FunctionIndex) -> bool {
-        match self.calls.get(at) {
+    pub(super) fn sends_out(&mut self, mode: Mode, index: InstanceIndex, function: FunctionIndex) -> bool {
+        match self.calls.get(index) {
             Some(batch) if batch.stays => {
-                self.calls.close(at);
+                self.calls.close(index);
                 false
             }
             Some(_) => true,
@@ -107,23 +107,23 @@ impl Offload {
     }
 
     /// Discards the response to an address's current call, now or when it arrives.
-    pub(super) fn discard_response(&mut self, at: InstanceIndex) {
-        let Some(batch) = self.calls.get_mut(at) else { return };
+    pub(super) fn discard_response(&mut self, index: InstanceIndex) {
+        let Some(batch) = self.calls.get_mut(index) else { return };
         batch.is_outdated = true;
         if batch.outcome.take_if(|outcome| matches!(outcome, Outcome::Returned(_))).is_some() {
-            self.calls.hold(at, 0);
+            self.calls.hold(index, 0);
         }
     }
 
     pub(super) fn handle_outcome(&mut self, number: u64, outcome: Outcome, instances: &mut Instances) {
-        let at = self.calls.end(number);
-        self.calls.hold(at, if let Outcome::Returned(response) = &outcome { response.len() } else { 0 });
-        let batch = self.calls.batch(at);
+        let index = self.calls.end(number);
+        self.calls.hold(index, if let Outcome::Returned(response) = &outcome { response.len() } else { 0 });
+        let batch = self.calls.batch(index);
         batch.outcome = Some(outcome);
         if batch.is_outdated {
-            self.discard_response(at);
+            self.discard_response(index);
         }
-        instances.requeue(at);
+        instances.requeue(index);
         // A released address may make no call. Then only another answer would release the next one.
         self.release(if self.calls.in_flight() == 0 { usize::MAX } else { 1 }, instances);
     }
@@ -133,22 +133,22 @@ impl Offload {
         &mut self,
         turn: &mut Turn<'_, impl BaseRead>,
     ) -> Result<Option<Outcome>, BaseError> {
-        let outcome = self.calls.open(turn.at, Batch::default).outcome.take();
-        self.calls.hold(turn.at, 0);
+        let outcome = self.calls.open(turn.index, Batch::default).outcome.take();
+        self.calls.hold(turn.index, 0);
         self.load_first(turn).map(|()| outcome)
     }
 
     /// Closes the batch, unless it has a call in flight or knows something about the first message.
-    pub(super) fn end_turn(&mut self, at: InstanceIndex, instance: &Instance) {
+    pub(super) fn end_turn(&mut self, index: InstanceIndex, instance: &Instance) {
         let knows = |it: &Batch| 0 < it.ends || 0 < it.response_bytes || !it.reads.is_empty() || it.stays;
-        let is_needed = instance.status() == Status::Calling || self.calls.get(at).is_some_and(knows);
+        let is_needed = instance.status() == Status::Calling || self.calls.get(index).is_some_and(knows);
         if instance.mailbox.is_empty() || !is_needed {
-            self.calls.close(at);
+            self.calls.close(index);
         }
     }
 
-    pub(super) fn abandon(&mut self, at: InstanceIndex, instances: &mut Instances) {
-        self.calls.close(at);
+    pub(super) fn abandon(&mut self, index: InstanceIndex, instances: &mut Instances) {
+        self.calls.close(index);
         self.release(1, instances);
     }
 
@@ -156,29 +156,34 @@ impl Offload {
     pub(super) fn admit(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> bool {
         let may_call = self.may_call(turn.account);
         if !may_call {
-            self.held.push_back(turn.at);
-            turn.instances.set_status(turn.at, Status::Held);
+            self.held.push_back(turn.index);
+            turn.instances.set_status(turn.index, Status::Held);
         }
         may_call
     }
 
     pub(super) fn call(&mut self, turn: &mut Turn<'_, impl BaseRead>, request: Vec<u8>, bytes: usize) {
-        let number = self.calls.begin(turn.at, bytes);
-        turn.instances.set_status(turn.at, Status::Calling);
+        let number = self.calls.begin(turn.index, bytes);
+        turn.instances.set_status(turn.index, Status::Calling);
         turn.outputs.request(ShellRequest::Compute { number, request });
         self.release(usize::from(self.may_call(turn.account)), turn.instances);
     }
 
     /// Learns from the size of a response. Returns the arrival number of its call's last message.
-    pub(super) fn begin_response(&mut self, at: InstanceIndex, function: FunctionIndex, bytes: usize) -> u64 {
+    pub(super) fn begin_response(
+        &mut self,
+        index: InstanceIndex,
+        function: FunctionIndex,
+        bytes: usize,
+    ) -> u64 {
         let usual = &mut learned(&mut self.types, function).response_bytes;
         *usual = (*usual - *usual / 16).max(2 * bytes);
-        self.calls.batch(at).last
+        self.calls.batch(index).last
     }
 
     /// Whether the address still has a message with an arrival number up to `last`.
     pub(super) fn has_message_until(&mut self, turn: &mut Turn<'_, impl BaseRead>, last: u64) -> bool {
-        self.calls.batch(turn.at).first <= last && !turn.instance().mailbox.is_empty()
+        self.calls.batch(turn.index).first <= last && !turn.instance().mailbox.is_empty()
     }
 
     /// Handles one step of a response. Returns whether it has filled `effects` for the first message.
@@ -189,7 +194,7 @@ impl Offload {
         step: Step,
         effects: &mut Effects,
     ) -> Result<bool, FunctionError> {
-        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.at));
+        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.index));
         match step {
             Step::Invoked(took_us, list) => {
                 learned.cost.observe(took_us);
@@ -210,9 +215,9 @@ impl Offload {
 
     /// Brings an address's first message into memory, since it may have been spilled during the call.
     pub(super) fn load_first(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> Result<(), BaseError> {
-        let Instance { address, mailbox, .. } = turn.instances.at(turn.at);
+        let Instance { address, mailbox, .. } = turn.instances.at(turn.index);
         if let Some(first) = mailbox.first(address, turn.storage.base(), turn.account.page_bytes())? {
-            self.calls.batch(turn.at).advance(first.arrival);
+            self.calls.batch(turn.index).advance(first.arrival);
         }
         Ok(())
     }
@@ -224,8 +229,8 @@ impl Offload {
         function: FunctionIndex,
     ) -> Result<Option<(Vec<u8>, usize)>, BaseError> {
         let (account, config) = (turn.account, turn.config);
-        let Instance { address, mailbox, states, .. } = turn.instances.at(turn.at);
-        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.at));
+        let Instance { address, mailbox, states, .. } = turn.instances.at(turn.index);
+        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.index));
         let bytes_max = config.limits.effects_bytes_max;
         let usual =
             learned.response_bytes.min(account.share(Share::Call).min(bytes_max) / 4).max(RESPONSE_BYTES_MIN);
@@ -253,17 +258,17 @@ impl Offload {
     /// Has this worker invoke the first message, unless it is known to have ended a helper. One end may
     /// be the fault of another message in the same call.
     pub(super) fn keep_here(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> Next {
-        if 1 < self.calls.batch(turn.at).ends {
+        if 1 < self.calls.batch(turn.index).ends {
             return self.blame_for_end(turn, "it is too large for another attempt");
         }
         turn.outputs.count("too-large-for-helper");
-        self.calls.batch(turn.at).stays = true;
+        self.calls.batch(turn.index).stays = true;
         turn.requeue()
     }
 
     /// Counts a helper's end against every message of its call, and gives up the first after too many.
     pub(super) fn blame_for_end(&mut self, turn: &mut Turn<'_, impl BaseRead>, why: &str) -> Next {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         (batch.ends, batch.suspects_until) = (batch.ends + 1, batch.suspects_until.max(batch.last));
         let ends = batch.ends;
         let address = turn.instance().address.clone();
@@ -273,7 +278,7 @@ impl Offload {
             return turn.requeue();
         }
         let reason = format!("it ended its helper process {ends} times: {why}");
-        turn.history.record_failure(turn.now, turn.instances.at(turn.at), &reason);
+        turn.history.record_failure(turn.now, turn.instances.at(turn.index), &reason);
         turn.instance().failures = u32::try_from(ends).unwrap_or(u32::MAX);
         Next::GiveUp(reason)
     }
@@ -284,7 +289,7 @@ impl Offload {
     }
 
     fn release(&mut self, count: usize, instances: &mut Instances) {
-        self.held.drain(..count.min(self.held.len())).for_each(|at| instances.requeue(at));
+        self.held.drain(..count.min(self.held.len())).for_each(|index| instances.requeue(index));
     }
 }
 

@@ -82,11 +82,15 @@ impl Recovery {
             }
         }
         for (address, spilled) in in_base {
-            let at = instances.find_or_insert(&address);
-            instances.at(at).mailbox.adopt_spilled(spilled);
+            let index = instances.find_or_insert(&address);
+            instances.at(index).mailbox.adopt_spilled(spilled);
         }
         let waiting = instances.iter().filter(|(_, instance)| !instance.mailbox.is_empty());
-        waiting.map(|(at, _)| at).collect::<Vec<_>>().into_iter().for_each(|at| instances.requeue(at));
+        waiting
+            .map(|(index, _)| index)
+            .collect::<Vec<_>>()
+            .into_iter()
+            .for_each(|index| instances.requeue(index));
         let mut unfinished = Unfinished { sessions: self.sessions, ..Unfinished::default() };
         for (key, value) in self.pending {
             if group_of(&key).is_none_or(|group| storage.is_sound(group))
@@ -128,8 +132,8 @@ impl Recovery {
             }
             Key::Mailbox { id, function_type, arrival } => {
                 let address = address_of(function_type, id).ok_or_else(damaged)?;
-                let at = instances.find_or_insert(&address);
-                let mailbox = &mut instances.at(at).mailbox;
+                let index = instances.find_or_insert(&address);
+                let mailbox = &mut instances.at(index).mailbox;
                 if let Some(value) = value {
                     let envelope = decode_envelope(value).ok_or_else(damaged)?;
                     mailbox.replay_put(Waiting { arrival, persisted: REPLAYED, envelope });
@@ -225,8 +229,8 @@ impl Recovery {
             if arrival <= consumed {
                 return Some(());
             }
-            if let Some(at) = instances.find(&address) {
-                let mailbox = &mut instances.at(at).mailbox;
+            if let Some(index) = instances.find(&address) {
+                let mailbox = &mut instances.at(index).mailbox;
                 if !mailbox.leave_in_base(arrival) {
                     let envelope = decode_envelope(value)?;
                     mailbox.replay_put(Waiting { arrival, persisted: REPLAYED, envelope });

@@ -62,7 +62,7 @@ impl Remembered {
     pub(super) fn into_write(self, now: Instant) -> Option<(Vec<u8>, Vec<u8>)> {
         // Rounded up to a whole renewal period.
         let expiry_ms = (now.as_millis() / RENEWAL_MS + 1) * RENEWAL_MS + REMEMBERED_MS;
-        let is_due = self.expires_at_ms.is_none_or(|at| at < expiry_ms);
+        let is_due = self.expires_at_ms.is_none_or(|stored_ms| stored_ms < expiry_ms);
         is_due.then(|| (self.key, encode_remembered(expiry_ms, &self.data)))
     }
 }

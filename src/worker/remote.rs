@@ -154,7 +154,7 @@ impl Remote {
         let config = Arc::clone(&application.endpoints.get(endpoint.0)?.config);
         let url = config.url.url(function_type)?;
         let breaker = self.breaker_of(url, &config, workers);
-        let at = RemoteIndex(self.types.len());
+        let index = RemoteIndex(self.types.len());
         self.types.push(RemoteType {
             permits: Permits::new(self.breakers[breaker].permits),
             size: BatchSize::new(config.batch.invocations_max),
@@ -168,12 +168,12 @@ impl Remote {
             name: function_type.clone(),
             last_error: None,
         });
-        Some(at)
+        Some(index)
     }
 
     fn breaker_of(&mut self, url: Arc<Url>, config: &EndpointConfig, workers: usize) -> usize {
-        if let Some(at) = self.breakers.iter().position(|known| known.url == url) {
-            return at;
+        if let Some(index) = self.breakers.iter().position(|known| known.url == url) {
+            return index;
         }
         let permits = usize::from(config.transport.pool_size).div_ceil(workers).max(1);
         let retry = &config.retry;
@@ -197,15 +197,15 @@ impl Remote {
     pub(super) fn reply(
         &mut self,
         now: Instant,
-        at: InstanceIndex,
+        index: InstanceIndex,
         function: RemoteIndex,
         instances: &mut Instances,
     ) -> Option<Bytes> {
-        let batch = self.calls.open(at, || Batch::new(function, now));
+        let batch = self.calls.open(index, || Batch::new(function, now));
         if batch.reply.is_none() || !batch.is_outdated {
             return batch.reply.clone();
         }
-        self.discard_reply(at, instances);
+        self.discard_reply(index, instances);
         None
     }
 
@@ -219,7 +219,7 @@ impl Remote {
         turn: &mut Turn<'_, impl BaseRead>,
         outcome: &CallOutcome,
     ) -> Next {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         batch.is_in_flight = false;
         let (began, function, probe) = (batch.began, batch.function, batch.probe.take());
         let timed_out =
@@ -236,7 +236,7 @@ impl Remote {
             Verdict::Reply(_) | Verdict::TooLong(_) | Verdict::Failed(_) => Ended::Answered,
         };
         let is_reply = matches!(verdict, Verdict::Reply(_));
-        let instance = turn.instances.at(turn.at);
+        let instance = turn.instances.at(turn.index);
         if instance.pace != Pace::Offender || is_reply && probe.is_none() {
             instance.pace = if is_reply && turn.now < began + SLOW { Pace::Quick } else { Pace::Unproven };
         }
@@ -259,8 +259,8 @@ impl Remote {
             _ => self.return_permit(turn),
         }
         self.release(turn.now, breaker, turn.instances);
-        if std::mem::take(&mut self.calls.batch(turn.at).is_dropped) {
-            self.discard_reply(turn.at, turn.instances);
+        if std::mem::take(&mut self.calls.batch(turn.index).is_dropped) {
+            self.discard_reply(turn.index, turn.instances);
             return turn.requeue();
         }
         if let Some(failure) = probe {
@@ -268,8 +268,8 @@ impl Remote {
         }
         match verdict {
             Verdict::Reply(body) => {
-                self.calls.hold(turn.at, body.len());
-                self.calls.batch(turn.at).reply = Some(body);
+                self.calls.hold(turn.index, body.len());
+                self.calls.batch(turn.index).reply = Some(body);
                 turn.requeue()
             }
             Verdict::Down(text) if timed_out => self.halve(turn, &text),
@@ -291,7 +291,7 @@ impl Remote {
     /// Ends an address's call at its circuit breaker, and returns the breaker's index.
     fn leave_breaker(&mut self, turn: &mut Turn<'_, impl BaseRead>, ended: Ended) -> usize {
         let jitter = turn.instances.jitter();
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         batch.is_granted = false;
         let (function, began) = (batch.function.0, batch.began);
         let breaker = self.types[function].breaker;
@@ -307,7 +307,7 @@ impl Remote {
     }
 
     fn return_permit(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         let function = batch.function.0;
         if let Some(pace) = batch.permit.take() {
             self.types[function].permits.leave(pace);
@@ -317,7 +317,7 @@ impl Remote {
 
     /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
     pub(super) fn abandon(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
-        let Some(&Batch { function, is_granted, .. }) = self.calls.get(turn.at) else { return };
+        let Some(&Batch { function, is_granted, .. }) = self.calls.get(turn.index) else { return };
         if is_granted {
             self.leave(turn);
         }
@@ -325,27 +325,27 @@ impl Remote {
         let learning = &mut self.types[function.0].learning;
         if *learning == Learning::Unknown {
             // The address may have been woken to ask for the states, and the others wait for it.
-            *learning = Learning::Asking { leader: turn.at, until: None };
+            *learning = Learning::Asking { leader: turn.index, until: None };
         }
         self.hand_on_learning(turn);
-        self.discard_reply(turn.at, turn.instances);
-        self.calls.close(turn.at);
+        self.discard_reply(turn.index, turn.instances);
+        self.calls.close(turn.index);
     }
 
     /// Sends a request, unless the address must wait for the type's states, memory, a permit or the breaker.
     /// `room` is the memory that effects may still take.
     pub(super) fn call(&mut self, turn: &mut Turn<'_, impl BaseRead>, room: usize) -> Next {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         let function = &mut self.types[batch.function.0];
         match function.learning {
             Learning::Known => {}
             // An address with a permit is never held here, because others may wait for that permit.
             Learning::Unknown | Learning::Asking { .. } if batch.permit.is_some() => {}
-            Learning::Unknown => function.learning = Learning::Asking { leader: turn.at, until: None },
+            Learning::Unknown => function.learning = Learning::Asking { leader: turn.index, until: None },
             Learning::Asking { leader, until } => {
-                if leader != turn.at && until.is_none_or(|until| turn.now < until) {
-                    function.held.push_back(turn.at);
-                    turn.instances.set_status(turn.at, Status::Held);
+                if leader != turn.index && until.is_none_or(|until| turn.now < until) {
+                    function.held.push_back(turn.index);
+                    turn.instances.set_status(turn.index, Status::Held);
                     return Next::Nothing;
                 }
             }
@@ -356,7 +356,7 @@ impl Remote {
         if 0 < self.calls.in_flight() && room < reply_bytes_max {
             return Next::WaitForMemory(reply_bytes_max);
         }
-        let (batch, instance) = (self.calls.batch(turn.at), turn.instances.at(turn.at));
+        let (batch, instance) = (self.calls.batch(turn.index), turn.instances.at(turn.index));
         let function = &mut self.types[batch.function.0];
         if batch.permit.is_none() {
             let pace = match instance.pace {
@@ -365,22 +365,22 @@ impl Remote {
                 Pace::Quick | Pace::Unproven if batch.is_suspect => Pace::Suspect,
                 pace => pace,
             };
-            batch.permit = function.permits.ask(turn.now, turn.at, pace);
+            batch.permit = function.permits.ask(turn.now, turn.index, pace);
         }
         if batch.permit == Some(Pace::Offender) {
             (batch.is_suspect, batch.envelopes) = (true, batch.envelopes.min(1));
         }
         let may_go = batch.permit.is_some()
-            && (batch.is_granted || self.breakers[function.breaker].breaker.ask(turn.now, turn.at));
+            && (batch.is_granted || self.breakers[function.breaker].breaker.ask(turn.now, turn.index));
         if !may_go {
-            turn.instances.set_status(turn.at, Status::Held);
+            turn.instances.set_status(turn.index, Status::Held);
             return Next::Nothing;
         }
         if !std::mem::replace(&mut batch.is_granted, true) {
             batch.began = turn.now;
         }
         if let Learning::Asking { leader, until } = &mut function.learning
-            && *leader == turn.at
+            && *leader == turn.index
         {
             until.get_or_insert(turn.now + HELD_MAX);
         }
@@ -400,25 +400,25 @@ impl Remote {
     }
 
     fn transmit(&mut self, turn: &mut Turn<'_, impl BaseRead>, body: Bytes, reply_bytes_max: usize) -> Next {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         let function = &self.types[batch.function.0];
         batch.is_in_flight = true;
-        turn.instances.set_status(turn.at, Status::Calling);
+        turn.instances.set_status(turn.index, Status::Calling);
         turn.instance().called_envelopes = batch.envelopes;
         let (endpoint, url) = (function.endpoint, Arc::clone(&self.breakers[function.breaker].url));
         let trial = batch.trial();
         // Capped at the share reserved for a call, so that the account stays within its bound.
         let bytes = (body.len() + reply_bytes_max).min(turn.account.share(Share::Call));
-        let number = CallNumber(self.calls.begin(turn.at, bytes));
+        let number = CallNumber(self.calls.begin(turn.index, bytes));
         turn.outputs.request(ShellRequest::Call(Call { number, endpoint, url, body, trial }));
         Next::Nothing
     }
 
     /// Builds a request from messages and states. The caller has already loaded the first message.
     fn request(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> Result<Bytes, String> {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         let RemoteType { config, specs, size, .. } = &self.types[batch.function.0];
-        let Instance { address, mailbox, states, timed_size, .. } = turn.instances.at(turn.at);
+        let Instance { address, mailbox, states, timed_size, .. } = turn.instances.at(turn.index);
         if batch.probe.is_some() {
             return Ok(encode_request(address, std::iter::empty(), std::iter::empty()));
         }
@@ -450,20 +450,20 @@ impl Remote {
     /// Ends a batch whose `envelopes` messages were consumed or became dead letters.
     fn finish_batch(&mut self, turn: &mut Turn<'_, impl BaseRead>, envelopes: u32) {
         turn.instance().called_envelopes = 0;
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         batch.split.consumed(envelopes);
         (batch.envelopes, batch.is_suspect) = (0, false);
         (batch.tries, batch.failed_again, batch.failed, batch.error) = (0, None, 0, None);
         if batch.split.now().is_none() {
-            self.calls.close(turn.at);
+            self.calls.close(turn.index);
         }
     }
 
     /// If this address has failed to learn its type's states, lets another one try.
     fn hand_on_learning(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
-        let function = self.calls.batch(turn.at).function;
+        let function = self.calls.batch(turn.index).function;
         let function = &mut self.types[function.0];
-        if matches!(function.learning, Learning::Asking { leader, .. } if leader == turn.at) {
+        if matches!(function.learning, Learning::Asking { leader, .. } if leader == turn.index) {
             function.learning = Learning::Unknown;
             if let Some(next) = function.held.pop_front() {
                 turn.instances.requeue(next);
@@ -472,8 +472,8 @@ impl Remote {
     }
 
     /// Makes an address repeat its current call instead of applying the reply.
-    pub(super) fn outdate(&mut self, at: InstanceIndex) {
-        if let Some(batch) = self.calls.get_mut(at) {
+    pub(super) fn outdate(&mut self, index: InstanceIndex) {
+        if let Some(batch) = self.calls.get_mut(index) {
             batch.is_outdated = true;
         }
     }

@@ -189,12 +189,12 @@ impl States {
 
     #[inline]
     fn state(&mut self, name: &str) -> &mut State {
-        let at = self.states.iter().position(|state| state.name == name).unwrap_or_else(|| {
+        let index = self.states.iter().position(|state| state.name == name).unwrap_or_else(|| {
             self.states.reserve_exact(1);
             self.states.push(State { name: name.into(), content: Content::Unread });
             self.states.len() - 1
         });
-        &mut self.states[at]
+        &mut self.states[index]
     }
 }
 

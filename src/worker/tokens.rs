@@ -26,8 +26,8 @@ impl Tokens {
     pub(super) fn insert(&mut self, id: &str, token: &str, due_ms: u64) {
         let entry = entry(id, token, due_ms);
         self.change(KeyGroup::of(id), |entries| {
-            let at = entries.partition_point(|other| *other < entry);
-            entries.insert(at, entry);
+            let index = entries.partition_point(|other| *other < entry);
+            entries.insert(index, entry);
         });
     }
 
@@ -43,8 +43,8 @@ impl Tokens {
     pub(super) fn remove(&mut self, id: &str, token: &str, due_ms: u64) {
         let entry = entry(id, token, due_ms);
         self.change(KeyGroup::of(id), |entries| {
-            if let Ok(at) = entries.binary_search(&entry) {
-                entries.remove(at);
+            if let Ok(index) = entries.binary_search(&entry) {
+                entries.remove(index);
             }
             if entries.len() < entries.capacity() / 4 {
                 entries.shrink_to(entries.len() * 2);

@@ -21,7 +21,7 @@ use super::storage::Storage;
 /// The arguments of each step of a protocol.
 pub(super) struct Turn<'a, B> {
     pub(super) now: Instant,
-    pub(super) at: InstanceIndex,
+    pub(super) index: InstanceIndex,
     pub(super) config: &'a WorkerConfig,
     pub(super) account: &'a Account,
     pub(super) instances: &'a mut Instances,
@@ -53,11 +53,11 @@ pub(crate) enum Unapplied {
 
 impl<B: BaseRead> Turn<'_, B> {
     pub(super) fn instance(&mut self) -> &mut Instance {
-        self.instances.at(self.at)
+        self.instances.at(self.index)
     }
 
     pub(super) fn requeue(&mut self) -> Next {
-        self.instances.requeue(self.at);
+        self.instances.requeue(self.index);
         Next::Nothing
     }
 
@@ -67,13 +67,14 @@ impl<B: BaseRead> Turn<'_, B> {
         effects: &mut Effects,
         read: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
-        let (Instance { address, states, .. }, now_ms) = (self.instances.at(self.at), self.now.as_millis());
+        let (Instance { address, states, .. }, now_ms) =
+            (self.instances.at(self.index), self.now.as_millis());
         let mut view = self.storage.view(address, states, now_ms);
         effects.clear();
         read(&mut Context::new(address, None, None, now_ms, effects, &mut view, &*self.config.application))
     }
 
     pub(super) fn check_tokens(&mut self, effects: &Effects) -> Result<(), FunctionError> {
-        self.timers.check_tokens(self.storage.base(), self.instances.at(self.at).address.id(), effects)
+        self.timers.check_tokens(self.storage.base(), self.instances.at(self.index).address.id(), effects)
     }
 }

@@ -444,6 +444,6 @@ fn state_entry(key: &[u8], value: StateValue, wanted: &Wanted, now_ms: u64) -> O
         name: name.to_owned(),
         subkey: BASE64.encode(subkey),
         value: AdminValue::new(&value.typename, &value.value),
-        expires_in_ms: value.expires_at_ms.map(|at| at.saturating_sub(now_ms)),
+        expires_in_ms: value.expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms)),
     })
 }

@@ -32,30 +32,31 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         mut sessions: StoredSessions,
     ) -> Result<(), BaseError> {
         let module = &self.config.application.connectors();
-        for (at, config) in module.iter().enumerate() {
+        for (index, config) in module.iter().enumerate() {
             let (name, mut stored) = (config.name().as_str(), Vec::new());
             let group = KeyGroup::of(name);
-            if let Some(address) = self.connectors.slots[at].home.as_ref().map(|home| home.address.clone()) {
+            if let Some(address) = self.connectors.slots[index].home.as_ref().map(|home| home.address.clone())
+            {
                 if !self.storage.owns(group) {
                     continue;
                 }
                 if !self.storage.is_sound(group) {
                     let request = SocketRequest::Reached { is_reached: false };
-                    self.outputs.request(ShellRequest::Socket { session: SessionIndex(at), request });
+                    self.outputs.request(ShellRequest::Socket { session: SessionIndex(index), request });
                     continue;
                 }
                 stored = sessions.take(self.storage.base(), name)?;
-                self.connectors.slots[at].backlog = Backlog::recover(&self.storage, &address)?;
+                self.connectors.slots[index].backlog = Backlog::recover(&self.storage, &address)?;
             }
             let seed = self.config.seed ^ u64::from(group.number());
             let opening = Opening { stored, start, identity: node.identity, seed, module };
-            let slot = &mut self.connectors.slots[at];
+            let slot = &mut self.connectors.slots[index];
             slot.connector = Some(config.clone().open(now, opening));
             slot.routers = self.config.application.make_routers(config.name());
             slot.ids = MessageId::stem(node.identity ^ node.ids, group);
-            self.connectors.open.push(at);
-            self.connectors.read_condition(at);
-            self.connectors.flush_later(at);
+            self.connectors.open.push(index);
+            self.connectors.read_condition(index);
+            self.connectors.flush_later(index);
         }
         for (name, retired) in self.retire_unnamed(node.identity, sessions)? {
             if self.storage.is_sound(KeyGroup::of(&name)) {
@@ -147,11 +148,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub(in crate::worker) fn handle_connector_timeouts(&mut self, now: Instant) {
-        for at in 0..self.connectors.slots.len() {
-            let due =
-                self.connectors.slots[at].connector.as_ref().and_then(|connector| connector.poll_timeout());
+        for index in 0..self.connectors.slots.len() {
+            let due = self.connectors.slots[index]
+                .connector
+                .as_ref()
+                .and_then(|connector| connector.poll_timeout());
             if due.is_some_and(|due| due <= now) {
-                self.drive(now, SessionIndex(at), |connector, _| connector.handle_timeout(now));
+                self.drive(now, SessionIndex(index), |connector, _| connector.handle_timeout(now));
             }
         }
     }
@@ -159,9 +162,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Flushes the connectors that have taken values.
     pub(in crate::worker) fn flush_connectors(&mut self, now: Instant) {
         let mut next = 0;
-        while let Some(&at) = self.connectors.unflushed.get(next) {
-            self.connectors.slots[at].is_unflushed = false;
-            self.drive(now, SessionIndex(at), |_, _| ());
+        while let Some(&index) = self.connectors.unflushed.get(next) {
+            self.connectors.slots[index].is_unflushed = false;
+            self.drive(now, SessionIndex(index), |_, _| ());
             next += 1;
         }
         self.connectors.unflushed.clear();
@@ -171,14 +174,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(in crate::worker) fn drive(
         &mut self,
         now: Instant,
-        SessionIndex(at): SessionIndex,
+        SessionIndex(index): SessionIndex,
         call: impl FnOnce(&mut dyn Connector, &mut dyn Port),
     ) {
-        self.call_connector(now, at, Via::Peer, |connector, port| {
+        self.call_connector(now, index, Via::Peer, |connector, port| {
             call(connector, port);
             connector.flush(now, port);
         });
-        if self.connectors.read_condition(at).is_dirty {
+        if self.connectors.read_condition(index).is_dirty {
             self.epochs.mark_dirty(now);
         }
     }
@@ -188,15 +191,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn call_connector<T>(
         &mut self,
         now: Instant,
-        at: usize,
+        index: usize,
         via: Via,
         call: impl FnOnce(&mut dyn Connector, &mut dyn Port) -> T,
     ) -> T {
-        let Some(mut connector) = self.connectors.slots[at].connector.take() else {
+        let Some(mut connector) = self.connectors.slots[index].connector.take() else {
             unreachable!("the shell addresses a connector only where it runs")
         };
-        let result = call(&mut *connector, &mut Link { worker: self, now, at, via });
-        self.connectors.slots[at].connector = Some(connector);
+        let result = call(&mut *connector, &mut Link { worker: self, now, index, via });
+        self.connectors.slots[index].connector = Some(connector);
         result
     }
 
@@ -204,12 +207,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(in crate::worker) fn egress(
         &mut self,
         now: Instant,
-        SessionIndex(at): SessionIndex,
+        SessionIndex(index): SessionIndex,
         from: KeyGroup,
         caller: Option<Address>,
         argument: TypedValue,
     ) {
-        let (slot, envelope) = (&self.connectors.slots[at], Envelope { caller, argument, headers: None });
+        let (slot, envelope) = (&self.connectors.slots[index], Envelope { caller, argument, headers: None });
         match &slot.home {
             Some(home) if slot.connector.is_none() => {
                 _ = self.send(now, from, join(home.address.clone(), envelope))
@@ -217,9 +220,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Some(home) => {
                 let arrival = self.stored_arrival(home.group);
                 self.epochs.mark_dirty(now);
-                self.queue_value(now, at, arrival, envelope);
+                self.queue_value(now, index, arrival, envelope);
             }
-            None => _ = self.send_value(now, at, 0, envelope, true),
+            None => _ = self.send_value(now, index, 0, envelope, true),
         }
     }
 
@@ -236,8 +239,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let arrival = arrival.unwrap_or_else(|| self.storage.next_arrival(group));
         self.epochs.store_counter(group);
 
-        if let Some(at) = self.connectors.find(target.id()) {
-            return self.queue_value(now, at, arrival, envelope);
+        if let Some(index) = self.connectors.find(target.id()) {
+            return self.queue_value(now, index, arrival, envelope);
         }
         // A connector in a damaged key group is not opened. The next start measures its backlog.
         if !self.storage.is_sound(group) {
@@ -256,35 +259,35 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Passes a value to an outbox or its backlog. Returns whether it has entered the backlog.
     #[inline]
-    fn queue_value(&mut self, now: Instant, at: usize, arrival: u64, envelope: Envelope) -> bool {
-        let slot = &self.connectors.slots[at];
+    fn queue_value(&mut self, now: Instant, index: usize, arrival: u64, envelope: Envelope) -> bool {
+        let slot = &self.connectors.slots[index];
         let has_room = slot.backlog.is_empty()
             && (!slot.condition.is_away
-                || self.connectors.has_outbox_room(at, self.account.share(Share::Outboxes)));
-        self.send_value(now, at, arrival, envelope, has_room)
+                || self.connectors.has_outbox_room(index, self.account.share(Share::Outboxes)));
+        self.send_value(now, index, arrival, envelope, has_room)
     }
 
     #[inline]
     fn send_value(
         &mut self,
         now: Instant,
-        at: usize,
+        index: usize,
         arrival: u64,
         envelope: Envelope,
         has_room: bool,
     ) -> bool {
         let value = Outgoing {
             envelope: &envelope,
-            message_id: self.connectors.slots[at].ids.with(arrival),
+            message_id: self.connectors.slots[index].ids.with(arrival),
             has_room,
         };
-        match self.call_connector(now, at, Via::Peer, |connector, port| connector.send(now, value, port)) {
-            Ok(()) => self.connectors.flush_later(at),
+        match self.call_connector(now, index, Via::Peer, |connector, port| connector.send(now, value, port)) {
+            Ok(()) => self.connectors.flush_later(index),
             Err(SendError::Unfit(text)) => {
-                self.bury_for(now, at, envelope, Reason::new("not-publishable", text));
+                self.bury_for(now, index, envelope, Reason::new("not-publishable", text));
             }
             Err(SendError::NoRoom) => {
-                self.push_backlog(at, arrival, &envelope);
+                self.push_backlog(index, arrival, &envelope);
                 return true;
             }
         }
@@ -307,11 +310,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub(in crate::worker) fn retry_record(&mut self, now: Instant, target: &Address, envelope: Envelope) {
-        let is_ingress = |at: &usize| self.connectors.slots[*at].config.direction() == Direction::In;
+        let is_ingress = |index: &usize| self.connectors.slots[*index].config.direction() == Direction::In;
         match self.connectors.find(target.id()).filter(is_ingress) {
-            Some(at) => {
-                self.call_connector(now, at, Via::Peer, |ingress, port| ingress.accept_again(&envelope, port))
-            }
+            Some(index) => self
+                .call_connector(now, index, Via::Peer, |ingress, port| ingress.accept_again(&envelope, port)),
             None => _ = self.deliver_to_connector(now, target, envelope, None),
         }
     }
@@ -330,30 +332,33 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Moves a page of each backlog to its outbox if there is room, and checks the backlogs' bounds.
     pub(in crate::worker) fn advance_backlogs(&mut self, now: Instant) {
         let mut is_any_full = false;
-        for at in 0..self.connectors.slots.len() {
-            if self.connectors.slots[at].backlog.is_empty() {
+        for index in 0..self.connectors.slots.len() {
+            if self.connectors.slots[index].backlog.is_empty() {
                 continue;
             }
-            let is_sound = self.storage.is_sound(self.connectors.slots[at].home().group);
+            let is_sound = self.storage.is_sound(self.connectors.slots[index].home().group);
             if !self.lifecycle.is_stopping()
                 && is_sound
-                && self.connectors.has_outbox_room(at, self.account.share(Share::Outboxes))
-                && self.has_room_to_refill(self.connectors.slots[at].condition.bytes.outbox)
-                && let Err(error) = unless_damaged(self.refill_outbox(now, at))
+                && self.connectors.has_outbox_room(index, self.account.share(Share::Outboxes))
+                && self.has_room_to_refill(self.connectors.slots[index].condition.bytes.outbox)
+                && let Err(error) = unless_damaged(self.refill_outbox(now, index))
             {
-                self.outputs
-                    .event("backlog-unread", format!("{}: {error}", self.connectors.slots[at].config.name()));
+                self.outputs.event(
+                    "backlog-unread",
+                    format!("{}: {error}", self.connectors.slots[index].config.name()),
+                );
             }
             let bytes_max = self.config.limits.backlog_bytes_max / self.connectors.egress_count() as u64;
-            let (slot, growth_max) = (&mut self.connectors.slots[at], self.account.stage(Stage::OpenIntake));
+            let (slot, growth_max) =
+                (&mut self.connectors.slots[index], self.account.stage(Stage::OpenIntake));
             is_any_full |=
                 slot.backlog.check_full(is_sound && !slot.condition.is_away, growth_max as u64, bytes_max);
         }
         self.account.set_backlog_full(is_any_full);
     }
 
-    fn refill_outbox(&mut self, now: Instant, at: usize) -> Result<(), BaseError> {
-        let slot = &mut self.connectors.slots[at];
+    fn refill_outbox(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        let slot = &mut self.connectors.slots[index];
         let (address, direction) = (slot.home().address.clone(), slot.config.direction());
         let page = slot.backlog.read_page(&self.storage, &address, self.account.page_bytes())?;
         if page.is_empty() {
@@ -364,7 +369,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for record in page {
             self.epochs.mark_dirty(now);
             self.epochs.add_dirty(record.bytes + MOVED_BYTES);
-            self.connectors.slots[at].backlog.remove(&record);
+            self.connectors.slots[index].backlog.remove(&record);
             // Reads begin behind the record, so its delete needs no memory until the next fold.
             let (key, arrival) = (key_of(&address, record.arrival), record.arrival);
             match key.to_vec() {
@@ -372,9 +377,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 _ => self.epochs.delete(&key),
             }
             match (record.envelope, direction) {
-                (Some(envelope), Direction::Out) => _ = self.send_value(now, at, arrival, envelope, true),
+                (Some(envelope), Direction::Out) => _ = self.send_value(now, index, arrival, envelope, true),
                 (Some(envelope), Direction::In) => {
-                    self.call_connector(now, at, Via::Backlog, |ingress, port| {
+                    self.call_connector(now, index, Via::Backlog, |ingress, port| {
                         ingress.accept_again(&envelope, port)
                     });
                 }

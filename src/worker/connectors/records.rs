@@ -29,7 +29,7 @@ use crate::worker::{Notes, Worker};
 pub(super) struct Link<'a, B, N> {
     pub(super) worker: &'a mut Worker<B, N>,
     pub(super) now: Instant,
-    pub(super) at: usize,
+    pub(super) index: usize,
     pub(super) via: Via,
 }
 
@@ -42,7 +42,7 @@ pub(super) enum Via {
 
 impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
     fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope) {
-        let (worker, now, at) = (&mut *self.worker, self.now, self.at);
+        let (worker, now, index) = (&mut *self.worker, self.now, self.index);
         if self.via == Via::Peer {
             worker.outputs.count("records-in");
         }
@@ -50,30 +50,30 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
         let record = match record {
             Ok(record) => record,
             Err(Undecodable::Ignored(kind)) => return worker.outputs.count(kind),
-            Err(Undecodable::Invalid(reason)) => return worker.bury_for(now, at, undecoded(), reason),
+            Err(Undecodable::Invalid(reason)) => return worker.bury_for(now, index, undecoded(), reason),
         };
         // A record waits in the backlog until its repeat key can be looked up, and behind others that wait.
-        let slot = &worker.connectors.slots[at];
+        let slot = &worker.connectors.slots[index];
         let (group, has_key) = (slot.home().group, record.repeat_key.is_some());
         let is_behind_others = self.via == Via::Peer && !slot.backlog.is_empty();
         if !has_key || !is_behind_others && worker.storage.is_sound(group) {
-            match worker.route(now, at, record) {
+            match worker.route(now, index, record) {
                 Ok(Taken::Accepted) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
                 Ok(_) => return,
                 Err(_) if has_key && !worker.storage.is_sound(group) => {}
-                Err(reason) => return worker.bury_for(now, at, undecoded(), reason),
+                Err(reason) => return worker.bury_for(now, index, undecoded(), reason),
             }
         }
         let (envelope, arrival) = (undecoded(), worker.stored_arrival(group));
         worker.epochs.add_dirty(ACCEPTED_BYTES + envelope.argument.bytes().len());
-        worker.push_backlog(at, arrival, &envelope);
+        worker.push_backlog(index, arrival, &envelope);
     }
 
     fn offer(&mut self, record: Decoded<'_>) -> Taken {
         let worker = &mut *self.worker;
         // A full epoch refuses nothing: only few senders wait at a time.
         let taken = if worker.account.is_intake_open() && !worker.lifecycle.is_stopping() {
-            worker.route(self.now, self.at, record).unwrap_or_else(|reason| Taken::Refused(reason.text))
+            worker.route(self.now, self.index, record).unwrap_or_else(|reason| Taken::Refused(reason.text))
         } else {
             Taken::Refused("the node accepts no records at the moment".to_owned())
         };
@@ -86,20 +86,20 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
     }
 
     fn bury(&mut self, letter: Envelope, reason: Reason) {
-        self.worker.bury_for(self.now, self.at, letter, reason);
+        self.worker.bury_for(self.now, self.index, letter, reason);
     }
 
     fn promise(&mut self, parcel: Parcel) {
-        let request = ShellRequest::Parcel { session: SessionIndex(self.at), parcel };
+        let request = ShellRequest::Parcel { session: SessionIndex(self.index), parcel };
         self.worker.outputs.promise(self.worker.epochs.uncommitted(), request);
     }
 
     fn request(&mut self, request: SocketRequest) {
-        self.worker.outputs.request(ShellRequest::Socket { session: SessionIndex(self.at), request });
+        self.worker.outputs.request(ShellRequest::Socket { session: SessionIndex(self.index), request });
     }
 
     fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>) {
-        let session = SessionIndex(self.at);
+        let session = SessionIndex(self.index);
         self.worker.outputs.push(WorkerOutput::SessionEntry { session, number, deadline, key, value });
     }
 
@@ -113,17 +113,17 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
     }
 
     fn give_way(&mut self, until: Instant) {
-        let broadcast = Broadcast::GiveWay(SessionIndex(self.at), until);
+        let broadcast = Broadcast::GiveWay(SessionIndex(self.index), until);
         self.worker.outputs.push(WorkerOutput::Broadcast(broadcast));
     }
 
     fn leave(&mut self, formers: Parcel) {
-        let of = LeftBy::Session(SessionIndex(self.at));
+        let of = LeftBy::Session(SessionIndex(self.index));
         self.worker.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
     }
 
     fn event(&mut self, kind: &'static str, text: &str) {
-        let text = format!("{}: {text}", self.worker.connectors.slots[self.at].config.name());
+        let text = format!("{}: {text}", self.worker.connectors.slots[self.index].config.name());
         self.worker.outputs.event(kind, text);
     }
 }
@@ -131,9 +131,9 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Sends a record to all its targets or to none. Only a record that is sent has its key remembered.
     #[inline]
-    fn route(&mut self, now: Instant, at: usize, mut record: Decoded<'_>) -> Result<Taken, Reason> {
+    fn route(&mut self, now: Instant, index: usize, mut record: Decoded<'_>) -> Result<Taken, Reason> {
         // What an ingress without a home stores belongs to the record's id.
-        let (slot, id) = (&self.connectors.slots[at], record.id.as_deref().unwrap_or_default());
+        let (slot, id) = (&self.connectors.slots[index], record.id.as_deref().unwrap_or_default());
         let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.group);
         let (flow, mut seen) = (slot.flow, None);
         if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
@@ -148,7 +148,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             seen = Some(entry);
         }
         let mut messages = std::mem::take(&mut self.connectors.routed);
-        self.connectors.slots[at].address(record, &*self.config.application, &mut messages)?;
+        self.connectors.slots[index].address(record, &*self.config.application, &mut messages)?;
         if let Some(entry) = seen {
             self.remember(now, entry);
         }
@@ -163,13 +163,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(Taken::Accepted)
     }
 
-    pub(super) fn bury_for(&mut self, now: Instant, at: usize, letter: Envelope, reason: Reason) {
-        let target = self.connectors.slots[at].home().address.clone();
+    pub(super) fn bury_for(&mut self, now: Instant, index: usize, letter: Envelope, reason: Reason) {
+        let target = self.connectors.slots[index].home().address.clone();
         self.bury(now, &target, letter, reason, 1);
     }
 
-    pub(super) fn push_backlog(&mut self, at: usize, arrival: u64, envelope: &Envelope) {
-        let slot = &mut self.connectors.slots[at];
+    pub(super) fn push_backlog(&mut self, index: usize, arrival: u64, envelope: &Envelope) {
+        let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         slot.backlog.push(&mut self.storage, &address, arrival, envelope);
     }

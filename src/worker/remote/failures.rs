@@ -43,7 +43,7 @@ impl Remote {
     /// The request timed out: schedules a retry with half of its messages. If a part times out too, a program
     /// gets them one by one, because local calls are cheap and each timeout may stop all its functions.
     pub(super) fn halve(&mut self, turn: &mut Turn<'_, impl BaseRead>, text: &str) -> Next {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         batch.is_suspect = true;
         if batch.envelopes == 1 {
             return self.retry_while_down(turn, text);
@@ -57,7 +57,7 @@ impl Remote {
 
     /// Counts a hang towards the function's quarantine.
     pub(super) fn note_hang(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         let function = &mut self.types[batch.function.0];
         let workers = u32::try_from(turn.config.placement.worker_count()).unwrap_or(u32::MAX);
         let timeout = function.config.transport.work_time_max().saturating_mul(workers);
@@ -73,7 +73,7 @@ impl Remote {
     }
 
     pub(super) fn note_reply(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         let (function, is_offender) = (batch.function, batch.permit == Some(Pace::Offender));
         self.types[function.0].permits.quarantine.answered(is_offender);
     }
@@ -81,7 +81,7 @@ impl Remote {
     /// Blames the messages if the function has answered other addresses meanwhile. Otherwise sends a probe.
     pub(super) fn fail(&mut self, turn: &mut Turn<'_, impl BaseRead>, failure: Failure) -> Next {
         self.hand_on_learning(turn);
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         if self.types[batch.function.0].health.has_answered_since(batch.began) {
             self.return_permit(turn);
             self.blame(turn, &failure)
@@ -104,7 +104,7 @@ impl Remote {
             }
             (Failure::Silence, _) => turn.requeue(),
             (Failure::Broken(_) | Failure::Hung(_), Verdict::Broken(text) | Verdict::Down(text)) => {
-                self.calls.batch(turn.at).probe = Some(failure);
+                self.calls.batch(turn.index).probe = Some(failure);
                 self.retry_while_down(turn, text)
             }
             (Failure::Broken(_) | Failure::Hung(_), _) | (Failure::Error(_), Verdict::Reply(_)) => {
@@ -116,7 +116,7 @@ impl Remote {
 
     /// The reply was too long: reduces the batch size for all addresses of the function.
     pub(super) fn ask_for_less(&mut self, turn: &mut Turn<'_, impl BaseRead>, reason: &str) -> Next {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         if batch.envelopes == 1 {
             return self.fail(turn, Failure::Error(reason.to_owned()));
         }
@@ -134,7 +134,7 @@ impl Remote {
     /// The messages caused the failure. A batch is split into single messages; a single message is retried,
     /// and finally becomes a dead letter.
     pub(super) fn blame(&mut self, turn: &mut Turn<'_, impl BaseRead>, failure: &Failure) -> Next {
-        if !turn.storage.is_sound(turn.instances.at(turn.at).group) {
+        if !turn.storage.is_sound(turn.instances.at(turn.index).group) {
             return Next::WaitForRepair;
         }
         let (reason, attempts_min, attempts_max) = match failure {
@@ -148,7 +148,7 @@ impl Remote {
             turn.functions.counts(function).invocation_failures += 1;
         }
         let (policy, mut text) = self.record_failure(turn, reason);
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         batch.note_failure(turn.now);
         if 1 < batch.envelopes {
             batch.split.begin(batch.envelopes, 1);
@@ -168,10 +168,10 @@ impl Remote {
             turn.outputs.event("invocation-failed", text);
             self.try_again(turn, &policy)
         } else if self.fails_for_all(turn) {
-            self.calls.batch(turn.at).failed = 0;
+            self.calls.batch(turn.index).failed = 0;
             self.wait_for_function(turn, &policy, &text)
         } else {
-            let instance = turn.instances.at(turn.at);
+            let instance = turn.instances.at(turn.index);
             instance.failures += 1;
             if matches!(failure, Failure::Hung(_)) {
                 instance.pace = Pace::Offender;
@@ -184,7 +184,7 @@ impl Remote {
     /// The probe failed too, so the batch is retried unchanged. After `ALONE * attempts_max` failures it is
     /// blamed instead, unless another address of the function fails too.
     fn excuse(&mut self, turn: &mut Turn<'_, impl BaseRead>, reason: &str) -> Next {
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         batch.note_failure(turn.now);
         let tries = batch.tries;
         let (policy, text) = self.record_failure(turn, reason);
@@ -199,15 +199,15 @@ impl Remote {
     /// this one's second failure.
     fn fails_for_all(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> bool {
         let others_fail = self.others_fail(turn);
-        let batch = self.calls.batch(turn.at);
+        let batch = self.calls.batch(turn.index);
         let (function, since) = (batch.function, batch.failed_again.unwrap_or(batch.began));
         let health = &mut self.types[function.0].health;
         others_fail && !health.has_answered_since(since) && !health.gives_one_up(turn.now)
     }
 
     fn others_fail(&mut self, turn: &mut Turn<'_, impl BaseRead>) -> bool {
-        let function = self.calls.batch(turn.at).function;
-        let mut others = self.calls.iter().filter(|(other, _)| *other != turn.at);
+        let function = self.calls.batch(turn.index).function;
+        let mut others = self.calls.iter().filter(|(other, _)| *other != turn.index);
         others.any(|(_, batch)| batch.function == function && 0 < batch.tries)
     }
 
@@ -217,7 +217,7 @@ impl Remote {
         policy: &EndpointConfig,
         text: &str,
     ) -> Next {
-        let function = self.calls.batch(turn.at).function;
+        let function = self.calls.batch(turn.index).function;
         self.types[function.0].health.fails_for_all(turn.now);
         turn.outputs.event(
             "endpoint-failing",
@@ -227,7 +227,7 @@ impl Remote {
     }
 
     fn try_again(&mut self, turn: &mut Turn<'_, impl BaseRead>, policy: &EndpointConfig) -> Next {
-        let instance = turn.instances.at(turn.at);
+        let instance = turn.instances.at(turn.index);
         instance.failures = instance.failures.saturating_add(1).min(FAILURES_COUNTED_MAX);
         let failures = instance.failures;
         let backoff = Backoff::configured(policy.retry.backoff_first, policy.retry.backoff_max);
@@ -240,12 +240,12 @@ impl Remote {
         turn: &mut Turn<'_, impl BaseRead>,
         text: &str,
     ) -> (Arc<EndpointConfig>, String) {
-        turn.history.record_failure(turn.now, turn.instances.at(turn.at), text);
-        let batch = self.calls.batch(turn.at);
+        turn.history.record_failure(turn.now, turn.instances.at(turn.index), text);
+        let batch = self.calls.batch(turn.index);
         let function = &mut self.types[batch.function.0];
         function.last_error = Some(text.to_owned());
         let url = &mut self.breakers[function.breaker];
-        let instance = turn.instances.at(turn.at);
+        let instance = turn.instances.at(turn.index);
         let text = format!("{} at {}, attempt {}: {text}", instance.address, url.url, instance.failures + 1);
         url.last_error = Some(text.clone());
         (Arc::clone(&function.config), text)

@@ -21,7 +21,7 @@ impl Remote {
         body: &Bytes,
         effects: &mut Effects,
     ) -> Result<Option<u32>, FunctionError> {
-        let &mut Batch { function, envelopes, began, states_sent, .. } = self.calls.batch(turn.at);
+        let &mut Batch { function, envelopes, began, states_sent, .. } = self.calls.batch(turn.index);
         let specs = &mut self.types[function.0].specs;
         let reply = turn.collect(effects, |context| apply_reply(body, specs, context));
         match reply.map_err(|error| FunctionError::new(error.to_string()))? {
@@ -36,8 +36,8 @@ impl Remote {
                 if new == 0 && specs.len() == states_sent {
                     return Err(FunctionError::new("it asks for states that it was sent"));
                 }
-                self.free_reply(turn.at);
-                turn.instances.requeue(turn.at);
+                self.free_reply(turn.index);
+                turn.instances.requeue(turn.index);
                 self.states_known(function.0, turn.instances);
                 Ok(None)
             }
@@ -53,15 +53,15 @@ impl Remote {
     ) -> Next {
         match applied {
             Err(Unapplied::NoRoom(bytes)) => {
-                let is_yielded = self.yield_reply(turn.at, turn.instances);
+                let is_yielded = self.yield_reply(turn.index, turn.instances);
                 Next::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
             }
             Err(Unapplied::Failed(error)) => {
-                self.free_reply(turn.at);
+                self.free_reply(turn.index);
                 self.fail(turn, Failure::Error(error.to_string()))
             }
             Ok(()) => {
-                self.free_reply(turn.at);
+                self.free_reply(turn.index);
                 self.consumed(turn);
                 Next::Nothing
             }
@@ -69,9 +69,9 @@ impl Remote {
     }
 
     fn consumed(&mut self, turn: &mut Turn<'_, impl BaseRead>) {
-        let &mut Batch { function, envelopes, took, .. } = self.calls.batch(turn.at);
-        turn.instances.queue_next(turn.at);
-        let (remote, instance) = (&mut self.types[function.0], turn.instances.at(turn.at));
+        let &mut Batch { function, envelopes, took, .. } = self.calls.batch(turn.index);
+        turn.instances.queue_next(turn.index);
+        let (remote, instance) = (&mut self.types[function.0], turn.instances.at(turn.index));
         instance.timed_size.measured(envelopes, took.as_micros(), remote.config.transport.work_time_max());
         remote.size.fits(envelopes);
         if let Some(down_for) = remote.health.answered(turn.now) {
@@ -85,10 +85,10 @@ impl Remote {
 
     /// Discards an address's reply if another address already waits for memory, and returns whether it did.
     /// If all kept their replies, they could deadlock. The address calls again when there is room.
-    pub(in crate::worker) fn yield_reply(&mut self, at: InstanceIndex, instances: &mut Instances) -> bool {
-        let yields = instances.awaited_bytes().is_some() && 0 < instances.at(at).called_envelopes;
+    pub(in crate::worker) fn yield_reply(&mut self, index: InstanceIndex, instances: &mut Instances) -> bool {
+        let yields = instances.awaited_bytes().is_some() && 0 < instances.at(index).called_envelopes;
         if yields {
-            self.discard_reply(at, instances);
+            self.discard_reply(index, instances);
         }
         yields
     }
@@ -96,25 +96,26 @@ impl Remote {
     /// Forgets all that a batch knows about messages that the operator has dropped. A call in flight will be
     /// ignored. The address keeps its position in whichever queue it waits. At its next turn it finds no
     /// message, and only then returns what it holds, so no queue needs a way to remove it.
-    pub(in crate::worker) fn drop_batch(&mut self, at: InstanceIndex, instances: &mut Instances) {
-        let Some(&Batch { function, began, permit, is_granted, is_in_flight, .. }) = self.calls.get(at)
+    pub(in crate::worker) fn drop_batch(&mut self, index: InstanceIndex, instances: &mut Instances) {
+        let Some(&Batch { function, began, permit, is_granted, is_in_flight, .. }) = self.calls.get(index)
         else {
             return;
         };
         let new = Batch::new(function, began);
-        *self.calls.batch(at) = Batch { permit, is_granted, is_in_flight, is_dropped: is_in_flight, ..new };
+        *self.calls.batch(index) =
+            Batch { permit, is_granted, is_in_flight, is_dropped: is_in_flight, ..new };
         if !is_in_flight {
-            self.discard_reply(at, instances);
+            self.discard_reply(index, instances);
         }
     }
 
-    pub(super) fn discard_reply(&mut self, at: InstanceIndex, instances: &mut Instances) {
-        (self.calls.batch(at).envelopes, instances.at(at).called_envelopes) = (0, 0);
-        self.free_reply(at);
+    pub(super) fn discard_reply(&mut self, index: InstanceIndex, instances: &mut Instances) {
+        (self.calls.batch(index).envelopes, instances.at(index).called_envelopes) = (0, 0);
+        self.free_reply(index);
     }
 
-    fn free_reply(&mut self, at: InstanceIndex) {
-        self.calls.batch(at).reply = None;
-        self.calls.hold(at, 0);
+    fn free_reply(&mut self, index: InstanceIndex) {
+        self.calls.batch(index).reply = None;
+        self.calls.hold(index, 0);
     }
 }

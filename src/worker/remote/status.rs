@@ -6,15 +6,16 @@ use super::{Batch, Remote, UrlBreaker};
 
 impl Remote {
     pub(crate) fn status(&self) -> Vec<EndpointStatus> {
-        let of = |(at, url): (usize, &UrlBreaker)| {
-            let functions = || self.types.iter().enumerate().filter(|(_, function)| function.breaker == at);
+        let of = |(index, url): (usize, &UrlBreaker)| {
+            let functions =
+                || self.types.iter().enumerate().filter(|(_, function)| function.breaker == index);
             let for_permits: usize = functions().map(|(_, function)| function.permits.waiting()).sum();
             let failing: Vec<_> = functions().filter_map(|(function, _)| self.failing(function)).collect();
             let batches = self
                 .calls
                 .iter()
                 .map(|(_, batch)| batch)
-                .filter(|batch| self.types[batch.function.0].breaker == at);
+                .filter(|batch| self.types[batch.function.0].breaker == index);
             let in_flight = |batch: &Batch| batch.is_in_flight.then_some(batch.began);
             let unanswered = batches.filter_map(|batch| batch.timed_out_since.or(in_flight(batch))).min();
             EndpointStatus {
@@ -35,15 +36,17 @@ impl Remote {
 
     /// A function counts as failing only while it has a message that failed. One that was removed from its
     /// endpoint never answers again.
-    fn failing(&self, at: usize) -> Option<FailingFunction> {
-        let function = &self.types[at];
+    fn failing(&self, index: usize) -> Option<FailingFunction> {
+        let function = &self.types[index];
         let since = function.health.fails_since()?;
-        self.calls.iter().map(|(_, batch)| batch).any(|batch| batch.function.0 == at && 0 < batch.tries).then(
-            || FailingFunction {
+        self.calls
+            .iter()
+            .map(|(_, batch)| batch)
+            .any(|batch| batch.function.0 == index && 0 < batch.tries)
+            .then(|| FailingFunction {
                 function_type: function.name.to_string(),
                 since_ms: since.as_millis(),
                 error: function.last_error.clone().unwrap_or_default(),
-            },
-        )
+            })
     }
 }

@@ -14,7 +14,7 @@ impl Remote {
         (0..self.breakers.len()).for_each(|breaker| self.release(now, breaker, instances));
         for function in 0..self.types.len() {
             if self.types[function].held_until().is_some_and(|until| until <= now) {
-                self.types[function].held.drain(..).for_each(|at| instances.requeue(at));
+                self.types[function].held.drain(..).for_each(|index| instances.requeue(index));
             }
             self.release_permits(now, function, instances);
         }
@@ -27,8 +27,8 @@ impl Remote {
         endpoint: EndpointIndex,
         instances: &mut Instances,
     ) {
-        let endpoint_of = |at| self.calls.get(at).map(|batch| self.types[batch.function.0].endpoint);
-        instances.retry(Instant::MAX, |at| endpoint_of(at) == Some(endpoint));
+        let endpoint_of = |index| self.calls.get(index).map(|batch| self.types[batch.function.0].endpoint);
+        instances.retry(Instant::MAX, |index| endpoint_of(index) == Some(endpoint));
         for function in 0..self.types.len() {
             if self.types[function].endpoint == endpoint {
                 let breaker = self.types[function].breaker;
@@ -40,24 +40,24 @@ impl Remote {
 
     /// Queues the addresses that a circuit breaker admits. Must be called whenever a call ends.
     pub(super) fn release(&mut self, now: Instant, breaker: usize, instances: &mut Instances) {
-        while let Some(at) = self.breakers[breaker].breaker.released(now) {
-            let batch = self.calls.batch(at);
+        while let Some(index) = self.breakers[breaker].breaker.released(now) {
+            let batch = self.calls.batch(index);
             (batch.is_granted, batch.began) = (true, now);
-            instances.requeue(at);
+            instances.requeue(index);
         }
     }
 
     pub(super) fn release_permits(&mut self, now: Instant, function: usize, instances: &mut Instances) {
-        while let Some((at, pace)) = self.types[function].permits.released(now) {
-            self.calls.batch(at).permit = Some(pace);
-            instances.requeue(at);
+        while let Some((index, pace)) = self.types[function].permits.released(now) {
+            self.calls.batch(index).permit = Some(pace);
+            instances.requeue(index);
         }
     }
 
     /// Marks a type's states as known, and releases the addresses that waited for them.
     pub(super) fn states_known(&mut self, function: usize, instances: &mut Instances) {
         self.types[function].learning = Learning::Known;
-        self.types[function].held.drain(..).for_each(|at| instances.requeue(at));
+        self.types[function].held.drain(..).for_each(|index| instances.requeue(index));
     }
 
     pub(super) fn report_up(&self, name: &str, breaker: usize, down_for: Duration, outputs: &mut Outputs) {
