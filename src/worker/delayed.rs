@@ -4,6 +4,7 @@
 //! memory  messages that may not be folded yet, that are due, or that a function looked up by token
 //! base    all others; `heads` marks where they begin in each key group
 //! ```
+//! Invariants:
 //! - Within a key group the base sorts them in firing order, so a page is read only when its first is due.
 //! - A message leaves memory when its epoch is folded and memory is short.
 //! - A fired or cancelled message may stay in the base until the next fold. Reads skip everything up to

@@ -1,6 +1,8 @@
 //! A worker's functions: one object per type, created for its first message and again after a panic.
 //!
 //! An instance caches the index of its function, so a message needs no lookup by name.
+//!
+//! Invariant: a type keeps its index and its counters as long as the worker lives.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -4,8 +4,9 @@
 //! call. Calls of one address are similar if they have the same sender, and either the same changed states
 //! and destinations or the same failure reason.
 //!
-//! The history holds at most [`CALLS_MAX`] calls and [`CALLS_BYTES_MAX`] bytes, outside the memory account.
 //! Recording a call takes about 3,000 instructions, so a busy worker samples [`SAMPLES_PER_SECOND`] calls.
+//!
+//! Invariant: at most [`CALLS_MAX`] calls and [`CALLS_BYTES_MAX`] bytes are kept, outside the memory account.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 

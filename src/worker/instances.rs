@@ -321,7 +321,7 @@ impl Instances {
         expiring
     }
 
-    /// Takes the next instance out of the run queue. The caller queues or suspends it again.
+    /// Takes the next instance out of the run queue. The caller queues it again or sets its status.
     pub(super) fn pop_runnable(&mut self) -> Option<InstanceIndex> {
         self.run_queue.pop_front()
     }
@@ -330,7 +330,7 @@ impl Instances {
         !self.run_queue.is_empty()
     }
 
-    /// Sets the status of an instance that is in no queue and waits for something outside of this module.
+    /// Sets the status of an instance that is in no queue: it is idle, or waits for another part.
     pub(super) fn set_status(&mut self, index: InstanceIndex, status: Status) {
         debug_assert!(!matches!(status, Status::Queued | Status::Retrying { .. } | Status::WaitingForMemory));
         self.at(index).status = status;

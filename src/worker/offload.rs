@@ -7,6 +7,7 @@
 //!   needs      the next request carries that part of the state
 //!   too long   the next request leaves more room
 //! ```
+//! Invariants:
 //! - An address has at most one call. Its messages stay in the mailbox until their effects are applied.
 //! - A response is discarded if memory is short, or if the operator has changed the state meanwhile.
 //! - A request and the room for its response count against the memory account.

@@ -4,6 +4,7 @@
 //! ```text
 //! fresh ─ cut ─→ in a frame ─ committed ─→ ready ─ room ─→ running ─ ended ─→ deleted, outcome delivered
 //! ```
+//! Invariants:
 //! - Every running operation is durable. After a restart, every stored operation ends with the outcome
 //!   `Unknown`, even one that had not begun.
 //! - The epoch that delivers an operation's outcome also deletes the operation.

@@ -27,8 +27,8 @@ use super::{REPLAYED, SESSION_TYPE};
 
 /// Replayed log records that still have to be merged with the base.
 ///
-/// A delete is kept only if the base holds its key. Otherwise recovery would keep an entry for every record
-/// and message in the log.
+/// Invariant: a delete is kept only if the base holds its key. Otherwise recovery would keep an entry for
+/// every record and message in the log.
 #[derive(Default, Debug)]
 pub(crate) struct Recovery {
     /// The base's keys of [`READ_WHOLE`]; read at the first delete.

@@ -11,6 +11,7 @@
 //!   too long        smaller batches
 //!   failed          one message at a time, then retries, then a dead letter
 //! ```
+//! Invariants:
 //! - An address has at most one request in flight. Requests are not stored: a crash leaves the messages
 //!   waiting.
 //! - While a type's states are unknown, one address calls and the others are held briefly. If that call
