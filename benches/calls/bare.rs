@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fogfun::TypeName;
+use fogfun::engine::Delivery;
 use fogfun::host::connections::http::HttpClient;
 use fogfun::host::event::Event;
 use fogfun::host::process::inbox::Inbox;
 use fogfun::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex, Trial};
-use fogfun::worker::io::WorkerIndex;
+use fogfun::worker::io::{WorkerIndex, WorkerInput};
 
 use super::endpoint::Endpoint;
 use super::{Figures, Load, Mark, document, endpoints};
@@ -56,9 +57,11 @@ pub fn ask(port: u16, bodies: &[Bytes], warm_up: u64, calls: u64, mut told: impl
                 .await;
             inbox.take(&mut events);
             for event in events.drain(..) {
-                let Event::Called { outcome: CallOutcome::Answered { status: 200, body, .. }, .. } = event
+                let Event::Deliver(Delivery::Worker(_, input)) = event else { panic!("{event:?}") };
+                let WorkerInput::Called { outcome: CallOutcome::Answered { status: 200, body, .. }, .. } =
+                    input
                 else {
-                    panic!("{event:?}");
+                    panic!("{input:?}");
                 };
                 ended += 1;
                 if ended == warm_up || ended == warm_up + calls {

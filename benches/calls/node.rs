@@ -9,11 +9,13 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use embassy_time::{Duration, Instant};
+use fogfun::engine::Delivery;
 use fogfun::host::connections::http::HttpClient;
 use fogfun::host::event::Event;
 use fogfun::host::process::inbox::Inbox;
 use fogfun::mqtt::config::Qos;
 use fogfun::value::{Address, TypeName};
+use fogfun::worker::io::WorkerInput;
 use fogfun::{Context, FunctionError, Module, StatefulFunction, TypedValue, Value as _};
 
 use super::endpoint::Endpoint;
@@ -103,7 +105,10 @@ impl Drive<'_> {
         while !is_done(self) {
             self.inbox.take(&mut self.events);
             while let Some(event) = self.events.pop_front() {
-                let Event::Called { worker, call, outcome } = event else { panic!("{event:?}") };
+                let Event::Deliver(Delivery::Worker(worker, WorkerInput::Called { call, outcome })) = event
+                else {
+                    panic!("{event:?}")
+                };
                 self.bed.called(worker, call, outcome);
                 self.call();
             }

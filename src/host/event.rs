@@ -10,11 +10,8 @@ use crate::compute::message::Outcome;
 use crate::connector::io::{ConnectionNumber, Parcel, SessionInput};
 use crate::engine::Delivery;
 use crate::host::process::inbox::Inbox;
-use crate::remote::call::{CallNumber, CallOutcome};
-use crate::store::StoreEvent;
-use crate::value::TypedValue;
 use crate::value::key_group::KeyGroup;
-use crate::worker::io::{Broadcast, Leaving, OperationNumber, SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{SessionIndex, WorkerIndex, WorkerInput};
 
 #[derive(Debug)]
 pub enum Event {
@@ -30,32 +27,17 @@ pub enum Event {
         worker: WorkerIndex,
         text: String,
     },
-    Store(StoreEvent),
+    /// An input for a state machine, from a task or from the store's thread.
+    Deliver(Delivery),
     /// An output of the cluster thread.
     Member(MemberOutput),
-    Operated {
-        worker: WorkerIndex,
-        number: OperationNumber,
-        result: Result<TypedValue, String>,
-    },
     /// A broker connection was opened or closed.
     Network {
         session: SessionIndex,
-        connection: ConnectionNumber,
         input: SessionInput,
-    },
-    Called {
-        worker: WorkerIndex,
-        call: CallNumber,
-        outcome: CallOutcome,
     },
     /// Helpers have answered requests: worker, number of the request, outcome.
     Computed(Vec<(WorkerIndex, u64, Outcome)>),
-    /// Brokers have ended the sessions that a worker asked to leave.
-    Left {
-        worker: WorkerIndex,
-        leaving: Box<Leaving>,
-    },
     /// A server's parcel for the connector `session`, on the worker that owns `group`. That is the key group
     /// of the connector's name, or of the record's id if the connector runs on every worker.
     Parcel {
@@ -65,8 +47,6 @@ pub enum Event {
     },
     /// A server has finished with a client. Sent only while the node is stopping.
     Served,
-    /// An input for every worker.
-    Broadcast(Broadcast),
     /// An event outside the state machines, which the shell counts and logs at a limited rate.
     Happened {
         kind: &'static str,

@@ -17,11 +17,12 @@ use smol::{LocalExecutor, Task, Timer};
 use super::mqtt_client::{ClientError, Dialer};
 use crate::admin::status::FormerSessionStatus;
 use crate::backoff::Backoff;
+use crate::engine::Delivery;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::module::{Application, Specification};
 use crate::mqtt::farewell::Former;
-use crate::worker::io::{Leaving, WorkerIndex};
+use crate::worker::io::{Leaving, WorkerIndex, WorkerInput};
 
 /// The timeout from opening the socket to CONNACK.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -50,7 +51,7 @@ pub(in crate::host) struct Farewells {
 }
 
 impl Farewells {
-    /// Ends the sessions in `leaving` one by one, then posts [`Event::Left`].
+    /// Ends the sessions in `leaving` one by one, then posts [`WorkerInput::Left`].
     pub(in crate::host) fn begin(
         &mut self,
         worker: WorkerIndex,
@@ -85,7 +86,7 @@ impl Farewells {
                     }
                 }
             }
-            inbox.push(Event::Left { worker, leaving });
+            inbox.push(Event::Deliver(Delivery::Worker(worker, WorkerInput::Left(leaving))));
         };
         self.tasks.push(executor.spawn(task));
     }

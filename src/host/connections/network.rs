@@ -21,7 +21,7 @@ use std::task::Context;
 use bytes::Bytes;
 use smol::{LocalExecutor, Task};
 
-use self::connection::{Connection, Poster, READ_BYTES};
+use self::connection::{Connection, READ_BYTES};
 use super::reactor::Reactor;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
@@ -80,9 +80,11 @@ impl Network {
             unreachable!("a worker knows only sessions of the module")
         };
         let connection = Rc::new(Connection::default());
-        let post = Poster { inbox: Arc::clone(&self.inbox), session, number };
+        let inbox = Arc::clone(&self.inbox);
+        let post = move |input| inbox.push(Event::Network { session, input });
         let password_file = self.password_files.get(session.0).cloned().flatten();
-        let drive = connection::drive(Rc::clone(&connection), config.broker.clone(), password_file, post);
+        let drive =
+            connection::drive(Rc::clone(&connection), config.broker.clone(), password_file, number, post);
         let task = self.executor.spawn(drive);
         self.entries.insert((session, number), Entry { connection, _task: task });
     }

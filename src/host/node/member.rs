@@ -33,6 +33,8 @@ use crate::cluster::{
     BoardId, Handoff, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Members, RaftInput,
     ReplicatedInput, ReplicatedOutput, Restart,
 };
+use crate::engine::Delivery;
+use crate::engine::node::NodeInput;
 use crate::host::cluster::copy::{self, Copier, REPAIRED};
 use crate::host::cluster::key::ClusterKey;
 use crate::host::cluster::links::Links;
@@ -389,7 +391,9 @@ impl Follower {
                     Event::Admin { question, answer } => self.answer(question, answer),
                     Event::Snapshot { to } => self.send_snapshot(to),
                     // Without workers, this can only be the store's thread requesting a fold for a snapshot.
-                    Event::Worker { .. } => self.orders.input(ReplicatedInput::FoldWanted),
+                    Event::Deliver(Delivery::Node(NodeInput::FoldWanted { .. })) => {
+                        self.orders.input(ReplicatedInput::FoldWanted)
+                    }
                     Event::Stop => return Ok(None),
                     _ => {}
                 }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use smol::LocalExecutor;
 
-use crate::function::AsyncOperation;
-use crate::function::panicked;
+use crate::engine::Delivery;
+use crate::function::{AsyncOperation, panicked};
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::value::TypedValue;
-use crate::worker::io::{OperationNumber, WorkerIndex};
+use crate::worker::io::{OperationNumber, WorkerIndex, WorkerInput};
 
-/// Starts an operation. Its result arrives as an [`Event::Operated`].
+/// Starts an operation. Its result arrives as a [`WorkerInput::Operated`].
 pub(in crate::host) fn begin(
     executor: &LocalExecutor<'static>,
     inbox: &Arc<Inbox<Event>>,
@@ -31,7 +31,7 @@ pub(in crate::host) fn begin(
     executor
         .spawn(async move {
             let result = run.await;
-            inbox.push(Event::Operated { worker, number, result });
+            inbox.push(Event::Deliver(Delivery::Worker(worker, WorkerInput::Operated { number, result })));
         })
         .detach();
 }

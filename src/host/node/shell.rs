@@ -149,7 +149,7 @@ struct Question {
 /// An action that waits for the leadership check.
 enum Held {
     Connect { session: SessionIndex, connection: ConnectionNumber },
-    Input { session: SessionIndex, connection: ConnectionNumber, input: SessionInput },
+    Input { session: SessionIndex, input: SessionInput },
     Question { question: AdminRequest, answer: Sender<AdminAnswer> },
     Operate { worker: WorkerIndex, number: OperationNumber, operation: TypeName, request: TypedValue },
 }
@@ -302,7 +302,7 @@ impl Shell {
                 self.drain(now);
             }
             while let Some((session, connection, bytes)) = self.network.receive() {
-                self.on_network(now, session, connection, SessionInput::Received { connection, bytes });
+                self.on_network(now, session, SessionInput::Received { connection, bytes });
                 self.drain(now);
             }
             self.on_timeouts(now);
@@ -360,22 +360,13 @@ impl Shell {
             Event::WorkerFailed { worker, text } => {
                 self.failure = Some(format!("worker {}: {text}", worker.0))
             }
-            Event::Store(event) => self.deliver(now, Delivery::Node(NodeInput::Store(event))),
+            Event::Deliver(delivery) => self.deliver(now, delivery),
             Event::Member(output) => self.on_member(now, output),
-            Event::Operated { worker, number, result } => {
-                self.deliver(now, Delivery::Worker(worker, WorkerInput::Operated { number, result }));
-            }
-            Event::Network { session, connection, input } => self.on_network(now, session, connection, input),
-            Event::Called { worker, call, outcome } => {
-                self.deliver(now, Delivery::Worker(worker, WorkerInput::Called { call, outcome }));
-            }
+            Event::Network { session, input } => self.on_network(now, session, input),
             Event::Computed(answers) => {
                 for (worker, number, outcome) in answers {
                     self.deliver(now, Delivery::Worker(worker, WorkerInput::Computed { number, outcome }));
                 }
-            }
-            Event::Left { worker, leaving } => {
-                self.deliver(now, Delivery::Worker(worker, WorkerInput::Left(leaving)));
             }
             Event::Parcel { session, group, parcel } => {
                 let owner = Placement::new(self.worker_count()).owner(group);
@@ -383,7 +374,6 @@ impl Shell {
             }
             // Only wakes the loop, which checks after every turn whether the node may stop.
             Event::Served => {}
-            Event::Broadcast(broadcast) => self.deliver(now, Delivery::EveryWorker(broadcast)),
             Event::Happened { kind, text } => self.on_counted(now, kind, &text),
             Event::Admin { question, answer } => self.on_question(now, question, answer, None),
             Event::Status { cluster, answer } => {
@@ -394,17 +384,11 @@ impl Shell {
         }
     }
 
-    fn on_network(
-        &mut self,
-        now: Instant,
-        session: SessionIndex,
-        connection: ConnectionNumber,
-        input: SessionInput,
-    ) {
+    fn on_network(&mut self, now: Instant, session: SessionIndex, input: SessionInput) {
         if self.config.member.is_some() && self.leadership_check.holds(session, &input) {
-            return self.confirm(now, Some(session), Held::Input { session, connection, input });
+            return self.confirm(now, Some(session), Held::Input { session, input });
         }
-        self.take_from_network(now, session, connection, input);
+        self.take_from_network(now, session, input);
     }
 
     /// Executes `held` once a majority has confirmed this board's leadership, or at once on a single board.
@@ -421,8 +405,8 @@ impl Shell {
     fn release(&mut self, now: Instant, held: Held) {
         match held {
             Held::Connect { session, connection } => self.network.connect(session, connection),
-            Held::Input { session, connection, input } => {
-                self.take_from_network(now, session, connection, input);
+            Held::Input { session, input } => {
+                self.take_from_network(now, session, input);
             }
             Held::Question { question, answer } => self.ask_workers(now, question, answer, None),
             Held::Operate { worker, number, operation, request } => {
@@ -434,21 +418,15 @@ impl Shell {
         }
     }
 
-    fn take_from_network(
-        &mut self,
-        now: Instant,
-        session: SessionIndex,
-        connection: ConnectionNumber,
-        input: SessionInput,
-    ) {
+    fn take_from_network(&mut self, now: Instant, session: SessionIndex, input: SessionInput) {
         let received = match &input {
-            SessionInput::Received { bytes, .. } => bytes.len(),
-            _ => 0,
+            SessionInput::Received { connection, bytes } => Some((*connection, bytes.len())),
+            _ => None,
         };
         if let Some(attempt) = self.attempts.as_mut().and_then(|attempts| attempts.get_mut(session.0)) {
             attempt.hear(&input);
         }
-        if matches!(input, SessionInput::Disconnected { .. }) {
+        if let SessionInput::Disconnected { connection, .. } = input {
             self.network.forget(session, connection);
         }
         let Some(&worker) = self.config.session_workers.get(session.0) else {
@@ -456,8 +434,8 @@ impl Shell {
         };
         self.deliver(now, Delivery::Worker(worker, WorkerInput::Session { session, input }));
         // Workers on other threads report the consumed bytes themselves.
-        if worker == WorkerIndex(0) {
-            self.network.taken(session, connection, received);
+        if let (WorkerIndex(0), Some((connection, bytes))) = (worker, received) {
+            self.network.taken(session, connection, bytes);
         }
     }
 

@@ -22,7 +22,9 @@ use crate::admin::status::HostStatus;
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
 use crate::cluster::BoardId;
 use crate::compute::io::ComputeInput;
+use crate::engine::Delivery;
 use crate::engine::Engine;
+use crate::engine::node::NodeInput;
 use crate::engine::start::{Blueprint, Replay};
 use crate::engine::time::Readings;
 use crate::host::cluster::{copy, outside};
@@ -176,7 +178,7 @@ fn assemble_with(
         (Arc::clone(&ground.paths.main), StorePath { pause, is_embedded, ..StorePath::default() });
     let shell = ground.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
-    let answer = move |event| answered.push(Event::Store(event));
+    let answer = move |event| answered.push(Event::Deliver(Delivery::Node(NodeInput::Store(event))));
     Ok((
         shell,
         threads::spawn_store(store, is_served.then_some(&reader), path, main, answer).map_err(no_thread)?,

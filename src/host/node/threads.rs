@@ -293,8 +293,7 @@ fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<E
         let _gone = answer.send(reader.hold());
     }
     if !holds.is_empty() {
-        let wanted = Delivery::Node(NodeInput::FoldWanted { worker: WorkerIndex(0) });
-        main.push(Event::Worker { deliveries: vec![wanted], taken: Vec::new() });
+        main.push(Event::Deliver(Delivery::Node(NodeInput::FoldWanted { worker: WorkerIndex(0) })));
     }
 }
 

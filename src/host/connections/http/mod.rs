@@ -1,22 +1,7 @@
 //! The HTTP/1.1 client that calls remote functions, over TCP, TLS or a UNIX socket, on thread 0.
 //!
 //! ```text
-//! Call ─→ task ─→ pool ──────→ connection ─→ POST ─→ response ─→ body, bounded ─→ `Event::Called`
-//!                   └─ none idle: opened      └─ redirected: again    └─ connection back into the pool
-//! ```
-//! Invariants:
-//! - Every call is answered by exactly one [`Event::Called`], within the transport's `call` time. A call
-//!   to a program may wait before that time starts: see [`Programs`].
-//! - Whatever a server does, a call holds at most twice `payload_bytes_max`, one read buffer and one response
-//!   head.
-//! - A connection belongs either to one call or to the pool. Dropping it closes its socket at once.
-//! - A request is resent only if it used an idle connection and no byte came back, which most likely means
-//!   that the server had closed the connection. If the server did run the request, running it again is safe:
-//!   only the effects of one response are applied.
-//!
-//! The client does not queue calls (the worker has at most `pool_size` in flight), retry failures (the worker
-//! decides), or support HTTP/2. It follows redirects 301, 302, 307 and 308 with the same method and body,
-//! because a GET would invoke no function, and its empty response would count as success. A 303 demands a
+//! Call ─→ task ─→ pool ──────→ connection ─→ POST ─→ response ─→ body, bounded ─→ `Called`
 //! GET, so it is returned as the response.
 
 mod connection;
@@ -39,6 +24,7 @@ use self::pool::Pool;
 pub(in crate::host) use self::socket::{READ_BYTES, Scratch, Socket};
 use super::programs::Programs;
 use crate::admin::status::HttpStatus;
+use crate::engine::Delivery;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::http::client::Headers;
@@ -46,6 +32,7 @@ use crate::remote::call::Call;
 use crate::remote::config::EndpointConfig;
 use crate::value::credentials::TlsFiles;
 use crate::worker::io::WorkerIndex;
+use crate::worker::io::WorkerInput;
 
 /// TLS files are reread after this time, to pick up a renewed certificate. Reading them takes a board
 /// milliseconds.
@@ -103,7 +90,8 @@ impl HttpClient {
         Counters::add(&shared.counters.requests, 1);
         self.shared.spawn(async move {
             let outcome = exchange::perform(&shared, &call).await;
-            shared.inbox.push(Event::Called { worker, call: call.number, outcome });
+            let input = WorkerInput::Called { call: call.number, outcome };
+            shared.inbox.push(Event::Deliver(Delivery::Worker(worker, input)));
         });
     }
 

@@ -87,7 +87,11 @@ impl Client {
                 .await;
                 self.inbox.take(&mut events);
                 for event in events.drain(..) {
-                    let Event::Called { worker: WorkerIndex(3), call, outcome } = event else {
+                    let Event::Deliver(Delivery::Worker(
+                        WorkerIndex(3),
+                        WorkerInput::Called { call, outcome },
+                    )) = event
+                    else {
                         unreachable!()
                     };
                     let place = &mut outcomes[usize::try_from(call.0 - first).unwrap()];

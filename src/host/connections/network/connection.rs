@@ -15,14 +15,11 @@ use bytes::Bytes;
 use crate::host::connections::reactor::Reactor;
 use crate::host::connections::stream::Stream;
 use crate::host::connections::{dial, tls};
-use crate::host::event::Event;
 use crate::host::process::failpoint::{self, Point};
-use crate::host::process::inbox::Inbox;
 use crate::mqtt::config::Broker;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::remote::url::Server;
 use crate::value::credentials::Secret;
-use crate::worker::io::SessionIndex;
 
 /// The timeout for name resolution, TCP and TLS together. A shorter one fails on slow links; a longer one
 /// delays the next attempt.
@@ -186,22 +183,23 @@ pub(super) async fn drive(
     connection: Rc<Connection>,
     broker: Broker,
     password_file: Option<PathBuf>,
-    post: Poster,
+    number: ConnectionNumber,
+    post: impl Fn(SessionInput),
 ) {
     let cause = match open(&broker).await {
         Ok(stream) => {
             if let Some(password) = read_password(password_file).await {
-                post.post(|_| SessionInput::Password(password));
+                post(SessionInput::Password(password));
             }
             let stream = Rc::new(stream);
             *connection.stream.borrow_mut() = Some(Rc::clone(&stream));
-            post.post(|connection| SessionInput::Connected { connection });
+            post(SessionInput::Connected { connection: number });
             write(&connection, &stream).await
         }
         Err(error) => error,
     };
     connection.stream.borrow_mut().take();
-    post.post(|connection| SessionInput::Disconnected { connection, cause: cause.to_string() });
+    post(SessionInput::Disconnected { connection: number, cause: cause.to_string() });
 }
 
 /// Connects to a broker within [`CONNECT_TIME_MAX`]. Rereads the TLS files, to pick up a renewed certificate.
@@ -225,22 +223,6 @@ pub(in crate::host) async fn read_password(file: Option<PathBuf>) -> Option<Secr
             log::warn!("{}: {error}; logging in with the previous password", file.display());
             None
         }
-    }
-}
-
-pub(super) struct Poster {
-    pub(super) inbox: Arc<Inbox<Event>>,
-    pub(super) session: SessionIndex,
-    pub(super) number: ConnectionNumber,
-}
-
-impl Poster {
-    fn post(&self, input: impl FnOnce(ConnectionNumber) -> SessionInput) {
-        self.inbox.push(Event::Network {
-            session: self.session,
-            connection: self.number,
-            input: input(self.number),
-        });
     }
 }
 

@@ -45,6 +45,7 @@ use super::dial;
 use super::stream::Stream;
 use crate::admin::status::ProgramStatus;
 use crate::backoff::Backoff;
+use crate::engine::Delivery;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::runtime;
@@ -348,7 +349,7 @@ impl Running {
         *self.state.borrow_mut() = State::Serving { since: Instant::now() };
         *self.ended.borrow_mut() = None;
         for endpoint in &self.endpoints {
-            self.inbox.push(Event::Broadcast(Broadcast::Serving(*endpoint)));
+            self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Serving(*endpoint))));
         }
     }
 

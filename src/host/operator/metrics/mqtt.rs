@@ -29,6 +29,7 @@ use super::topics::remember_plain;
 use crate::admin::metrics;
 use crate::backoff::Decorrelated;
 use crate::connector::io::Notice;
+use crate::engine::Delivery;
 use crate::host::connections::mqtt_client::{Client, ClientError, Dialer};
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
@@ -167,7 +168,7 @@ impl Publisher {
                 kind: DISCONNECTED,
                 text: format!("{}: {error}", self.data.display()),
             })?;
-            self.inbox.push(Event::Broadcast(Broadcast::Notice(Notice::PlainMetrics)));
+            self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(Notice::PlainMetrics))));
         }
         Ok(())
     }

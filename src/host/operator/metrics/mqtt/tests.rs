@@ -98,7 +98,9 @@ impl World {
         self.inbox.take(&mut events);
         let line = |event| match event {
             Event::Happened { kind, text } => format!("{kind}: {text}"),
-            Event::Broadcast(Broadcast::Notice(Notice::PlainMetrics)) => "plain".to_owned(),
+            Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(Notice::PlainMetrics))) => {
+                "plain".to_owned()
+            }
             _ => panic!("another event"),
         };
         events.into_iter().map(line).collect()
