@@ -217,7 +217,9 @@ impl ProgramStatus {
 #[serde(default)]
 pub struct HttpStatus {
     pub calls: u64,
+    /// Requests resent because the server had closed an idle connection.
     pub calls_repeated_on_a_fresh_connection: u64,
+    /// Requests started while `pool_size` others were in flight to the same origin.
     pub calls_beyond_the_pool: u64,
     pub redirects: u64,
     pub connections_opened: u64,
@@ -243,9 +245,13 @@ pub struct HttpServerStatus {
     pub repeated: u64,
     pub replied: u64,
     pub fetched: u64,
+    /// Requests rejected because of a client error.
     pub refused: u64,
+    /// Requests answered with 503.
     pub unavailable: u64,
+    /// Records whose client had disconnected before the commit.
     pub answers_unheard: u64,
+    /// Replies for which no client was waiting.
     pub replies_unclaimed: u64,
     pub fetchable: usize,
     pub fetchable_bytes: usize,

@@ -153,8 +153,8 @@ impl HttpServer {
         let _closed = self.stop.1.recv().await;
     }
 
-    /// The counters of connections and bytes. Those of requests are left at zero.
-    pub(super) fn status(&self) -> HttpServerStatus {
+    /// Adds the counters of connections and bytes to those of `requests`.
+    pub(super) fn status(&self, requests: HttpServerStatus) -> HttpServerStatus {
         HttpServerStatus {
             connections_open: self.sockets.opened.get() - self.sockets.closed.get(),
             connections_opened: self.sockets.opened.get(),
@@ -163,7 +163,7 @@ impl HttpServer {
             body_bytes_under_way: self.body_bytes.get(),
             bytes_sent: self.sockets.bytes_sent.get(),
             bytes_received: self.sockets.bytes_received.get(),
-            ..HttpServerStatus::default()
+            ..requests
         }
     }
 

@@ -29,7 +29,7 @@ use crate::host::cluster::member::Order;
 use crate::host::compute::Compute;
 use crate::host::connections::SERVERS;
 use crate::host::connections::farewells::Farewells;
-use crate::host::connections::http::{HttpClient, ReadAgain};
+use crate::host::connections::http::HttpClient;
 use crate::host::connections::network::Network;
 use crate::host::connections::programs::Programs;
 use crate::host::connections::reactor::Reactor;
@@ -174,17 +174,13 @@ impl Shell {
             application.endpoints.is_empty() && application.connectors().len() == application.sessions.len();
         let reactor = is_mqtt_only.then(Reactor::new).and_then(Result::ok).map(Rc::new);
         let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
-        let secrets = application.endpoints.iter().map(|endpoint| {
-            let endpoint = endpoint.has_secrets().then(|| endpoint.clone())?;
-            Some(Arc::new(move || endpoint.read_again(&|path| std::fs::read(path))) as ReadAgain)
-        });
         let programs = match (&config.member, &config.data) {
             (Some(member), _) => member.programs.clone(),
             (None, Some(data)) => Programs::start(application, data, &executor, inbox),
             (None, None) => Programs::default(),
         };
         let http = HttpClient::new(endpoints, &executor, Arc::clone(inbox));
-        let http = http.reading_again(secrets.collect()).with_programs(programs.clone());
+        let http = http.with_module(application, programs.clone());
         let node = ServerStart { application, boot: config.boot, executor: &executor, inbox };
         let servers = SERVERS.iter().map(|start| start(&node)).collect();
         let attempts = Some(vec![Attempt::UnderWay; application.sessions.len()]);

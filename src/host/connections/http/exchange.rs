@@ -103,7 +103,7 @@ impl Exchange<'_> {
                 return Err(Failure::new(CallFailure::Unreachable, text));
             }
             redirects += 1;
-            Counters::add(&self.shared.counters.redirects, 1);
+            self.shared.calls.borrow_mut().redirects += 1;
             if response.body().is_end_stream() {
                 self.keep(lease);
             }
@@ -113,15 +113,13 @@ impl Exchange<'_> {
 
     /// Sends the request, on an idle connection if there is one, and awaits the head of the response.
     async fn ask(&self, url: &Url, headers: &Headers) -> Result<(Response<Incoming>, Lease), Failure> {
-        let counters = &self.shared.counters;
+        let calls = &self.shared.calls;
         let origin = Origin::new(self.call.endpoint, url);
         let slot = self.shared.pool.enter(origin, usize::from(self.transport().pool_size));
-        if slot.is_beyond {
-            Counters::add(&counters.beyond_pool, 1);
-        }
+        calls.borrow_mut().calls_beyond_the_pool += u64::from(slot.is_beyond);
         if let Some(mut connection) = slot.reuse(Instant::now()) {
             self.is_connected.set(true);
-            Counters::add(&counters.reused, 1);
+            calls.borrow_mut().connections_reused += 1;
             let received = connection.traffic.received();
             match self.send(&mut connection, url, headers).await {
                 Ok(response) => return Ok((response, Lease { slot, connection })),
@@ -131,7 +129,7 @@ impl Exchange<'_> {
                     if !was_closed {
                         return Err(failure);
                     }
-                    Counters::add(&counters.repeated, 1);
+                    calls.borrow_mut().calls_repeated_on_a_fresh_connection += 1;
                 }
             }
         }

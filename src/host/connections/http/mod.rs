@@ -2,6 +2,21 @@
 //!
 //! ```text
 //! Call ─→ task ─→ pool ──────→ connection ─→ POST ─→ response ─→ body, bounded ─→ `Called`
+//!                   └─ none idle: opened      └─ redirected: again    └─ connection back into the pool
+//! ```
+//! Invariants:
+//! - Every call is answered by exactly one [`WorkerInput::Called`] within the transport's `call` time. A call
+//!   to a program may wait before that time starts: see [`Programs`].
+//! - Whatever a server does, a call holds at most twice `payload_bytes_max`, one read buffer and one response
+//!   head.
+//! - A connection belongs either to one call or to the pool. Dropping it closes its socket at once.
+//! - A request is resent only if it used an idle connection and no byte came back, which most likely means
+//!   that the server had closed the connection. If the server did run the request, running it again is safe:
+//!   only the effects of one response are applied.
+//!
+//! The client does not queue calls (the worker has at most `pool_size` in flight), retry failures (the worker
+//! decides), or support HTTP/2. It follows redirects 301, 302, 307 and 308 with the same method and body,
+//! because a GET would invoke no function, and its empty response would count as success. A 303 demands a
 //! GET, so it is returned as the response.
 
 mod connection;
@@ -28,18 +43,15 @@ use crate::engine::Delivery;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::http::client::Headers;
+use crate::module::{Declared, Specification};
 use crate::remote::call::Call;
 use crate::remote::config::EndpointConfig;
 use crate::value::credentials::TlsFiles;
-use crate::worker::io::WorkerIndex;
-use crate::worker::io::WorkerInput;
+use crate::worker::io::{WorkerIndex, WorkerInput};
 
 /// TLS files are reread after this time, to pick up a renewed certificate. Reading them takes a board
 /// milliseconds.
 pub const TLS_FILES_AGE_MAX: Duration = Duration::from_secs(60);
-
-/// Rereads an endpoint's secret files. Returns the updated settings, or `None` if the files are unusable.
-pub type ReadAgain = Arc<dyn Fn() -> Option<Arc<EndpointConfig>> + Send + Sync>;
 
 pub struct HttpClient {
     shared: Rc<Shared>,
@@ -57,29 +69,22 @@ impl HttpClient {
             inbox,
             pool: Rc::new(Pool::default()),
             scratch: Rc::new(RefCell::new(vec![0; socket::READ_BYTES])),
-            counters: Rc::new(Counters::default()),
+            counters: Rc::default(),
+            calls: RefCell::default(),
             is_sweeping: Cell::new(false),
             programs: Programs::default(),
         };
         Self { shared: Rc::new(shared) }
     }
 
-    /// Makes the client reread secrets after [`TLS_FILES_AGE_MAX`], to pick up corrections. `secrets` has
-    /// `None` for an endpoint without secret files.
+    /// Lets the client also call the module's local programs, and reread its secret files after
+    /// [`TLS_FILES_AGE_MAX`], to pick up corrections.
     #[must_use]
-    pub fn reading_again(mut self, secrets: Vec<Option<ReadAgain>>) -> Self {
+    pub fn with_module(mut self, module: &Specification, programs: Programs) -> Self {
         if let Some(shared) = Rc::get_mut(&mut self.shared) {
-            for (endpoint, secrets) in shared.endpoints.iter_mut().zip(secrets) {
-                endpoint.read_again = secrets;
+            for (endpoint, declared) in shared.endpoints.iter_mut().zip(&module.endpoints) {
+                endpoint.secrets = declared.has_secrets().then(|| declared.clone());
             }
-        }
-        self
-    }
-
-    /// Lets the client also call these local programs.
-    #[must_use]
-    pub fn with_programs(mut self, programs: Programs) -> Self {
-        if let Some(shared) = Rc::get_mut(&mut self.shared) {
             shared.programs = programs;
         }
         self
@@ -87,7 +92,7 @@ impl HttpClient {
 
     pub fn call(&mut self, worker: WorkerIndex, call: Call) {
         let shared = Rc::clone(&self.shared);
-        Counters::add(&shared.counters.requests, 1);
+        shared.calls.borrow_mut().calls += 1;
         self.shared.spawn(async move {
             let outcome = exchange::perform(&shared, &call).await;
             let input = WorkerInput::Called { call: call.number, outcome };
@@ -98,23 +103,12 @@ impl HttpClient {
     pub fn status(&self) -> HttpStatus {
         let counters = &self.shared.counters;
         HttpStatus {
-            calls: counters.requests.get(),
-            calls_repeated_on_a_fresh_connection: counters.repeated.get(),
-            calls_beyond_the_pool: counters.beyond_pool.get(),
-            redirects: counters.redirects.get(),
             connections_opened: counters.opened.get(),
-            connections_reused: counters.reused.get(),
             connections_open: counters.opened.get() - counters.closed.get(),
             bytes_sent: counters.bytes_sent.get(),
             bytes_received: counters.bytes_received.get(),
-            ..HttpStatus::default()
+            ..self.shared.calls.borrow().clone()
         }
-    }
-}
-
-impl std::fmt::Debug for HttpClient {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("HttpClient").field("status", &self.status()).finish_non_exhaustive()
     }
 }
 
@@ -127,6 +121,8 @@ struct Shared {
     pool: Rc<Pool>,
     scratch: socket::Scratch,
     counters: Rc<Counters>,
+    /// The counters of calls since the start of the node.
+    calls: RefCell<HttpStatus>,
     /// Whether the task that closes expired idle connections is running.
     is_sweeping: Cell<bool>,
     programs: Programs,
@@ -160,7 +156,7 @@ struct Endpoint {
     headers: RefCell<Rc<Result<Headers, String>>>,
     /// The TLS files and the key's password.
     files: RefCell<TlsFiles>,
-    read_again: Option<ReadAgain>,
+    secrets: Option<Declared<EndpointConfig>>,
     /// When the secrets were read.
     read_at: Cell<Instant>,
     /// The cached TLS configuration, and when its files were read.
@@ -172,7 +168,7 @@ impl Endpoint {
         Self {
             headers: RefCell::new(Rc::new(Headers::new(&config.transport))),
             files: RefCell::new(config.transport.tls.clone()),
-            read_again: None,
+            secrets: None,
             read_at: Cell::new(Instant::now()),
             config,
             tls: RefCell::new(None),
@@ -181,12 +177,14 @@ impl Endpoint {
 
     /// Returns the request headers, after rereading the secrets if that is due.
     async fn headers(&self) -> Rc<Result<Headers, String>> {
-        if let Some(read_again) = &self.read_again
+        if let Some(declared) = &self.secrets
             && TLS_FILES_AGE_MAX <= self.read_at.get().elapsed()
         {
             self.read_at.set(Instant::now());
-            let read_again = Arc::clone(read_again);
-            if let Some(config) = smol::unblock(move || read_again()).await {
+            let declared = declared.clone();
+            if let Some(config) =
+                smol::unblock(move || declared.read_again(&|path| std::fs::read(path))).await
+            {
                 *self.headers.borrow_mut() = Rc::new(Headers::new(&config.transport));
                 *self.files.borrow_mut() = config.transport.tls.clone();
             }
@@ -195,17 +193,10 @@ impl Endpoint {
     }
 }
 
-/// Counters since the start of the node.
+/// The counters of a client's or server's sockets, since the start of the node.
 #[derive(Default)]
 pub(in crate::host) struct Counters {
-    requests: Cell<u64>,
-    /// Requests resent because the server had closed an idle connection.
-    repeated: Cell<u64>,
-    /// Requests started while `pool_size` others were in flight to the same origin.
-    beyond_pool: Cell<u64>,
-    redirects: Cell<u64>,
     pub(in crate::host) opened: Cell<u64>,
-    reused: Cell<u64>,
     pub(in crate::host) closed: Cell<u64>,
     /// HTTP bytes, without TLS overhead.
     pub(in crate::host) bytes_sent: Cell<u64>,

@@ -43,15 +43,16 @@ pub(super) async fn answer(
     config: &HttpConfig,
     mut request: Request<Incoming>,
 ) -> Response<Whole> {
-    Counters::add(&shared.counters.requests, 1);
+    shared.counters.borrow_mut().requests += 1;
     let answered = match &config.role {
         HttpRole::Ingress(ingress) => take(shared, config, ingress, &mut request).await,
         HttpRole::PlaygroundEgress { .. } => fetch(shared, &request),
     };
     answered.unwrap_or_else(|refusal| {
-        let is_ours = refusal.status == StatusCode::SERVICE_UNAVAILABLE;
-        let counters = &shared.counters;
-        Counters::add(if is_ours { &counters.unavailable } else { &counters.refused }, 1);
+        match refusal.status {
+            StatusCode::SERVICE_UNAVAILABLE => shared.counters.borrow_mut().unavailable += 1,
+            _ => shared.counters.borrow_mut().refused += 1,
+        }
         answer::refused(&refusal)
     })
 }
@@ -63,7 +64,7 @@ pub(super) fn taken(shared: &Shared, request: u64, taken: Taken) {
     entry.body = None;
     // The channel has room for both answers, so an error means that the client has disconnected.
     if entry.answers.try_send(Answer::Taken(taken)).is_err() {
-        Counters::add(&shared.counters.answers_unheard, usize::from(!entry.is_replied));
+        shared.counters.borrow_mut().answers_unheard += u64::from(!entry.is_replied);
         under_way.remove(&request);
     }
 }
@@ -88,7 +89,7 @@ fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<Whole>
     let mut queues = shared.queues.borrow_mut();
     match queues.pop(&topic) {
         Ok(Some(payload)) => {
-            Counters::add(&shared.counters.fetched, 1);
+            shared.counters.borrow_mut().fetched += 1;
             Ok(answer::fetched(payload))
         }
         Ok(None) => Ok(answer::text(StatusCode::NOT_FOUND, &format!("no records are waiting in `{topic}`"))),
@@ -114,19 +115,19 @@ async fn take(
     let (waiting, answers) = hand_over(shared, port, asked, body)?;
     let outcome = outcome(shared, &answers, begin, wait).await;
     drop(waiting);
-    let counters = &shared.counters;
+    let mut counters = shared.counters.borrow_mut();
     match outcome {
         Answer::Taken(Taken::Accepted) => {
-            Counters::add(&counters.accepted, 1);
+            counters.accepted += 1;
             Ok(answer::accepted(ingress.dialect, wait))
         }
         Answer::Taken(Taken::Repeated) => {
-            Counters::add(&counters.repeated, 1);
+            counters.repeated += 1;
             Ok(answer::repeated())
         }
         Answer::Taken(Taken::Refused(text)) => Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)),
         Answer::Replied(value) => {
-            Counters::add(&counters.replied, 1);
+            counters.replied += 1;
             Ok(answer::replied(&value, wait))
         }
     }

@@ -14,7 +14,6 @@
 //! builds responses, without sockets.
 
 mod exchange;
-mod parcels;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,19 +24,24 @@ use std::sync::Arc;
 
 use smol::{Async, LocalExecutor, Task};
 
-use super::http::Counters;
 use super::http_server::{HttpServer, RequestsPerConnection, ResponseBody};
-use crate::admin::status::HttpServerStatus;
-use crate::connector::{REPLY_TYPE, Taken};
+use super::server::{Server, ServerStart};
+use crate::admin::status::{HostStatus, HttpServerStatus};
+use crate::connector::REPLY_TYPE;
+use crate::connector::io::Parcel;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::http::config::{HttpConfig, HttpRole};
+use crate::http::connector::Committed;
 use crate::http::server::CONNECTIONS_MAX;
 use crate::http::server::queues::Queues;
 use crate::module::Application;
 use crate::value::{Address, TypedValue};
+use crate::worker::io::SessionIndex;
 
-pub use parcels::start;
+pub fn start(node: &ServerStart<'_>) -> Box<dyn Server> {
+    Box::new(HttpPorts::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox)))
+}
 
 pub struct HttpPorts {
     shared: Rc<Shared>,
@@ -65,22 +69,12 @@ impl HttpPorts {
             server: HttpServer::new(CONNECTIONS_MAX, RequestsPerConnection::Many, &inbox),
             executor: Rc::downgrade(executor),
             inbox,
-            counters: ServedCounters::default(),
+            counters: RefCell::default(),
             records: Cell::new(0),
             under_way: RefCell::new(BTreeMap::new()),
             queues: RefCell::new(queues),
         };
         Self { shared: Rc::new(shared), listeners: Vec::new() }
-    }
-
-    fn open_ports(&mut self) -> Result<(), String> {
-        let configs = self.shared.application.http.clone();
-        for config in configs {
-            let (name, listen) = (config.name.clone(), config.listen);
-            let listener = bind(listen).map_err(|error| refusal_to_listen(name.as_str(), listen, &error))?;
-            self.serve(config.config, listener);
-        }
-        Ok(())
     }
 
     fn serve(&mut self, config: Arc<HttpConfig>, listener: Async<TcpListener>) {
@@ -93,55 +87,66 @@ impl HttpPorts {
         self.listeners.push(listener);
     }
 
-    /// Handles a worker's report that a record was accepted, repeated or refused.
-    pub fn taken(&mut self, request: u64, taken: Taken) {
-        exchange::taken(&self.shared, request, taken);
+    pub fn status(&self) -> HttpServerStatus {
+        let Shared { server, counters, under_way, queues, .. } = &*self.shared;
+        let (fetchable, fetchable_bytes, fetchable_dropped) = queues.borrow().status();
+        let requests_under_way = under_way.borrow().len();
+        let requests = counters.borrow().clone();
+        HttpServerStatus {
+            requests_under_way,
+            fetchable,
+            fetchable_bytes,
+            fetchable_dropped,
+            ..server.status(requests)
+        }
+    }
+}
+
+impl Server for HttpPorts {
+    fn listen(&mut self) -> Result<(), String> {
+        for port in self.shared.application.http.clone() {
+            let refusal = |error| refusal_to_listen(port.name.as_str(), port.listen, &error);
+            let listener = Async::<TcpListener>::bind(port.listen).map_err(refusal)?;
+            self.serve(port.config, listener);
+        }
+        Ok(())
     }
 
-    /// Handles a function's reply to a client, which may have stopped waiting.
-    pub fn replied(&mut self, waiter: &str, value: TypedValue) {
-        let request = self.shared.request_of(waiter);
-        if !request.is_some_and(|request| exchange::replied(&self.shared, request, value)) {
-            Counters::add(&self.shared.counters.replies_unclaimed, 1);
+    fn handle_parcel(&mut self, _: SessionIndex, parcel: &Parcel) {
+        match parcel.get() {
+            Some(Committed::Taken { request, taken }) => {
+                exchange::taken(&self.shared, *request, taken.clone())
+            }
+            Some(Committed::Fetchable(value)) => {
+                if let Err(text) = self.shared.queues.borrow_mut().push(value) {
+                    self.shared.inbox.push(Event::Happened { kind: "fetchable-dropped", text });
+                }
+            }
+            None => {}
         }
     }
 
-    /// Queues a record for the playground's egress. On an error the record is dropped and counted.
-    pub fn fetchable(&mut self, value: &TypedValue) -> Result<(), String> {
-        self.shared.queues.borrow_mut().push(value)
+    /// Handles a function's reply to a client, which may have stopped waiting.
+    fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {
+        let request = self.shared.request_of(waiter);
+        if !request.is_some_and(|request| exchange::replied(&self.shared, request, value.clone())) {
+            self.shared.counters.borrow_mut().replies_unclaimed += 1;
+        }
     }
 
     /// Stops accepting connections and requests. Requests in flight are still answered.
-    pub fn stop(&mut self) {
+    fn handle_stop(&mut self) {
         self.listeners.clear();
         self.shared.server.stop();
     }
 
-    /// After [`stop`](Self::stop), returns whether a response is still pending. [`Event::Served`] signals a
-    /// change.
-    pub fn is_busy(&self) -> bool {
-        0 < self.shared.server.status().connections_open
+    /// Returns whether a response is still pending. [`Event::Served`] signals a change.
+    fn delays_stop(&self) -> bool {
+        0 < self.status().connections_open
     }
 
-    pub fn status(&self) -> HttpServerStatus {
-        let Shared { server, counters, under_way, queues, .. } = &*self.shared;
-        let (fetchable, fetchable_bytes, fetchable_dropped) = queues.borrow().status();
-        HttpServerStatus {
-            requests: counters.requests.get(),
-            requests_under_way: under_way.borrow().len(),
-            accepted: counters.accepted.get(),
-            repeated: counters.repeated.get(),
-            replied: counters.replied.get(),
-            fetched: counters.fetched.get(),
-            refused: counters.refused.get(),
-            unavailable: counters.unavailable.get(),
-            answers_unheard: counters.answers_unheard.get(),
-            replies_unclaimed: counters.replies_unclaimed.get(),
-            fetchable,
-            fetchable_bytes,
-            fetchable_dropped,
-            ..server.status()
-        }
+    fn add_status(&self, status: &mut HostStatus) {
+        status.http.served = self.status();
     }
 }
 
@@ -155,7 +160,8 @@ struct Shared {
     /// Weak, because the executor owns the tasks that hold this struct.
     executor: Weak<LocalExecutor<'static>>,
     inbox: Arc<Inbox<Event>>,
-    counters: ServedCounters,
+    /// The counters of requests since the start of the node.
+    counters: RefCell<HttpServerStatus>,
     /// The number of records passed to workers since the start, which is also the next record's number.
     records: Cell<u64>,
     /// The requests in flight, by record number.
@@ -174,28 +180,6 @@ impl Shared {
         let (boot, request) = waiter.split_once('-')?;
         (boot == format!("{:016x}", self.boot)).then(|| request.parse().ok()).flatten()
     }
-}
-
-/// Counters since the start of the node.
-#[derive(Default)]
-struct ServedCounters {
-    requests: Cell<u64>,
-    accepted: Cell<u64>,
-    repeated: Cell<u64>,
-    replied: Cell<u64>,
-    fetched: Cell<u64>,
-    /// Requests rejected because of a client error.
-    refused: Cell<u64>,
-    /// Requests answered with 503.
-    unavailable: Cell<u64>,
-    /// Records whose client had disconnected before the commit.
-    answers_unheard: Cell<u64>,
-    /// Replies for which no client was waiting.
-    replies_unclaimed: Cell<u64>,
-}
-
-fn bind(listen: SocketAddr) -> io::Result<Async<TcpListener>> {
-    Async::new(TcpListener::bind(listen)?)
 }
 
 fn refusal_to_listen(name: &str, listen: SocketAddr, error: &io::Error) -> String {

@@ -1,8 +1,7 @@
 //! Tests the server against loopback clients that each misbehave in one way. The tests act as the workers.
 
 use std::collections::VecDeque;
-use std::io::Read;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use smol::Timer;
 
 use super::*;
+use crate::connector::Taken;
 use crate::function::testing::Nothing;
 use crate::http::connector::{Take, TakenRecord};
 use crate::http::server::{HEAD_BYTES_MAX, Times};
@@ -51,7 +51,7 @@ impl Rig {
         Rc::get_mut(&mut shared.server).unwrap().times = times;
         let mut ports = Vec::new();
         for config in &application.http {
-            let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
+            let listener = Async::<TcpListener>::bind(([127, 0, 0, 1], 0)).unwrap();
             ports.push(listener.get_ref().local_addr().unwrap().port());
             server.serve(Arc::clone(&config.config), listener);
         }
@@ -148,7 +148,7 @@ fn a_record_is_accepted_when_its_worker_says_so_and_not_before() {
     rig.run_until(|rig| rig.count("requests_under_way") == 1);
     assert!(client.came.try_recv().is_err(), "the worker has not answered yet");
     assert_eq!(rig.count("body_bytes_under_way"), 2);
-    rig.server.taken(request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
     rig.hears(&mut client, "HTTP/1.1 202 Accepted\r\n");
     assert!(client.heard.ends_with("\r\n\r\n{\"status\":\"accepted\"}\n"), "{}", client.heard);
     assert_eq!((rig.count("accepted"), rig.count("requests_under_way")), (1, 0));
@@ -162,10 +162,10 @@ fn repeats_and_refusals_are_reported() {
     let mut client = rig.client(0, [request.as_str(), &request].concat());
     let (first, record) = rig.next_taken();
     assert_eq!(record.idempotency, Some((b"k".to_vec(), 32)));
-    rig.server.taken(first, Taken::Repeated);
+    exchange::taken(&rig.server.shared, first, Taken::Repeated);
     rig.hears(&mut client, "{\"status\":\"repeated\"}");
     let (second, _) = rig.next_taken();
-    rig.server.taken(second, Taken::Refused("the account is full".into()));
+    exchange::taken(&rig.server.shared, second, Taken::Refused("the account is full".into()));
     rig.hears(&mut client, "503 Service Unavailable");
     rig.hears(&mut client, "the account is full");
     assert!(client.heard.contains("retry-after: 1\r\n"), "{}", client.heard);
@@ -182,22 +182,22 @@ fn a_waiting_client_gets_the_reply() {
         assert_eq!(waiter.function_type(), &REPLY_TYPE);
         if reply_first {
             // The replying worker learns of the commit before the accepting worker does.
-            rig.server.replied(waiter.id(), "hello".into());
+            rig.server.handle_reply(waiter.id(), &"hello".into());
             rig.hears(&mut client, "HTTP/1.1 200 OK\r\n");
-            rig.server.taken(request, Taken::Accepted);
+            exchange::taken(&rig.server.shared, request, Taken::Accepted);
         } else {
-            rig.server.taken(request, Taken::Accepted);
+            exchange::taken(&rig.server.shared, request, Taken::Accepted);
             rig.run_until(|rig| rig.count("requests_under_way") == 1);
-            rig.server.replied(waiter.id(), "hello".into());
+            rig.server.handle_reply(waiter.id(), &"hello".into());
             rig.hears(&mut client, "HTTP/1.1 200 OK\r\n");
         }
         rig.hears(&mut client, "\r\n\r\nhello");
         assert!(client.heard.contains("preference-applied: wait=20\r\n"), "{}", client.heard);
         rig.run_until(|rig| rig.count("requests_under_way") == 0);
-        rig.server.replied(waiter.id(), "again".into());
+        rig.server.handle_reply(waiter.id(), &"again".into());
     }
-    rig.server.replied("0000000000000008-0", "of another start".into());
-    rig.server.replied("nonsense", "".into());
+    rig.server.handle_reply("0000000000000008-0", &"of another start".into());
+    rig.server.handle_reply("nonsense", &"".into());
     assert_eq!((rig.count("replied"), rig.count("replies_unclaimed")), (2, 4));
     assert_eq!(rig.count("answers_unheard"), 0);
 }
@@ -207,7 +207,7 @@ fn a_waiting_client_gets_202_if_no_reply_comes() {
     let mut rig = Rig::new(PATIENT);
     let mut client = rig.client(0, post(PATH, &WAIT.replace("20", "1"), "hi"));
     let (request, _) = rig.next_taken();
-    rig.server.taken(request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
     rig.hears(&mut client, "HTTP/1.1 202 Accepted\r\n");
     assert!(client.heard.contains("preference-applied: wait=1\r\n"), "{}", client.heard);
     assert_eq!(rig.count("requests_under_way"), 0);
@@ -221,7 +221,7 @@ fn a_request_times_out_if_the_store_stalls() {
     rig.hears(&mut client, "503 Service Unavailable");
     rig.hears(&mut client, "idempotency-key");
     assert_eq!(rig.count("requests_under_way"), 1, "its worker still owes an answer");
-    rig.server.taken(request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
     assert_eq!((rig.count("requests_under_way"), rig.count("answers_unheard")), (0, 1));
 }
 
@@ -233,8 +233,8 @@ fn a_client_that_goes_away_leaves_nothing_behind() {
     let (request, record) = rig.next_taken();
     drop(stream);
     rig.run_until(|rig| rig.count("connections_open") == 0);
-    rig.server.taken(request, Taken::Accepted);
-    rig.server.replied(record.reply_to.unwrap().id(), "hello".into());
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    rig.server.handle_reply(record.reply_to.unwrap().id(), &"hello".into());
     assert_eq!((rig.count("answers_unheard"), rig.count("replies_unclaimed")), (1, 1));
     assert_eq!((rig.count("requests_under_way"), rig.count("body_bytes_under_way")), (0, 0));
 }
@@ -254,7 +254,7 @@ fn a_body_beyond_the_bound_is_refused() {
     let mut client = rig.client(0, post(PATH, TEXT, &"x".repeat(4000)));
     let (request, record) = rig.next_taken();
     assert_eq!(record.value.get::<String>().unwrap().len(), 4000);
-    rig.server.taken(request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
     rig.hears(&mut client, "202 Accepted");
     assert_eq!(rig.count("refused"), 2);
 }
@@ -283,14 +283,14 @@ fn bodies_under_way_are_bounded() {
     rig.hears(&mut third, "503 Service Unavailable");
     rig.hears(&mut third, "too many bodies");
     for request in taken {
-        rig.server.taken(request, Taken::Accepted);
+        exchange::taken(&rig.server.shared, request, Taken::Accepted);
     }
     for client in &mut clients {
         rig.hears(client, "202 Accepted");
     }
     let mut fourth = rig.client(0, post(PATH, TEXT, &body));
     let (request, _) = rig.next_taken();
-    rig.server.taken(request, Taken::Accepted);
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
     rig.hears(&mut fourth, "202 Accepted");
     assert_eq!(rig.count("unavailable"), 1);
 }
@@ -330,8 +330,8 @@ fn a_client_that_takes_no_answer_is_closed() {
     let text = "x".repeat(8 << 20);
     (&stream).write_all(post(PATH, WAIT, "hi").as_bytes()).unwrap();
     let (request, record) = rig.next_taken();
-    rig.server.taken(request, Taken::Accepted);
-    rig.server.replied(record.reply_to.unwrap().id(), text.as_str().into());
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
+    rig.server.handle_reply(record.reply_to.unwrap().id(), &text.as_str().into());
     rig.run_until(|rig| rig.count("connections_open") == 0);
     assert_eq!(rig.count("connections_closed_for_not_reading"), 1);
     drop(stream);
@@ -361,8 +361,8 @@ fn a_playground_fetches_each_record_once() {
     let mut rig = Rig::new(PATIENT);
     let record = br#"{"topic":"greetings","payload":"hello"}"#;
     let value = TypedValue::new("io.statefun.playground/EgressRecord", &record[..]);
-    rig.server.fetchable(&value).unwrap();
-    assert!(rig.server.fetchable(&"hello".into()).is_err());
+    rig.server.shared.queues.borrow_mut().push(&value).unwrap();
+    assert!(rig.server.shared.queues.borrow_mut().push(&"hello".into()).is_err());
     let get = |path: &str| format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n");
     let mut client = rig.client(1, [get("/greetings"), get("/greetings"), get("/greeting")].concat());
     rig.hears(&mut client, "\r\n\r\nhello");
@@ -383,21 +383,21 @@ fn a_stop_answers_what_is_under_way_and_closes_the_rest() {
     let mut reading = rig.client(0, begun);
     let mut waiting = rig.client(0, post(PATH, WAIT, "hi"));
     let (accepted, _) = rig.next_taken();
-    rig.server.taken(accepted, Taken::Accepted);
+    exchange::taken(&rig.server.shared, accepted, Taken::Accepted);
     let mut uncommitted = rig.client(0, post(PATH, TEXT, "hi"));
     let (request, _) = rig.next_taken();
     rig.run_until(|rig| rig.count("connections_open") == 4 && rig.count("body_bytes_under_way") == 3);
-    rig.server.stop();
+    rig.server.handle_stop();
     rig.hears(&mut reading, "503 Service Unavailable");
     rig.hears(&mut waiting, "202 Accepted");
     for client in [&mut idle, &mut reading, &mut waiting] {
         rig.sees_the_end(client);
     }
-    assert!(rig.server.is_busy() && idle.heard.is_empty());
-    rig.server.taken(request, Taken::Accepted);
+    assert!(rig.server.delays_stop() && idle.heard.is_empty());
+    exchange::taken(&rig.server.shared, request, Taken::Accepted);
     rig.hears(&mut uncommitted, "202 Accepted");
     rig.sees_the_end(&mut uncommitted);
-    rig.run_until(|rig| !rig.server.is_busy());
+    rig.run_until(|rig| !rig.server.delays_stop());
     let ends = |event: &Event| matches!(event, Event::Served);
     rig.run_until(|rig| rig.events.iter().any(ends));
     assert!(TcpStream::connect(("127.0.0.1", rig.ports[0])).is_err(), "the port is closed");
@@ -407,7 +407,7 @@ fn a_stop_answers_what_is_under_way_and_closes_the_rest() {
 fn a_port_that_is_taken_is_reported_with_what_to_do() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
-    let error = bind(listen).unwrap_err();
+    let error = Async::<TcpListener>::bind(listen).unwrap_err();
     let text = refusal_to_listen("test/records", listen, &error);
     for part in ["`test/records`", &listen.to_string(), "in use", "choose another `port`"] {
         assert!(text.contains(part), "{text}");
