@@ -3,14 +3,14 @@
 //!
 //! The files are those of the package. The commands never overwrite the operator's settings or remove data.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{fs, io};
 
 use super::arguments::{Install, Uninstall};
 use super::{Exit, Failure, say};
+use crate::host::storage::files::unless_missing;
 
 const UNIT: &str = include_str!("../../cross/systemd/fogfun.service");
 const ENVIRONMENT: &str = include_str!("../../cross/debian/default");
@@ -76,7 +76,7 @@ impl Root {
             self.run(ADD_USER)?;
         }
         self.doing("directory", DATA_PATH, |path| self.own_directory(path))?;
-        self.doing("directory", "etc/fogfun", |path| fs::create_dir_all(path).map_err(describe))?;
+        self.doing("directory", "etc/fogfun", |path| fs::create_dir_all(path))?;
         self.doing("write", MODULE_EXAMPLE_PATH, |path| write(path, MODULE))?;
         let environment = self.path.join(ENVIRONMENT_PATH);
         if environment.exists() {
@@ -99,17 +99,14 @@ impl Root {
     }
 
     fn remove(&self, name: &str) -> Result<(), String> {
-        self.doing("remove", name, |path| match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.to_string()),
-            _ => Ok(()),
-        })
+        self.doing("remove", name, |path| unless_missing(fs::remove_file(path)))
     }
 
     fn doing(
         &self,
         word: &str,
         name: &str,
-        work: impl FnOnce(&Path) -> Result<(), String>,
+        work: impl FnOnce(&Path) -> io::Result<()>,
     ) -> Result<(), String> {
         let path = self.path.join(name);
         say(&format!("{word:<10} {}", path.display()));
@@ -136,35 +133,31 @@ impl Root {
         }
     }
 
-    fn own_directory(&self, path: &Path) -> Result<(), String> {
-        fs::create_dir_all(path).map_err(describe)?;
-        fs::set_permissions(path, fs::Permissions::from_mode(0o750)).map_err(describe)?;
+    fn own_directory(&self, path: &Path) -> io::Result<()> {
+        fs::create_dir_all(path)?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o750))?;
         match ids(USER).filter(|_| self.is_system) {
-            Some((user, group)) => chown(path, Some(user), Some(group)).map_err(describe),
+            Some((user, group)) => chown(path, Some(user), Some(group)),
             None => Ok(()),
         }
     }
 }
 
-fn describe(error: io::Error) -> String {
-    error.to_string()
-}
-
-fn write(path: &Path, text: &str) -> Result<(), String> {
-    fs::write(path, text).map_err(describe)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o644)).map_err(describe)
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    fs::write(path, text)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o644))
 }
 
 /// Copies this binary to `path` through a rename, because a running executable cannot be overwritten.
-fn copy_program(path: &Path) -> Result<(), String> {
-    let own = std::env::current_exe().map_err(describe)?;
+fn copy_program(path: &Path) -> io::Result<()> {
+    let own = std::env::current_exe()?;
     if own == path {
         return Ok(());
     }
     let beside = path.with_extension("new");
-    fs::copy(own, &beside).map_err(describe)?;
-    fs::set_permissions(&beside, fs::Permissions::from_mode(0o755)).map_err(describe)?;
-    fs::rename(&beside, path).map_err(describe)
+    fs::copy(own, &beside)?;
+    fs::set_permissions(&beside, fs::Permissions::from_mode(0o755))?;
+    fs::rename(&beside, path)
 }
 
 /// Returns the uid and gid of `user` from /etc/passwd, where `useradd --system` puts them.

@@ -17,7 +17,7 @@ use crate::host::node::{start, threads};
 use crate::host::process::clock::{utc, wall_ms};
 use crate::host::snapshots::renew;
 use crate::host::storage::base::LmdbBase;
-use crate::host::storage::files::{self, DirectoryError, FileDisk, private, sync_directory};
+use crate::host::storage::files::{self, DirectoryError, FileDisk, private, sync_directory, unless_missing};
 use crate::host::storage::salvage::{Salvage, SalvageError};
 use crate::module::BoardProfile;
 use crate::store::reach::Reach;
@@ -201,10 +201,6 @@ fn create_numbered(parent: &Path, name: &str) -> io::Result<PathBuf> {
     let names = std::iter::once(name.to_owned()).chain((2_u32..).map(|number| format!("{name}-{number}")));
     let path = names.map(|name| parent.join(name)).find(|path| !path.exists()).unwrap_or_default();
     files::create_directory(&path).map(|()| path)
-}
-
-fn unless_missing(done: io::Result<()>) -> io::Result<()> {
-    done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 const MEMBER_WITHOUT_LOG: &str = "this board belongs to a cluster, and has lost its log: start it with an empty \

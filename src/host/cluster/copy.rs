@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::repair::Repairs;
 use crate::host::storage::base::{LmdbBase, LmdbReader, decode_mark};
-use crate::host::storage::files::sync_directory;
+use crate::host::storage::files::{sync_directory, unless_missing};
 use crate::store::part::{Copy, PART_BYTES, Part};
 use crate::store::{Base, BaseError, Disk, Store};
 
@@ -246,10 +246,7 @@ pub fn repairs(data: &Path) -> Repairs {
 }
 
 fn remove(directory: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    unless_missing(std::fs::remove_dir_all(directory))
 }
 
 fn failed(error: io::Error) -> BaseError {

@@ -26,7 +26,7 @@ use crate::cluster::{
 };
 use crate::compute::io::ComputeInput;
 use crate::compute::message::Message as ComputeMessage;
-use crate::host::process::clock::{monotonic_micros, wall_ms};
+use crate::host::process::clock::{monotonic_micros, now, wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::store::StoreStatus;
 use view::View;
@@ -296,11 +296,6 @@ impl MemberThread {
     fn emit(&self, report: Report) {
         (self.wiring.emit)(report);
     }
-}
-
-/// The monotonic clock, which elections need.
-pub fn now() -> Instant {
-    Instant::from_micros(monotonic_micros())
 }
 
 /// Long enough for all boards to know the leader.

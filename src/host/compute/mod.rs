@@ -12,7 +12,8 @@ pub mod helper;
 mod process;
 
 use std::collections::VecDeque;
-use std::io::{self, Read as _};
+use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -28,8 +29,9 @@ use crate::compute::message::{Message, Outcome};
 use crate::compute::{Mode, Scheduler};
 use crate::host::process::AbortOnPanic;
 use crate::host::process::bell::Bell;
-use crate::host::process::clock::monotonic_micros;
+use crate::host::process::clock::now;
 use crate::host::process::inbox::Inbox;
+use crate::host::storage::files;
 use crate::value::key_group::WorkerIndex;
 use process::Process;
 
@@ -121,13 +123,7 @@ pub(in crate::host) fn status_of(info: &ComputeInfo) -> ComputeStatus {
 
 /// Hashes module.yaml and this program. During an upgrade, old and new code must not take turns on one state.
 fn fingerprint(module_text: &str) -> io::Result<u64> {
-    let mut hash = xxhash_rust::xxh3::xxh3_64(module_text.as_bytes());
-    let (program, mut chunk) = (std::fs::File::open("/proc/self/exe")?, Vec::new());
-    while 0 < (&program).take(64 * 1024).read_to_end(&mut chunk)? {
-        hash = xxhash_rust::xxh3::xxh3_64_with_seed(&chunk, hash);
-        chunk.clear();
-    }
-    Ok(hash)
+    files::hash(Path::new("/proc/self/exe"), xxhash_rust::xxh3::xxh3_64(module_text.as_bytes()))
 }
 
 struct Thread {
@@ -242,10 +238,6 @@ impl Thread {
             }
         }
     }
-}
-
-fn now() -> Instant {
-    Instant::from_micros(monotonic_micros())
 }
 
 /// More cores would not fill: a worker has at most 256 calls.

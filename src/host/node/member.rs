@@ -18,7 +18,7 @@ use std::time::Duration;
 use embassy_time::Instant;
 use smol::{LocalExecutor, Timer};
 
-use super::shell::{Joined, common_status, open_signals_and_admin, to_ticks};
+use super::shell::{Joined, common_status, open_signals_and_admin};
 use super::snapshot::{self, Source};
 use super::start::{self, Ground, Start, entropy, no_thread};
 use super::threads::{self, StoreJob, StorePath};
@@ -45,6 +45,7 @@ use crate::host::cluster::replace;
 use crate::host::compute::{self, Compute};
 use crate::host::connections::programs::Programs;
 use crate::host::connections::rivals;
+use crate::host::connections::timeout::timeout;
 use crate::host::event::{Event, Paths};
 use crate::host::operator::alarms::Alarms;
 use crate::host::operator::{admin, metrics};
@@ -58,6 +59,7 @@ use crate::host::storage::base::{LmdbBase, LmdbReader};
 use crate::host::storage::clock_file;
 use crate::host::storage::files::FileDisk;
 use crate::module::Application;
+use crate::mqtt::config::ticks;
 use crate::store::part::cut_contradicted;
 use crate::store::{self, Recovered, Store};
 use crate::value::key_group::Placement;
@@ -97,7 +99,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let brings = (!recovered.is_shared).then_some(recovered.identity);
     cut_contradicted(&mut store)?;
     let mut found = MemberStart::new(&recovered, store.shared_log(), entropy()?).ok_or(NEWER)?;
-    found.checkpoint_every = to_ticks(others.compare_every);
+    found.checkpoint_every = ticks(others.compare_every);
     let (data, placement) = (start.data.clone(), Placement::new(usize::from(start.board.workers)));
     let map_bytes = start::map_bytes(&start.board);
     let (reload, about) = (start.reload.clone(), start::about(&recovered, &start.board));
@@ -149,7 +151,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         wall_ms: wall_ms(),
         membership: membership::Settings {
             boards: others.boards,
-            replace_after: to_ticks(others.replace_after),
+            replace_after: ticks(others.replace_after),
             left_behind,
             brings,
             at_seconds: seconds(&recovered),
@@ -402,14 +404,12 @@ impl Follower {
             let came = poll_fn(
                 |context| if inbox.is_ready(context.waker()) { Poll::Ready(()) } else { Poll::Pending },
             );
-            let due = alarms.poll_timeout().map(|at| at.saturating_duration_since(Instant::now()));
-            let repeats = async {
-                match due {
-                    Some(due) => drop(Timer::after(Duration::from_micros(due.as_micros())).await),
-                    None => std::future::pending().await,
+            match alarms.poll_timeout() {
+                Some(at) => {
+                    timeout(at.saturating_duration_since(Instant::now()).into(), came).await.unwrap_or(())
                 }
-            };
-            smol::future::or(came, repeats).await;
+                None => came.await,
+            }
         }
     }
 

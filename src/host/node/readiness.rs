@@ -1,13 +1,12 @@
 //! Tells the member thread which code this board runs, and whether its functions work.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use smol::{LocalExecutor, Timer};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::admin::judgement::obstacles;
 use crate::admin::{AdminAnswer, AdminRequest};
@@ -15,7 +14,9 @@ use crate::cluster::MemberInput;
 use crate::cluster::peer_info::Fault;
 use crate::host::cluster::member::Order;
 use crate::host::event::Event;
+use crate::host::operator::admin;
 use crate::host::process::inbox::Inbox;
+use crate::host::storage::files::hash;
 use crate::module::Application;
 use crate::remote::config::UrlTemplate;
 use crate::remote::program::Program;
@@ -38,9 +39,7 @@ pub(super) fn watch(
         report_code(&binary).await;
         let mut starts = None;
         while !module.endpoints.is_empty() {
-            let (answer, answered) = smol::channel::bounded(1);
-            main.push(Event::Admin { question: AdminRequest::Status, answer });
-            if let Ok(AdminAnswer::Status(status)) = answered.recv().await {
+            if let Some(AdminAnswer::Status(status)) = admin::request(&main, AdminRequest::Status).await {
                 let seen = obstacles::seen(&status).into_iter().map(|it| Fault::new(&it.kind, &it.text));
                 orders.input(MemberInput::Seen(seen.collect()));
                 // A program runs the files that it found at its start.
@@ -116,15 +115,6 @@ fn head(path: &Path) -> Vec<u8> {
     let _unreadable =
         std::fs::File::open(path).and_then(|file| file.take(CHUNK_BYTES).read_to_end(&mut bytes));
     bytes
-}
-
-fn hash(path: &Path, mut seed: u64) -> io::Result<u64> {
-    let (file, mut chunk) = (std::fs::File::open(path)?, Vec::new());
-    while 0 < (&file).take(CHUNK_BYTES).read_to_end(&mut chunk)? {
-        seed = xxh3_64_with_seed(&chunk, seed);
-        chunk.clear();
-    }
-    Ok(seed)
 }
 
 /// Interval between looks at the board's own status, which visits every address in memory.

@@ -48,6 +48,7 @@ use crate::host::storage::base::LmdbReader;
 use crate::host::storage::clock_file;
 use crate::host::storage::notes::WorkerNotes;
 use crate::module::Application;
+use crate::mqtt::config::ticks;
 use crate::value::key_group::Placement;
 use crate::value::{TypeName, TypedValue};
 use crate::worker::Suspect;
@@ -185,7 +186,7 @@ impl Shell {
         let servers = SERVERS.iter().map(|start| start(&node)).collect();
         let attempts = Some(vec![Attempt::UnderWay; application.sessions.len()]);
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
-        let clock_proof_due = clock.now() + to_ticks(clock::CLOCK_PROOF_INTERVAL);
+        let clock_proof_due = clock.now() + ticks(clock::CLOCK_PROOF_INTERVAL);
         Self {
             config,
             clock,
@@ -332,7 +333,7 @@ impl Shell {
     }
 
     fn prove_clock(&mut self, now: Instant) {
-        self.clock_proof_due = now + to_ticks(clock::CLOCK_PROOF_INTERVAL);
+        self.clock_proof_due = now + ticks(clock::CLOCK_PROOF_INTERVAL);
         if let Some(wall_ms) = clock::proven_wall_ms() {
             self.config.is_clock_synchronised = true;
             // The node needs the wall time at `now`, which is the start of the turn.
@@ -565,12 +566,12 @@ impl Shell {
         if self.stop_deadline.is_some() {
             return;
         }
-        let deadline = now + to_ticks(STOP_TIME_MAX);
+        let deadline = now + ticks(STOP_TIME_MAX);
         self.servers.iter_mut().for_each(|server| server.handle_stop());
         if let Some(member) = &self.config.member {
             member.orders.push(Order::Stop);
         }
-        self.stop_deadline = Some(deadline + to_ticks(STOP_GRACE));
+        self.stop_deadline = Some(deadline + ticks(STOP_GRACE));
         self.deliver(now, Delivery::Node(NodeInput::Stop { deadline }));
     }
 
@@ -623,10 +624,6 @@ pub(in crate::host) fn open_signals_and_admin(
 ) -> Result<(), String> {
     signals::watch(executor, stop, supervisor, reload).map_err(|error| format!("signals: {error}"))?;
     admin::listen(data, executor, &paths.main).map_err(|error| format!("admin socket: {error}"))
-}
-
-pub(in crate::host) fn to_ticks(duration: Duration) -> embassy_time::Duration {
-    embassy_time::Duration::from_micros(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
 }
 
 mod status;

@@ -131,9 +131,8 @@ pub fn ask_at_rest(
 /// Returns the reply. Continues a search that has no match yet: each new start would replay the log again.
 fn ask_until_found(main: &Inbox<Event>, mut question: AdminRequest) -> Option<String> {
     loop {
-        let (answer, answered) = smol::channel::bounded(1);
-        main.push(Event::Admin { question: question.clone(), answer });
-        match (&mut question, smol::block_on(answered.recv()).ok()?) {
+        let answer = smol::block_on(admin::request(main, question.clone()))?;
+        match (&mut question, answer) {
             (
                 AdminRequest::StateList { after, .. },
                 AdminAnswer::Reply(AdminReply::State { entries, next }),

@@ -128,23 +128,12 @@ impl Watchdog {
     }
 
     fn sleep_while_idle(&self, wait_max: Option<Duration>) {
-        let mut guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.asleep.store(true, Ordering::SeqCst);
-        while self.asleep.load(Ordering::SeqCst) && self.busy.load(Ordering::SeqCst) == 0 {
-            guard = match wait_max {
-                None => self.wake.wait(guard).unwrap_or_else(PoisonError::into_inner),
-                Some(wait_max) => {
-                    let waited = self.wake.wait_timeout(guard, wait_max);
-                    let (guard, waited) = waited.unwrap_or_else(PoisonError::into_inner);
-                    if waited.timed_out() {
-                        self.asleep.store(false, Ordering::SeqCst);
-                    }
-                    guard
-                }
-            };
-        }
+        let is_idle =
+            |_: &mut ()| self.asleep.load(Ordering::SeqCst) && self.busy.load(Ordering::SeqCst) == 0;
+        let _guard = self.wake.wait_timeout_while(guard, wait_max.unwrap_or(Duration::MAX), is_idle);
         self.asleep.store(false, Ordering::SeqCst);
-        drop(guard);
     }
 }
 

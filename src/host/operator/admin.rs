@@ -16,6 +16,7 @@ use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
 use crate::host::connections::accept::serve_clients;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
+use crate::host::storage::files::unless_missing;
 
 /// The longest request in bytes: twice the largest value in base64. A longer one is refused.
 pub const QUESTION_BYTES_MAX: u64 = 1024 * 1024;
@@ -52,10 +53,7 @@ pub fn listen(
     inbox: &Arc<Inbox<Event>>,
 ) -> io::Result<()> {
     let path = usable_socket_path(data)?;
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    unless_missing(std::fs::remove_file(&path))?;
     let listener = UnixListener::bind(&path)?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
     let listener = Async::new(listener)?;

@@ -116,6 +116,11 @@ pub fn monotonic_micros() -> u64 {
     micros(clock_gettime(ClockId::Monotonic))
 }
 
+/// The monotonic time, for the state machines that run outside the runtime clock.
+pub(in crate::host) fn now() -> Instant {
+    Instant::from_micros(monotonic_micros())
+}
+
 #[expect(unsafe_code, reason = "rustix has no adjtimex")]
 fn kernel_clock_is_synchronised() -> bool {
     // SAFETY: `timex` holds integers, so all zeros is valid. With `modes` zero, adjtimex changes nothing.

@@ -236,6 +236,30 @@ pub(in crate::host) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// Treats a missing file as success, as the removal of a leftover does.
+pub(crate) fn unless_missing(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// Replaces a private file, so that a crash leaves either its old or its new content.
+pub(in crate::host) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let mut file = private().create(true).truncate(true).open(&new)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&new, path)
+}
+
+/// Hashes a file's content in chunks, so that a large file takes little memory.
+pub(in crate::host) fn hash(path: &Path, mut seed: u64) -> io::Result<u64> {
+    let (file, mut chunk) = (File::open(path)?, Vec::new());
+    while 0 < (&file).take(64 * 1024).read_to_end(&mut chunk)? {
+        seed = xxhash_rust::xxh3::xxh3_64_with_seed(&chunk, seed);
+        chunk.clear();
+    }
+    Ok(seed)
+}
+
 impl Disk for FileDisk {
     type File = File;
 

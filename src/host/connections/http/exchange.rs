@@ -16,7 +16,8 @@ use smol::Timer;
 use super::connection::{self, Connection};
 use super::pool::{Origin, Slot};
 use super::socket::Traffic;
-use super::{Counters, Endpoint, Shared};
+use super::{Endpoint, Shared};
+use crate::host::connections::timeout::timeout;
 use crate::http::client::{Failure, Headers, Partial, redirect};
 use crate::remote::call::{Call, CallFailure, CallOutcome};
 use crate::remote::config::Transport;
@@ -81,11 +82,7 @@ impl Exchange<'_> {
     }
 
     async fn attempt(&self, headers: &Headers) -> Result<CallOutcome, Failure> {
-        let late = async {
-            Timer::after(self.transport().call).await;
-            Err(self.late())
-        };
-        smol::future::or(self.follow(headers), late).await
+        timeout(self.transport().call, self.follow(headers)).await.unwrap_or_else(|| Err(self.late()))
     }
 
     async fn follow(&self, headers: &Headers) -> Result<CallOutcome, Failure> {

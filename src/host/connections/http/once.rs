@@ -1,7 +1,6 @@
 //! A single blocking request on its own connection.
 
 use std::cell::RefCell;
-use std::io::{self, ErrorKind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::body::Body;
 use hyper::{Request, Response};
-use smol::Timer;
 
 use super::socket::{READ_BYTES, Socket};
 use super::{connection, exchange, failure};
+use crate::host::connections::timeout::timeout;
 use crate::host::connections::{dial, tls};
 use crate::http::Whole;
 use crate::http::client::{Failure, Partial};
@@ -27,13 +26,6 @@ pub(in crate::host) fn ask_once(
     bytes_max: usize,
     time_max: Duration,
 ) -> Result<Response<Bytes>, String> {
-    let late = async {
-        Timer::after(time_max).await;
-        Err(failure::unreachable(&io::Error::new(
-            ErrorKind::TimedOut,
-            format!("no answer within {time_max:?}"),
-        )))
-    };
     let answered = async {
         let config = async { if url.tls { Ok(Some(Arc::new(tls::read(files).await?))) } else { Ok(None) } };
         let opened = dial::open(&url.server, config, CONNECT_TIME_MAX).await;
@@ -51,7 +43,8 @@ pub(in crate::host) fn ask_once(
         };
         smol::future::or(driven, answered).await
     };
-    smol::block_on(smol::future::or(answered, late)).map_err(|Failure { text, .. }| text)
+    let answered = smol::block_on(timeout(time_max, answered));
+    answered.ok_or_else(|| format!("no answer within {time_max:?}"))?.map_err(|Failure { text, .. }| text)
 }
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);

@@ -46,9 +46,11 @@ use super::stream::Stream;
 use crate::admin::status::ProgramStatus;
 use crate::backoff::Backoff;
 use crate::engine::Delivery;
+use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::runtime;
+use crate::host::storage::files::unless_missing;
 use crate::module::Application;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::UrlTemplate;
@@ -233,10 +235,7 @@ impl Programs {
                 task.await;
             }
         };
-        let late = async {
-            Timer::after(STOP_PATIENCE + SHORT_PAUSE).await;
-        };
-        smol::block_on(executor.run(smol::future::or(ended, late)));
+        smol::block_on(executor.run(timeout(STOP_PATIENCE + SHORT_PAUSE, ended)));
     }
 
     /// Returns the programs' part of `status`, or `None` if the module has no program.
@@ -277,15 +276,9 @@ impl Running {
             self.silent_since.set(None);
             *self.ended.borrow_mut() = Some((why.clone(), pause));
             *self.state.borrow_mut() = State::Away { why, until: Instant::now() + pause };
-            let elapsed = async {
-                Timer::after(pause).await;
-                failures
-            };
-            let interrupted = async {
-                let _never_closed = self.interrupt.1.recv().await;
-                0
-            };
-            failures = smol::future::or(interrupted, elapsed).await;
+            if timeout(pause, self.interrupt.1.recv()).await.is_some() {
+                failures = 0;
+            }
         }
         // A leftover socket file is harmless: the next start replaces it.
         let _left_behind = std::fs::remove_file(&self.socket);
@@ -325,10 +318,7 @@ impl Running {
                 State::Starting { .. } | State::Away { .. } => Duration::ZERO,
             };
         // The last output may still be in the pipe.
-        let late = async {
-            Timer::after(LAST_WORDS_TIME_MAX).await;
-        };
-        smol::future::or(output::read(&mut output, take), late).await;
+        timeout(LAST_WORDS_TIME_MAX, output::read(&mut output, take)).await;
         self.output.borrow_mut().end();
         drop(smol::unblock(move || shim.wait()).await);
         (end, served)
@@ -419,10 +409,7 @@ fn spawn(program: &Program, socket: &Path) -> io::Result<Started> {
         let text = format!("{} is too long a path for a socket: choose a shorter --data", socket.display());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    unless_missing(std::fs::remove_file(socket))?;
     let (own, of_shim) = UnixStream::pair()?;
     let (output, written) = io::pipe()?;
     let mut command = Command::new("/proc/self/exe");

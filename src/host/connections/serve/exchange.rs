@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
-use smol::Timer;
 use smol::channel::{Receiver, Sender};
 
 use super::Shared;
 use crate::connector::Taken;
 use crate::connector::io::Parcel;
-use crate::host::connections::http::Counters;
+use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::http::Whole;
 use crate::http::config::{HttpConfig, HttpIngress, HttpRole};
@@ -178,10 +177,6 @@ async fn outcome(
         let until =
             if is_accepted { begin + wait.unwrap_or_default() } else { begin + shared.server.times.commit };
         let came = async { answers.recv().await.ok() };
-        let late = async {
-            Timer::at(until).await;
-            None
-        };
         let stop = async {
             if !is_accepted {
                 // Workers commit before they stop.
@@ -190,7 +185,8 @@ async fn outcome(
             shared.server.until_stop().await;
             None
         };
-        match smol::future::or(came, smol::future::or(late, stop)).await {
+        let left = until.saturating_duration_since(Instant::now());
+        match timeout(left, smol::future::or(came, stop)).await.flatten() {
             Some(Answer::Taken(Taken::Accepted)) if wait.is_some() => is_accepted = true,
             Some(answer) => return answer,
             None if is_accepted => return Answer::Taken(Taken::Accepted),

@@ -5,10 +5,10 @@
 //! is durable. Only the operator removes the file.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self};
 use std::path::Path;
 
-use crate::host::storage::files::{private, sync_directory};
+use crate::host::storage::files::{replace_file, sync_directory};
 use crate::mqtt::config::{Broker, MetricsRoot};
 
 /// Holds the broker's `host:port`, so that a different broker is tried with `$fogfun/…` again.
@@ -22,10 +22,6 @@ pub fn root(data: &Path, broker: &Broker) -> MetricsRoot {
 }
 
 pub(super) fn remember_plain(data: &Path, broker: &Broker) -> io::Result<()> {
-    let new = data.join("metrics-moved.new");
-    let mut file = private().create(true).truncate(true).open(&new)?;
-    file.write_all(broker.place().as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, data.join(FILE))?;
+    replace_file(&data.join(FILE), &broker.place())?;
     sync_directory(data)
 }

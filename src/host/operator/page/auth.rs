@@ -4,14 +4,13 @@
 //! cached as a hash until the users file changes.
 
 use std::cell::RefCell;
-use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, SystemTime};
+use std::{fs, thread};
 
 use data_encoding::HEXLOWER;
 use hyper::header::AUTHORIZATION;
@@ -19,7 +18,7 @@ use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
 use smol::lock::Semaphore;
 
-use crate::host::storage::files::{self, become_owner, create_directory, private};
+use crate::host::storage::files::{self, become_owner, create_directory};
 use crate::http::server::request::Refusal;
 use crate::web::users::{SALT_BYTES, Users, credentials};
 
@@ -142,12 +141,7 @@ pub fn set_user(data: &Path, name: &str, password: &str) -> Result<(), String> {
 
 /// Returns whether the user existed.
 pub fn remove_user(data: &Path, name: &str) -> Result<bool, String> {
-    let mut was_there = false;
-    change(data, |users| {
-        was_there = users.remove(name);
-        Ok(())
-    })?;
-    Ok(was_there)
+    change(data, |users| Ok(users.remove(name)))
 }
 
 /// Creates the token that requests need in order to change something.
@@ -155,7 +149,7 @@ pub(super) fn token() -> Result<String, String> {
     random().map(|bytes| HEXLOWER.encode(&bytes))
 }
 
-fn change(data: &Path, change: impl FnOnce(&mut Users) -> Result<(), String>) -> Result<(), String> {
+fn change<T>(data: &Path, change: impl FnOnce(&mut Users) -> Result<T, String>) -> Result<T, String> {
     let with_path = |error: io::Error| format!("{}: {error}", data.join(USERS_FILE).display());
     create_directory(data).map_err(with_path)?;
     become_owner(data)?;
@@ -164,15 +158,8 @@ fn change(data: &Path, change: impl FnOnce(&mut Users) -> Result<(), String>) ->
     directory.lock().map_err(with_path)?;
     let path = data.join(USERS_FILE);
     let mut users = read(&path)?;
-    change(&mut users)?;
-    let new = data.join("users.new");
-    let write = || {
-        let mut file = private().create(true).truncate(true).open(&new)?;
-        file.write_all(users.to_text().as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, &path)
-    };
-    write().map_err(with_path)
+    let changed = change(&mut users)?;
+    files::replace_file(&path, &users.to_text()).map(|()| changed).map_err(with_path)
 }
 
 fn read(path: &Path) -> Result<Users, String> {
