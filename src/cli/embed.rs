@@ -5,9 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{Failure, load};
-use crate::host::compute::Options;
 use crate::host::node::embedded::Embedded;
-use crate::host::node::snapshot::Kept;
 use crate::host::node::start::Start;
 use crate::host::storage::base::is_of_first_version;
 use crate::module::Module;
@@ -125,7 +123,6 @@ impl NodeBuilder {
         if is_of_first_version(&data) {
             load::keep_first_client_ids(&mut application);
         }
-        let (application, kept, compute) = (Arc::new(application), Kept::default(), Options::default());
-        Ok(Start { application, board, data, reload: None, metrics, page, kept, compute, embedded: None })
+        Ok(Start { metrics, page, ..Start::new(Arc::new(application), board, data) })
     }
 }

@@ -16,6 +16,7 @@ use crate::host::cluster::key::ClusterKey;
 use crate::host::cluster::replace::{end_process, replace_process};
 use crate::host::compute;
 use crate::host::connections::programs::is_under_dev;
+use crate::host::connections::tls;
 use crate::host::node::member::{self, Others};
 use crate::host::node::snapshot::Kept;
 use crate::host::node::start::{self, Start};
@@ -48,17 +49,8 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     let others = others(arguments, &application, &text)?;
     let (data, kept) = (arguments.data.clone(), keep_snapshots(arguments)?);
     let compute = compute::Options { mode: arguments.compute, module_text: text };
-    let start = Start {
-        application,
-        board,
-        data,
-        reload: Some(reload),
-        metrics,
-        page,
-        kept,
-        compute,
-        embedded: None,
-    };
+    let start =
+        Start { reload: Some(reload), metrics, page, kept, compute, ..Start::new(application, board, data) };
     match others {
         None => start::serve(start)?,
         Some(others) => member::serve(start, others)?,
@@ -158,20 +150,17 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     let (name, text) = module_text(module.embedded(), arguments.module.as_deref())?;
     let application = link(module, &name, &text, &board, None)?;
     print_warnings(&application);
-    for session in &application.sessions {
-        if let Some(files) = &session.broker.tls {
-            crate::host::connections::tls::config(files)
-                .map_err(|error| format!("{}: {error}", session.name))?;
-        }
-    }
-    if let Some(files) = application.metrics.as_ref().and_then(|metrics| metrics.broker.tls.as_ref()) {
-        crate::host::connections::tls::config(files).map_err(|error| format!("metrics: {error}"))?;
-    }
-    for endpoint in &application.endpoints {
-        let files = &endpoint.transport.tls;
-        if files.ca.is_some() || files.client.is_some() {
-            crate::host::connections::tls::config(files).map_err(|error| format!("an endpoint: {error}"))?;
-        }
+    let sessions =
+        application.sessions.iter().map(|session| (session.name.as_str(), session.broker.tls.as_ref()));
+    let metrics = application.metrics.iter().map(|metrics| ("metrics", metrics.broker.tls.as_ref()));
+    let endpoints = application.endpoints.iter().map(|endpoint| {
+        (
+            "an endpoint",
+            Some(&endpoint.transport.tls).filter(|files| files.ca.is_some() || files.client.is_some()),
+        )
+    });
+    for (name, files) in sessions.chain(metrics).chain(endpoints) {
+        files.map(tls::config).transpose().map_err(|error| format!("{name}: {error}"))?;
     }
     say(&format!(
         "valid: {} MQTT sessions, {} HTTP ports, {} endpoints, {} function types bound by name",

@@ -89,10 +89,6 @@ pub(crate) fn boards(status: &Status, own: &str) -> Value {
     json!({ "boards": boards })
 }
 
-pub(crate) fn value(value: &AdminValue) -> Value {
-    shown(value)
-}
-
 /// A state's value, for the response to a change.
 pub(crate) fn held(entries: &[StateEntry]) -> Value {
     entries.first().map_or(Value::Null, |entry| shown(&entry.value))

@@ -15,7 +15,7 @@ pub(crate) mod files;
 pub(crate) mod flow;
 pub(crate) mod now;
 pub(crate) mod users;
-mod value;
+pub(crate) mod value;
 
 /// The current time in milliseconds, as runtime time and as Unix time.
 #[derive(Clone, Copy, Debug)]

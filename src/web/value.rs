@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::admin::AdminValue;
 use crate::value::Builtin;
 
-pub(super) fn shown(value: &AdminValue) -> Value {
+pub(crate) fn shown(value: &AdminValue) -> Value {
     let bytes = BASE64.decode(value.bytes.as_bytes()).unwrap_or_default();
     let mut shown = json!({ "type": value.typename });
     match text(value, &bytes) {

@@ -23,7 +23,7 @@ impl Embedded {
             let _guard = AbortOnPanic;
             let teardown = Teardown::default();
             let start = Start { embedded: Some(teardown.clone()), ..start };
-            let result = assemble(start, Purpose::Serve).and_then(|(shell, store)| {
+            let result = assemble(start, Purpose::Serve, None).and_then(|(shell, store)| {
                 teardown.defer(move || drop(store.join()));
                 let inbox = shell.inbox();
                 shell.run_with(&|| drop(started.send(Arc::clone(&inbox))))

@@ -16,7 +16,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use embassy_time::Instant;
-use smol::{LocalExecutor, Timer};
+use smol::LocalExecutor;
 
 use super::shell::{Joined, common_status, open_signals_and_admin};
 use super::snapshot::{self, Source};
@@ -27,11 +27,10 @@ use super::{readiness, trial};
 use crate::admin::judgement::{THIS_BOARD, gets_copy};
 use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status};
-use crate::cluster::membership;
 use crate::cluster::peer_info::PeerInfo;
 use crate::cluster::{
     BoardId, Handoff, Member, MemberInput, MemberOutput, MemberSettings, MemberStart, Members, RaftInput,
-    ReplicatedInput, ReplicatedOutput, Restart,
+    ReplicatedInput, ReplicatedOutput, Restart, membership,
 };
 use crate::engine::Delivery;
 use crate::engine::node::NodeInput;
@@ -39,7 +38,7 @@ use crate::host::cluster::copy::{self, Copier, REPAIRED};
 use crate::host::cluster::key::ClusterKey;
 use crate::host::cluster::links::Links;
 use crate::host::cluster::member::rescue::fetch_base;
-use crate::host::cluster::member::{MemberThread, Order, Report, Wiring, now};
+use crate::host::cluster::member::{MemberThread, Order, Report, Wiring};
 use crate::host::cluster::outside::{self, GIVES_WAY, LEFT_BEHIND};
 use crate::host::cluster::replace;
 use crate::host::compute::{self, Compute};
@@ -49,12 +48,10 @@ use crate::host::connections::timeout::timeout;
 use crate::host::event::{Event, Paths};
 use crate::host::operator::alarms::Alarms;
 use crate::host::operator::{admin, metrics};
-use crate::host::process::AbortOnPanic;
-use crate::host::process::clock::{Clock, wall_ms};
+use crate::host::process::clock::{Clock, now, wall_ms};
 use crate::host::process::inbox::Inbox;
-use crate::host::process::last_addresses;
 use crate::host::process::notify::{StartProgress, Supervisor};
-use crate::host::process::sensors;
+use crate::host::process::{AbortOnPanic, last_addresses, sensors};
 use crate::host::storage::base::{LmdbBase, LmdbReader};
 use crate::host::storage::clock_file;
 use crate::host::storage::files::FileDisk;
@@ -104,13 +101,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let map_bytes = start::map_bytes(&start.board);
     let (reload, about) = (start.reload.clone(), start::about(&recovered, &start.board));
     let (path, kept) = (StorePath::default(), start.kept.clone());
-    let snapshots = Source {
-        store: path.clone(),
-        reader: reader.clone(),
-        identity: recovered.identity,
-        kept,
-        turn: Arc::default(),
-    };
+    let snapshots = Source::new(path.clone(), reader.clone(), recovered.identity, kept);
     let metrics = start.metrics.take();
     let application = Arc::clone(&start.application);
     let mut ground = Ground::new(start, true, supervisor.clone())?;

@@ -261,7 +261,8 @@ impl Shell {
                 let (clock, data) = (&self.clock, data.clone());
                 let (committed, commits) = smol::channel::bounded(1);
                 self.page_commits = committed;
-                page::listen(PageStart { address, application, data, clock, inbox, commits }, &executor);
+                let start = PageStart { address, application, data, clock, inbox, commits };
+                page::listen(start, &executor).unwrap_or_else(|why| log::warn!("there is no page: {why}"));
             }
             if self.config.is_embedded {
                 admin::listen(data, &executor, inbox).map_err(|error| format!("admin socket: {error}"))?;

@@ -148,6 +148,9 @@ pub struct Source {
 }
 
 impl Source {
+    pub(super) fn new(store: StorePath, reader: LmdbReader, identity: u64, kept: Kept) -> Self {
+        Self { store, reader, identity, kept, turn: Arc::default() }
+    }
     /// Streams a snapshot, or an error as a line of JSON, on a new thread and at the client's pace.
     pub fn send(&self, to: UnixStream) {
         let source = self.clone();

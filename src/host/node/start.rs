@@ -22,21 +22,19 @@ use crate::admin::status::HostStatus;
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
 use crate::cluster::BoardId;
 use crate::compute::io::ComputeInput;
-use crate::engine::Delivery;
-use crate::engine::Engine;
 use crate::engine::node::NodeInput;
 use crate::engine::start::{Blueprint, Replay};
 use crate::engine::time::Readings;
+use crate::engine::{Delivery, Engine};
 use crate::host::cluster::{copy, outside};
 use crate::host::compute::{self, Compute, Report};
 use crate::host::event::{Event, Paths};
 use crate::host::operator::admin;
-use crate::host::process::allocator;
 use crate::host::process::clock::{Clock, proven_wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
-use crate::host::process::runtime;
 use crate::host::process::signals::Reload;
+use crate::host::process::{allocator, failpoint, runtime};
 use crate::host::storage::base::{LmdbBase, LmdbReader};
 use crate::host::storage::clock_file;
 use crate::host::storage::files::{self, FileDisk, LOCK_WAIT_MAX, create_directory};
@@ -62,6 +60,24 @@ pub struct Start {
     pub embedded: Option<Teardown>,
 }
 
+impl Start {
+    /// A node without page, metrics, snapshots or helpers.
+    pub fn new(application: Arc<Application>, board: module::BoardProfile, data: PathBuf) -> Self {
+        let (kept, compute) = Default::default();
+        Self {
+            application,
+            board,
+            data,
+            reload: None,
+            metrics: None,
+            page: None,
+            kept,
+            compute,
+            embedded: None,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::host) enum Purpose {
     Serve,
@@ -80,7 +96,7 @@ pub fn serve(start: Start) -> Result<(), String> {
         );
     }
     let (data, pause) = (start.data.clone(), Pause::new());
-    let (shell, store) = assemble_with(start, Purpose::Serve, Some(pause.clone()))?;
+    let (shell, store) = assemble(start, Purpose::Serve, Some(pause.clone()))?;
     let served = shell.run();
     wait_at_most(CLOSE_WAIT_MAX, || store.is_finished());
     served.map(|()| pause.resume(&data))
@@ -104,18 +120,8 @@ pub fn ask_at_rest(
     if purpose == Purpose::Change {
         files::become_owner(data)?;
     }
-    let start = Start {
-        application: Arc::new(Application::at_rest()),
-        board,
-        data: data.to_owned(),
-        reload: None,
-        metrics: None,
-        page: None,
-        kept: Kept::default(),
-        compute: compute::Options::default(),
-        embedded: None,
-    };
-    let (shell, store) = assemble(start, purpose)?;
+    let start = Start::new(Arc::new(Application::at_rest()), board, data.to_owned());
+    let (shell, store) = assemble(start, purpose, None)?;
     let main = shell.inbox();
     let client = std::thread::spawn(move || {
         let line = ask_until_found(&main, question);
@@ -143,11 +149,7 @@ fn ask_until_found(main: &Inbox<Event>, mut question: AdminRequest) -> Option<St
 }
 
 /// Returns the shell, and the store's thread, which ends after the shell has run.
-pub(in crate::host) fn assemble(start: Start, purpose: Purpose) -> Result<(Shell, JoinHandle<()>), String> {
-    assemble_with(start, purpose, None)
-}
-
-fn assemble_with(
+pub(in crate::host) fn assemble(
     start: Start,
     purpose: Purpose,
     pause: Option<Pause>,
@@ -272,13 +274,7 @@ impl Ground {
             reload,
             metrics,
             page,
-            snapshots: Source {
-                store: store.clone(),
-                reader: reader.clone(),
-                identity: recovered.identity,
-                kept,
-                turn: Arc::default(),
-            },
+            snapshots: Source::new(store.clone(), reader.clone(), recovered.identity, kept),
             compute,
             member,
         };
@@ -459,7 +455,7 @@ pub(in crate::host) fn about(recovered: &Recovered, board: &module::BoardProfile
         board_workers: board.workers.into(),
         identity: format!("{:016x}", recovered.identity),
         damaged_entries: recovered.damaged_entries,
-        failpoints: cfg!(any(debug_assertions, feature = "failpoints")),
+        failpoints: failpoint::IS_BUILT_IN,
         ..HostStatus::default()
     }
 }

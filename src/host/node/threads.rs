@@ -50,9 +50,16 @@ pub fn spawn_worker(
         let _guard = AbortOnPanic;
         pin(index.0);
         match build(clock.now()) {
-            Ok(worker) => {
-                WorkerThread { index, worker, paths, clock, watchdog, outgoing: Outgoing::default() }.run()
+            Ok(worker) => WorkerThread {
+                index,
+                worker,
+                paths,
+                clock,
+                watchdog,
+                taken: Vec::new(),
+                deliveries: Vec::new(),
             }
+            .run(),
             Err(text) => paths.main.push(Event::WorkerFailed { worker: index, text }),
         }
     };
@@ -65,13 +72,9 @@ struct WorkerThread {
     paths: Paths,
     clock: Arc<Clock>,
     watchdog: Arc<Watchdog>,
-    outgoing: Outgoing,
-}
-
-/// The outputs of a worker's turn that are not yet sent.
-#[derive(Default)]
-struct Outgoing {
+    /// The outputs of this turn.
     deliveries: Vec<Delivery>,
+    /// The bytes that the sessions have consumed in this turn, per connection.
     taken: Vec<(SessionIndex, ConnectionNumber, usize)>,
 }
 
@@ -93,7 +96,7 @@ impl WorkerThread {
                 if let WorkerInput::Session { session, input: SessionInput::Received { connection, bytes } } =
                     &input
                 {
-                    self.outgoing.taken.push((*session, *connection, bytes.len()));
+                    self.taken.push((*session, *connection, bytes.len()));
                 }
                 self.worker.handle_input(now, input);
                 self.drain();
@@ -121,21 +124,21 @@ impl WorkerThread {
 
     fn drain(&mut self) {
         while let Some(output) = self.worker.poll_output() {
-            self.outgoing.deliveries.push(Delivery::of_worker(self.index, output));
+            self.deliveries.push(Delivery::of_worker(self.index, output));
         }
     }
 
     /// Sends the turn's outputs. Messages for other workers go first, so that thread 0 never learns of this
     /// worker's activity before they are delivered.
     fn pass_on(&mut self) {
-        let mut deliveries = Vec::with_capacity(self.outgoing.deliveries.len());
-        for delivery in self.outgoing.deliveries.drain(..) {
+        let mut deliveries = Vec::with_capacity(self.deliveries.len());
+        for delivery in self.deliveries.drain(..) {
             match delivery {
                 Delivery::Worker(to, input) if to != WorkerIndex(0) => self.paths.inbox_of(to).push(input),
                 other => deliveries.push(other),
             }
         }
-        let taken = std::mem::take(&mut self.outgoing.taken);
+        let taken = std::mem::take(&mut self.taken);
         if !deliveries.is_empty() || !taken.is_empty() {
             self.paths.main.push_waiting(Event::Worker { deliveries, taken });
         }

@@ -92,7 +92,7 @@ fn sessions_of_both_threads_connect_and_a_stop_closes_them() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let yaml = [ingress(0, port), ingress(1, port)].join("---\n");
-    let (shell, _) = assemble(start(data.path(), &yaml), Purpose::Serve).unwrap();
+    let (shell, _) = assemble(start(data.path(), &yaml), Purpose::Serve, None).unwrap();
     let main = shell.inbox();
     // A worker's functions never change threads, so the shell runs on this one.
     let path = data.path().to_owned();
@@ -118,7 +118,7 @@ fn at_rest_no_socket_is_opened_and_a_question_is_answered() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let yaml = ingress(0, listener.local_addr().unwrap().port());
-    let (shell, _) = assemble(start(data.path(), &yaml), Purpose::Change).unwrap();
+    let (shell, _) = assemble(start(data.path(), &yaml), Purpose::Change, None).unwrap();
     shell.inbox().push(Event::Stop);
     shell.run().unwrap();
     let board = module::BoardProfile::default().with_workers(2).unwrap();

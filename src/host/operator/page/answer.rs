@@ -23,6 +23,7 @@ use crate::http::server::request::Refusal;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::web::asked::{Asked, ENTRIES_MAX, StateChange, StatePlace};
 use crate::web::files::PageFile;
+use crate::web::value::shown;
 use crate::web::{access, answers};
 
 /// The longest body in bytes: twice the largest value as JSON.
@@ -112,30 +113,28 @@ impl Shared {
                 };
                 let exact = AdminRequest::IdList { ids, after: None, entries_max: *entries_max };
                 // The search below meets the same error, or says which key groups it leaves out.
-                self.ask(exact).await.unwrap_or(AdminReply::Done { count: 0 })
+                self.ask(exact).await.ok()
             }
-            _ => AdminReply::Done { count: 0 },
+            _ => None,
         };
         let until = Instant::now() + SEARCH_TIME_MAX;
         loop {
             let mut reply = self.ask_for_part(question.clone(), &mut lacks).await?;
-            match (&mut question, &mut reply) {
-                (AdminRequest::IdList { after, .. }, AdminReply::Ids { ids, next: Some(next) })
-                    if ids.is_empty() && Instant::now() < until =>
+            if let AdminReply::Ids { ids, next } = &mut reply {
+                if let AdminRequest::IdList { after, .. } = &mut question
+                    && ids.is_empty()
+                    && next.is_some()
+                    && Instant::now() < until
                 {
-                    *after = Some(next.clone());
+                    *after = next.take();
+                    continue;
                 }
-                (_, reply) => {
-                    if let (AdminReply::Ids { ids, .. }, AdminReply::Ids { ids: exact, .. }) =
-                        (&mut *reply, exact)
-                    {
-                        ids.retain(|found| exact.iter().all(|exact| exact.key != found.key));
-                        ids.splice(0..0, exact);
-                    }
-                    let reply = std::mem::replace(reply, AdminReply::Done { count: 0 });
-                    return Ok(with_lacks(self.to_json(&question, reply)?, &lacks));
+                if let Some(AdminReply::Ids { ids: exact, .. }) = exact {
+                    ids.retain(|found| exact.iter().all(|exact| exact.key != found.key));
+                    ids.splice(0..0, exact);
                 }
             }
+            return Ok(with_lacks(self.to_json(&question, reply)?, &lacks));
         }
     }
 
@@ -232,7 +231,7 @@ async fn set_state(
     };
     match shared.ask(question).await? {
         AdminReply::State { entries, .. } => {
-            Ok((StatusCode::OK, json!({ "was": answers::held(&entries), "now": answers::value(&value) })))
+            Ok((StatusCode::OK, json!({ "was": answers::held(&entries), "now": shown(&value) })))
         }
         AdminReply::Error { text } => {
             let now = entries(shared.ask(place.get()).await?)?;

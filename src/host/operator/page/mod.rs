@@ -81,24 +81,16 @@ struct Shared {
     server: Rc<HttpServer>,
 }
 
-/// Serves until the executor is dropped. Logs a warning if the page cannot be served.
-pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>) {
+/// Serves until the executor is dropped.
+pub(in crate::host) fn listen(
+    start: PageStart<'_>,
+    executor: &Rc<LocalExecutor<'static>>,
+) -> Result<(), String> {
     let authenticator = auth::Authenticator::new(start.data.join(auth::USERS_FILE), start.address);
     let address = authenticator.address();
-    let listener = match bind(address) {
-        Ok(listener) => listener,
-        Err(error) => {
-            log::warn!("there is no page: {address}: {error}; `--page ADDRESS:PORT` chooses another address");
-            return;
-        }
-    };
-    let token = match auth::token() {
-        Ok(token) => token,
-        Err(error) => {
-            log::warn!("there is no page: {error}");
-            return;
-        }
-    };
+    let advice = "`--page ADDRESS:PORT` chooses another address";
+    let listener = bind(address).map_err(|error| format!("{address}: {error}; {advice}"))?;
+    let token = auth::token()?;
     let here = listener.get_ref().local_addr().unwrap_or(address);
     log::info!("{PAGE_WORDS}http://{here}/");
     if here.ip() == ADDRESS.ip() {
@@ -129,6 +121,7 @@ pub(in crate::host) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<
     server
         .serve("page", listener, executor, async move |request| answer::answer(&shared, request).await)
         .detach();
+    Ok(())
 }
 
 /// Binds the first free port from `wanted` on.
