@@ -93,6 +93,21 @@ pub(super) fn count(data: &Path, question: &AdminRequest) -> Result<u64, Failure
     }
 }
 
+/// Repeats a request that works in portions, until `done` has reached `total` or nothing is left.
+pub(super) fn repeat(
+    data: &Path,
+    question: &AdminRequest,
+    total: u64,
+    done: &mut u64,
+) -> Result<(), Failure> {
+    while *done < total
+        && let more @ 1.. = count(data, question)?
+    {
+        *done += more;
+    }
+    Ok(())
+}
+
 /// Prints how many items the request affected. Zero is "not found".
 pub(super) fn done(data: &Path, question: &AdminRequest, word: &str) -> Result<Exit, Failure> {
     match count(data, question)? {

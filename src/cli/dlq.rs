@@ -72,16 +72,10 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
             let Some(count) = count(&retry.data, &letters, retry.yes, "send them again")? else {
                 return Ok(Exit::Done);
             };
-            let question = AdminRequest::DeadLetterRetry { letters };
-            let mut sent = 0;
             // Each round sends as many as there is room for. A message that fails again becomes a new dead
             // letter, so only the count ends the loop.
-            while sent < count {
-                match ask::count(&retry.data, &question)? {
-                    0 => break,
-                    more => sent += more,
-                }
-            }
+            let mut sent = 0;
+            ask::repeat(&retry.data, &AdminRequest::DeadLetterRetry { letters }, count, &mut sent)?;
             say(&format!("sent again: {sent}"));
             Ok(Exit::Done)
         }

@@ -11,6 +11,7 @@ use crate::admin::{Status, judgement};
 use crate::host::operator::examine::{Broker, Storage};
 use crate::module::BoardProfile;
 use crate::mqtt::config::{Protocol, Qos, Role, SessionConfig};
+use crate::mqtt::reason::connack_says;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
@@ -241,7 +242,7 @@ pub(super) fn broker(session: &SessionConfig, read: &Result<Broker, String>) -> 
     };
     let ack = &broker.ack;
     if ack.reason != 0 {
-        let text = format!("{place} refuses: {}", refusal(session.broker.protocol, ack.reason));
+        let text = format!("{place} refuses: {}", connack_says(session.broker.protocol, ack.reason));
         return vec![Finding::fail(
             &name,
             text,
@@ -295,18 +296,6 @@ fn qos_wanted(role: &Role) -> Qos {
         }
         Role::Egress(egress) => egress.qos,
     }
-}
-
-fn refusal(protocol: Protocol, reason: u8) -> String {
-    let words = match (protocol, reason) {
-        (Protocol::V5, 0x84) | (Protocol::V311, 1) => "unsupported MQTT version",
-        (Protocol::V5, 0x85) | (Protocol::V311, 2) => "client id rejected",
-        (Protocol::V5, 0x86) | (Protocol::V311, 4) => "wrong user or password",
-        (Protocol::V5, 0x87) | (Protocol::V311, 5) => "not authorised",
-        (Protocol::V5, 0x88) | (Protocol::V311, 3) => "server unavailable",
-        _ => "other reason",
-    };
-    format!("{words} (0x{reason:02X})")
 }
 
 #[cfg(test)]
@@ -427,7 +416,7 @@ mod tests {
         let down = super::broker(&session, &Err("refused".to_owned()));
         assert_eq!(down[0].verdict, Fail);
         let refused = super::broker(&session, &Ok(with(|ack| ack.reason = 0x86)));
-        assert!(refused[0].text.contains("wrong user or password"));
+        assert!(refused[0].text.contains("bad user name or password"));
     }
 
     fn session() -> SessionConfig {

@@ -18,15 +18,8 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     }
     let (question, mut dropped) = (AdminRequest::MessageDrop { function_type, id }, 0);
     // Each round drops what one epoch holds. New messages may keep arriving, so the count ends the loop.
-    while dropped < waiting {
-        match ask::count(&data, &question) {
-            Ok(0) => break,
-            Ok(more) => dropped += more,
-            Err(Failure(exit, text)) => {
-                return Err(Failure(exit, format!("{text} (dropped before: {dropped})")));
-            }
-        }
-    }
+    ask::repeat(&data, &question, waiting, &mut dropped)
+        .map_err(|Failure(exit, text)| Failure(exit, format!("{text} (dropped before: {dropped})")))?;
     say(&format!("dropped: {dropped}"));
     Ok(Exit::Done)
 }

@@ -107,7 +107,7 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         Command::Dev(dev) => dev::dev(&module, &dev),
         Command::Run(run) => load::run(module, &run),
         Command::Check(check) => load::check(module, &check),
-        Command::Demo(demo) => Ok(demo::demo(&demo)),
+        Command::Demo(demo) => demo::demo(&demo),
         Command::State(state) => state::state(state.command),
         Command::Dlq(dlq) => dlq::dlq(dlq.command),
         Command::Messages(messages) => messages::messages(messages.command),
@@ -134,13 +134,10 @@ fn main(module: Module, arguments: &[String]) -> Exit {
 }
 
 fn ended(done: Result<Exit, Failure>) -> Exit {
-    match done {
-        Ok(exit) => exit,
-        Err(Failure(exit, text)) => {
-            complain(&text);
-            exit
-        }
-    }
+    done.unwrap_or_else(|Failure(exit, text)| {
+        complain(&text);
+        exit
+    })
 }
 
 /// Prints a line to standard output, with control characters escaped.

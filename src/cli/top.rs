@@ -15,7 +15,7 @@ use super::terminal::{BOLD, Colour, FAINT, can_draw, fit, paint, put, redraw, si
 use super::words::{count, grouped};
 use super::{Exit, Failure, ask};
 use crate::admin::judgement::{Judgement, judge};
-use crate::admin::{AdminRequest, Status};
+use crate::admin::{AdminRequest, FunctionStatus, Status};
 use crate::host::process::clock::wall_ms;
 
 pub(super) fn top(arguments: &Top) -> Result<Exit, Failure> {
@@ -65,7 +65,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     lines.push(paint(&fit(&head, width), FAINT, colour));
     for (name, function) in &now.functions {
         let rate = grouped(history.rate(&Way::Into(name.clone())));
-        let Function { waiting, failing, ids, .. } = function;
+        let FunctionStatus { num_backlog: waiting, ids_failing: failing, ids, .. } = function;
         let row = format!("{:<names$} {rate:>9} {waiting:>8} {failing:>8} {ids:>7}", fit(name, names));
         lines.push(if 0 < *failing { paint(&fit(&row, width), BOLD, colour) } else { fit(&row, width) });
     }
@@ -86,15 +86,7 @@ struct Moment {
     came_in: u64,
     went_out: u64,
     timers: u64,
-    functions: BTreeMap<String, Function>,
-}
-
-#[derive(Clone, Default)]
-struct Function {
-    messages: u64,
-    waiting: u64,
-    failing: u64,
-    ids: u64,
+    functions: BTreeMap<String, FunctionStatus>,
 }
 
 enum Way {
@@ -105,12 +97,12 @@ enum Way {
 
 impl Moment {
     fn of(status: &Status) -> Self {
-        let mut functions = BTreeMap::<String, Function>::new();
+        let mut functions = BTreeMap::<String, FunctionStatus>::new();
         for function in status.functions() {
             let sum = functions.entry(function.function_type.clone()).or_default();
-            sum.messages += function.r#in;
-            sum.waiting += function.num_backlog;
-            sum.failing += function.ids_failing;
+            sum.r#in += function.r#in;
+            sum.num_backlog += function.num_backlog;
+            sum.ids_failing += function.ids_failing;
             sum.ids += function.ids;
         }
         let came_in = status.came_in();
@@ -122,7 +114,7 @@ impl Moment {
         match way {
             Way::In => self.came_in,
             Way::Out => self.went_out,
-            Way::Into(name) => self.functions.get(name).map_or(0, |function| function.messages),
+            Way::Into(name) => self.functions.get(name).map_or(0, |function| function.r#in),
         }
     }
 }

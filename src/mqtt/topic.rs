@@ -15,6 +15,15 @@ use crate::limits::{TOPIC_BYTES_MAX, TOPIC_SLASHES_MAX};
 use crate::value::Address;
 
 impl TopicPattern {
+    /// Returns a topic that matches, for advice on how to send a first record.
+    pub fn example(&self) -> String {
+        let levels = self
+            .levels
+            .iter()
+            .map(|level| if let Level::Literal(text) = level { text.as_str() } else { "kitchen" });
+        levels.collect::<Vec<_>>().join("/")
+    }
+
     pub fn parse(text: &str) -> Result<Self, TopicError> {
         let (share, pattern) = split_share(text)?;
         if pattern.is_empty() {

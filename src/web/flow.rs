@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::admin::Status;
 use crate::http::config::{HttpConfig, HttpRole};
 use crate::module::Application;
-use crate::mqtt::config::{Format, Level, Protocol, Role, SessionConfig};
+use crate::mqtt::config::{Format, Protocol, Role, SessionConfig};
 
 /// A box in the diagram: an ingress, function or egress of module.yaml.
 #[derive(Clone, Debug)]
@@ -69,11 +69,7 @@ pub(crate) fn first_message(application: &Application) -> Option<String> {
             Format::Text => "hello",
             Format::Json | Format::Raw => "{}",
         };
-        let level = |level: &Level| match level {
-            Level::Literal(text) => text.clone(),
-            Level::Capture(_) | Level::Any | Level::Rest => "kitchen".to_owned(),
-        };
-        let topic = subscription.pattern.levels.iter().map(level).collect::<Vec<_>>().join("/");
+        let topic = subscription.pattern.example();
         let broker = &session.broker;
         let port = if broker.port == 1883 { String::new() } else { format!(" -p {}", broker.port) };
         let version = if broker.protocol == Protocol::V5 { " -V 5" } else { "" };

@@ -32,7 +32,7 @@ pub(super) struct SimulatedFridge {
     pub(super) name: String,
     pub(super) celsius: f64,
     /// Seconds until the door closes; 0 if it is closed.
-    open_seconds: f64,
+    pub(super) open_seconds: f64,
 }
 
 impl Fridges {

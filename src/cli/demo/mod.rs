@@ -46,18 +46,9 @@ const FRIDGES_MAX: usize = 200;
 const KILLS_PER_SECOND_MAX: u64 = 2;
 
 /// Returns [`Exit::Done`] if every event was counted exactly once and in order, and the node stopped cleanly.
-pub(super) fn demo(options: &Demo) -> Exit {
-    let plan = match Plan::new(options) {
-        Ok(plan) => plan,
-        Err(complaint) => {
-            eprintln!("fogfun demo: {complaint}");
-            return Exit::Usage;
-        }
-    };
-    stage::play(&plan).unwrap_or_else(|error| {
-        eprintln!("fogfun demo: {error}");
-        Exit::Failed
-    })
+pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {
+    let plan = Plan::new(options).map_err(|error| Failure(Exit::Usage, format!("fogfun demo: {error}")))?;
+    Ok(stage::play(&plan).map_err(|error| format!("fogfun demo: {error}"))?)
 }
 
 /// Runs the node in the demo's child process.
@@ -100,11 +91,8 @@ impl Plan {
         if ![1, 3, 5].contains(&options.boards) {
             return Err(format!("--boards {}: must be 1, 3 or 5", options.boards));
         }
-        let qos = match options.qos {
-            1 => Qos::AtLeastOnce,
-            2 => Qos::ExactlyOnce,
-            other => return Err(format!("--qos {other}: must be 1 or 2")),
-        };
+        let qos = Qos::from_number(options.qos).filter(|qos| *qos != Qos::AtMostOnce);
+        let qos = qos.ok_or_else(|| format!("--qos {}: must be 1 or 2", options.qos))?;
         let style = screen::Style::choose(options);
         Ok(Self {
             time: Duration::from_secs(seconds),

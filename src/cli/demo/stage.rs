@@ -13,10 +13,10 @@ use super::fridges::Fridges;
 use super::network::{self, Network};
 use super::node::{END_PATIENCE, Node};
 use super::screen::Screen;
-use super::table::{ROWS_MAX, Row, View};
+use super::table::{ROWS_MAX, View};
 use crate::cli::broker::{self, Event};
-use crate::mqtt::codec::MESSAGE_ID_PROPERTY;
 use crate::mqtt::config::Qos;
+use crate::sim::client::message_id_of;
 
 /// The interval between two readings of a fridge.
 const READING_PERIOD: Duration = Duration::from_millis(50);
@@ -270,10 +270,7 @@ impl<'a> Stage<'a> {
             self.tell(format!("{what} after {} ms", time.as_millis()));
         }
         for record in records {
-            let message_id = (record.user_properties.iter())
-                .find(|(name, _)| name == MESSAGE_ID_PROPERTY)
-                .map(|(_, id)| id.as_str());
-            let message_id = message_id.filter(|_| self.plan.qos != Qos::ExactlyOnce);
+            let message_id = message_id_of(&record).filter(|_| self.plan.qos != Qos::ExactlyOnce);
             let topic = String::from_utf8_lossy(&record.topic);
             self.books.on_record(&topic, &record.payload, message_id);
         }
@@ -337,6 +334,7 @@ impl<'a> Stage<'a> {
             grouped(totals.sent.saturating_sub(totals.counted)),
             self.kills,
         );
+        let shown = self.fridges.all().iter().take(ROWS_MAX);
         let view = View {
             title: format!(
                 "FogFun demo: {} fridges, QoS {}, {process}{}",
@@ -344,31 +342,12 @@ impl<'a> Stage<'a> {
                 self.plan.qos as u8,
                 self.page.as_ref().map_or_else(String::new, |page| format!(", live at {page}"))
             ),
-            rows: self.rows(),
+            rows: shown.filter_map(|fridge| Some((fridge, self.books.account(&fridge.name)?))).collect(),
             more: self.plan.fridges.saturating_sub(ROWS_MAX),
             sums,
             news: &self.news,
         };
         self.screen.show(&view);
-    }
-
-    fn rows(&self) -> Vec<Row> {
-        let row = |fridge: &super::fridges::SimulatedFridge| {
-            let account = self.books.account(&fridge.name)?;
-            let statistics = &account.statistics;
-            Some(Row {
-                name: fridge.name.clone(),
-                is_open: fridge.is_open(),
-                celsius: fridge.celsius,
-                readings: statistics.count,
-                minimum: statistics.minimum,
-                mean: statistics.mean,
-                maximum: statistics.maximum,
-                alarms: account.alarms,
-                is_alarmed: account.is_alarmed,
-            })
-        };
-        self.fridges.all().iter().take(ROWS_MAX).filter_map(row).collect()
     }
 
     /// Keeps the fridges and the node running until Ctrl-C, so that the user can explore the live page.

@@ -2,6 +2,9 @@
 
 use super::super::terminal::{BOLD, Colour, FAINT, RED, YELLOW, paint};
 use super::super::words::grouped;
+use super::books::Account;
+use super::fridge::Statistics;
+use super::fridges::SimulatedFridge;
 
 /// The number of fridges shown. The others appear only in the totals.
 pub(super) const ROWS_MAX: usize = 12;
@@ -10,23 +13,11 @@ pub(super) const NEWS_MAX: usize = 5;
 
 pub(super) struct View<'a> {
     pub(super) title: String,
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: Vec<(&'a SimulatedFridge, &'a Account)>,
     /// The number of fridges without a row.
     pub(super) more: usize,
     pub(super) sums: String,
     pub(super) news: &'a [String],
-}
-
-pub(super) struct Row {
-    pub(super) name: String,
-    pub(super) is_open: bool,
-    pub(super) celsius: f64,
-    pub(super) readings: u64,
-    pub(super) minimum: f64,
-    pub(super) mean: f64,
-    pub(super) maximum: f64,
-    pub(super) alarms: u64,
-    pub(super) is_alarmed: bool,
 }
 
 pub(super) fn lines(view: &View<'_>, colour: Colour) -> Vec<String> {
@@ -36,7 +27,7 @@ pub(super) fn lines(view: &View<'_>, colour: Colour) -> Vec<String> {
         "fridge", "door", "now", "readings", "lowest", "mean", "highest", "alarms"
     );
     lines.push(paint(&head, FAINT, colour));
-    lines.extend(view.rows.iter().map(|row| line_of(row, colour)));
+    lines.extend(view.rows.iter().map(|(fridge, account)| line_of(fridge, account, colour)));
     if 0 < view.more {
         lines.push(paint(&format!("and {} more", view.more), FAINT, colour));
     }
@@ -49,45 +40,36 @@ pub(super) fn lines(view: &View<'_>, colour: Colour) -> Vec<String> {
     lines
 }
 
-fn line_of(row: &Row, colour: Colour) -> String {
-    let door = format!("{:<6}", if row.is_open { "open" } else { "closed" });
-    let door = paint(&door, if row.is_open { YELLOW } else { FAINT }, colour);
-    let numbers = format!(
-        "{:>6.1} {:>9} {:>7.1} {:>7.2} {:>7.1} {:>7}",
-        row.celsius,
-        grouped(row.readings),
-        row.minimum,
-        row.mean,
-        row.maximum,
-        row.alarms
-    );
-    let alarm = if row.is_alarmed { paint("  TOO WARM", RED, colour) } else { String::new() };
-    format!("{:<12} {door} {numbers}{alarm}", row.name)
+fn line_of(fridge: &SimulatedFridge, account: &Account, colour: Colour) -> String {
+    let Statistics { count, minimum, mean, maximum, .. } = account.statistics;
+    let door = format!("{:<6}", if fridge.is_open() { "open" } else { "closed" });
+    let door = paint(&door, if fridge.is_open() { YELLOW } else { FAINT }, colour);
+    let (celsius, readings, alarms) = (fridge.celsius, grouped(count), account.alarms);
+    let numbers =
+        format!("{celsius:>6.1} {readings:>9} {minimum:>7.1} {mean:>7.2} {maximum:>7.1} {alarms:>7}");
+    let alarm = if account.is_alarmed { paint("  TOO WARM", RED, colour) } else { String::new() };
+    format!("{:<12} {door} {numbers}{alarm}", fridge.name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn row(name: &str, readings: u64, is_alarmed: bool) -> Row {
-        Row {
-            name: name.to_owned(),
-            is_open: is_alarmed,
-            celsius: 12.34,
-            readings,
-            minimum: 3.9,
-            mean: 4.567,
-            maximum: 12.3,
-            alarms: 1,
-            is_alarmed,
-        }
+    fn row(name: &str, count: u64, is_alarmed: bool) -> (SimulatedFridge, Account) {
+        let open_seconds = f64::from(u8::from(is_alarmed));
+        let mut account = Account::default();
+        account.statistics =
+            Statistics { count, minimum: 3.9, mean: 4.567, maximum: 12.3, ..Statistics::default() };
+        (account.alarms, account.is_alarmed) = (1, is_alarmed);
+        (SimulatedFridge { name: name.to_owned(), celsius: 12.34, open_seconds }, account)
     }
 
     #[test]
     fn columns_line_up_without_colours_and_fit_a_terminal() {
+        let rows = [row("bar", 7, false), row("kitchen", 12_345, true)];
         let view = View {
             title: "title".to_owned(),
-            rows: vec![row("bar", 7, false), row("kitchen", 12_345, true)],
+            rows: rows.iter().map(|(fridge, account)| (fridge, account)).collect(),
             more: 0,
             sums: String::new(),
             news: &[],
@@ -104,8 +86,9 @@ mod tests {
 
     #[test]
     fn colours_change_no_letter() {
-        let bare = line_of(&row("bar", 7, true), Colour::Off);
-        let mut coloured = line_of(&row("bar", 7, true), Colour::On);
+        let (fridge, account) = row("bar", 7, true);
+        let bare = line_of(&fridge, &account, Colour::Off);
+        let mut coloured = line_of(&fridge, &account, Colour::On);
         for code in ["\x1b[1;31m", "\x1b[33m", "\x1b[2m", "\x1b[0m"] {
             coloured = coloured.replace(code, "");
         }

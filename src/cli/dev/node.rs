@@ -6,9 +6,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
-use crate::admin::AdminRequest;
+use crate::admin::status::Status;
+use crate::admin::{AdminRequest, SessionStatus};
 use crate::cli::arguments::Dev;
 use crate::cli::complain;
 use crate::host::connections::programs::DEV_VARIABLE;
@@ -73,8 +73,7 @@ impl<'a> Node<'a> {
             && let Some(status) = self.status()
         {
             self.has_run = true;
-            let mut sessions = list(&status["workers"]).flat_map(|worker| list(&worker["sessions"]));
-            self.connected = sessions.all(|session| session["connection"] == "connected").then(Instant::now);
+            self.connected = status.sessions().all(SessionStatus::is_connected).then(Instant::now);
         }
         Ok(self.connected.is_some_and(|since| SUBSCRIBE_TIME <= since.elapsed()))
     }
@@ -98,10 +97,10 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the child's status. Ignores another node that holds the same data directory.
-    fn status(&self) -> Option<Value> {
+    fn status(&self) -> Option<Status> {
         let pid = self.child.as_ref()?.id();
         let line = admin::ask(&self.arguments.data, &AdminRequest::Status).ok()??;
-        serde_json::from_str(&line).ok().filter(|status: &Value| status["node"]["pid"] == pid)
+        Status::decode(&line).ok().filter(|status| status.node.pid == u64::from(pid))
     }
 
     fn cargo(&self, subcommand: &str) -> Option<Command> {
@@ -115,8 +114,4 @@ impl Drop for Node<'_> {
     fn drop(&mut self) {
         self.stop();
     }
-}
-
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
 }

@@ -13,7 +13,7 @@ use crate::cli::{complain, say};
 use crate::host::operator::console::Console;
 use crate::module::{Declared, Specification};
 use crate::mqtt::codec::Publish;
-use crate::mqtt::config::{Broker, Format, Level, Role, SessionConfig, Subscription, TopicPattern};
+use crate::mqtt::config::{Broker, Format, Role, SessionConfig, Subscription, TopicPattern};
 use crate::mqtt::topic::check_topic_name;
 
 /// Typed records that may wait for one broker. Beyond that, standard input is not read.
@@ -178,16 +178,12 @@ fn matches(pattern: &TopicPattern, topic: &str) -> bool {
 
 /// Returns a line that sends a record to `subscription`.
 fn example(subscription: &Subscription) -> String {
-    let levels = subscription.pattern.levels.iter().map(|level| match level {
-        Level::Literal(text) => text.as_str(),
-        Level::Capture(_) | Level::Any | Level::Rest => "kitchen",
-    });
     let payload = match subscription.format {
         Format::Number => "21.5",
         Format::Text | Format::Raw => "hello",
         Format::Json => r#"{"temperature": 21.5}"#,
     };
-    format!("{} {payload}", levels.collect::<Vec<_>>().join("/"))
+    format!("{} {payload}", subscription.pattern.example())
 }
 
 fn spawn(body: Box<dyn FnOnce() + Send>) -> Result<(), String> {
