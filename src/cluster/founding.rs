@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::members::{BoardId, Members};
 use super::served::SPANS_MAX;
+use crate::state::value::to_cbor;
 
 pub struct Founding {
     own: BoardId,
@@ -126,10 +127,7 @@ impl MemberList {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        match minicbor::to_vec(self) {
-            Ok(bytes) => bytes,
-            Err(error) => unreachable!("numbers in memory always encode: {error}"),
-        }
+        to_cbor(self)
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {

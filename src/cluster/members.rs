@@ -4,6 +4,7 @@
 //! *voter*. One voter changes at a time, so the majorities before and after a change overlap. Adding a voter
 //! can enlarge the majority, so it waits until the joining boards have nearly caught up.
 
+use crate::state::value::to_cbor;
 use std::collections::BTreeSet;
 
 use minicbor::{Decode, Encode};
@@ -123,10 +124,7 @@ impl Members {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        match minicbor::to_vec(self) {
-            Ok(bytes) => bytes,
-            Err(error) => unreachable!("numbers in memory always encode: {error}"),
-        }
+        to_cbor(self)
     }
 
     /// `None` if the bytes are malformed, or name more than twice [`MEMBERS_MAX`] boards.

@@ -21,6 +21,7 @@ use minicbor::{Decode, Encode};
 
 use super::checkpoint::{Checkpoint, Checkpoints};
 use super::members::{BoardId, MEMBERS_MAX, Members};
+use crate::state::value::to_cbor;
 
 /// What a board reports about itself, as a CBOR array. Later versions append optional fields.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -292,10 +293,7 @@ impl Table {
 }
 
 fn encode<'s>(rows: impl Iterator<Item = &'s Row>) -> Vec<u8> {
-    match minicbor::to_vec(rows.collect::<Vec<_>>()) {
-        Ok(bytes) => bytes,
-        Err(error) => unreachable!("numbers and texts in memory always encode: {error}"),
-    }
+    to_cbor(&rows.collect::<Vec<_>>())
 }
 
 /// Interval between rounds, which is enough for the operator; urgent information goes with the whole table

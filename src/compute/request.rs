@@ -3,7 +3,7 @@
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Decoder, Encode};
 
-use crate::state::value::{Envelope, StateValue, encode, encode_envelope, encode_state};
+use crate::state::value::{Envelope, StateValue, encode_envelope, encode_state, to_cbor};
 use crate::value::Address;
 use crate::value::payload::Payload;
 
@@ -78,7 +78,7 @@ impl Request {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        written(|out| encode(self, out)).into()
+        to_cbor(self)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {

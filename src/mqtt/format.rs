@@ -12,6 +12,7 @@ mod inbound;
 mod outbound;
 
 pub use inbound::record_of;
+pub(super) use outbound::outbox;
 pub use outbound::{EncodeError, KAFKA_PRODUCER_RECORD, outbox_of};
 
 #[cfg(doc)]

@@ -12,7 +12,8 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::config::{Component, EgressConfig, Entity, Role, SessionConfig};
-use super::io::{MessageId, OutboxRecord};
+use super::format::outbox;
+use super::io::OutboxRecord;
 use crate::value::Address;
 use crate::value::payload::Payload;
 
@@ -67,11 +68,8 @@ pub fn withdrawal(config: &SessionConfig, announced_at: &str) -> OutboxRecord {
 }
 
 fn retained(topic: SmolStr, payload: Payload, config: &SessionConfig) -> OutboxRecord {
-    let qos = match &config.role {
-        Role::Egress(egress) => egress.qos,
-        Role::Ingress { .. } => unreachable!("an ingress announces nothing"),
-    };
-    OutboxRecord { topic, payload, qos, retain: true, message_id: MessageId::NONE, properties: Vec::new() }
+    let Role::Egress(egress) = &config.role else { unreachable!("an ingress announces nothing") };
+    OutboxRecord { retain: true, ..outbox(egress, topic, payload) }
 }
 
 /// Returns the topic with `_` for `/`. Home Assistant allows only letters, digits, `-` and `_` in an object

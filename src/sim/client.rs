@@ -56,18 +56,8 @@ impl Client {
         if qos != Qos::AtMostOnce {
             self.unfinished.insert(id);
         }
-        self.send(&Packet::Publish(Publish {
-            dup: false,
-            qos,
-            retain: false,
-            id,
-            topic: Bytes::copy_from_slice(topic.as_bytes()),
-            alias: None,
-            payload: Bytes::copy_from_slice(payload),
-            response_topic: None,
-            correlation_data: None,
-            user_properties,
-        }));
+        let publish = Publish::new(topic.to_owned(), payload.to_vec(), qos);
+        self.send(&Packet::Publish(Publish { id, user_properties, ..publish }));
     }
 
     pub fn handle_bytes(&mut self, bytes: &[u8]) {

@@ -4,12 +4,12 @@
 //! bisects the records again. Everything else stays as the seed drew it, so the smaller run usually fails for
 //! the same reason. Since that is not certain, the result carries the smaller run's own reason.
 
-use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::simulation::Recorder;
 use super::swarm::Trouble;
 use super::workload::{Case, Manner, Passed};
+use crate::function::panic_text;
 
 /// A failing case after shrinking.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct Found {
 /// Runs a case, and reports a failed assertion in a state machine like any other failure.
 pub fn attempt(case: &Case, recorder: Option<Recorder>) -> Result<Passed, String> {
     catch_unwind(AssertUnwindSafe(|| case.run_recorded(recorder)))
-        .unwrap_or_else(|payload| Err(format!("an assertion: {}", text_of(&*payload))))
+        .unwrap_or_else(|payload| Err(format!("an assertion: {}", panic_text(&*payload))))
 }
 
 /// Makes a failing case smaller; `None` if it does not fail.
@@ -65,11 +65,6 @@ fn shrink_records(least: &mut Case, fails: &mut dyn FnMut(&Case) -> bool) {
             too_few = records;
         }
     }
-}
-
-fn text_of(payload: &(dyn Any + Send)) -> String {
-    let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default()
 }
 
 /// The most runs spent on shrinking one case. More would take hours instead of minutes.

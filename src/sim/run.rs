@@ -207,10 +207,7 @@ impl Run {
     /// # Errors
     /// Returns the failure of the first seed that fails.
     pub fn seeds(&self, seeds: Range<u64>) -> Result<(), RunFailure> {
-        for seed in seeds {
-            self.seed(seed)?;
-        }
-        Ok(())
+        seeds.into_iter().try_for_each(|seed| self.seed(seed))
     }
 
     fn run(&self, seed: u64, recorder: Option<Recorder>) -> Result<(), String> {

@@ -185,6 +185,13 @@ pub fn encode(value: &impl Encode<()>, out: &mut Vec<u8>) {
     }
 }
 
+/// Returns the CBOR encoding of `value`.
+pub(crate) fn to_cbor(value: &impl Encode<()>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode(value, &mut bytes);
+    bytes
+}
+
 #[derive(Encode, Decode)]
 #[cbor(array)]
 struct StateOnDisk<'a> {

@@ -11,6 +11,8 @@ use std::io::Write;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::mqtt::codec::fixed_header;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
     /// An entry is written to the log and not yet synced.
@@ -91,19 +93,12 @@ fn die(name: &str) {
 
 /// Whether a sequence of whole MQTT packets contains a PUBREC.
 pub fn has_pubrec(mut packets: &[u8]) -> bool {
-    while let Some((&first, rest)) = packets.split_first() {
+    while let Some(first) = packets.first() {
         if first & 0xF0 == 0x50 {
             return true;
         }
-        let (mut length, mut shift, mut at) = (0_usize, 0, 0);
-        while let Some(&byte) = rest.get(at) {
-            length |= usize::from(byte & 0x7F) << shift;
-            (shift, at) = (shift + 7, at + 1);
-            if byte & 0x80 == 0 || shift == 28 {
-                break;
-            }
-        }
-        packets = rest.get(at + length..).unwrap_or_default();
+        let Ok(Some((start, length))) = fixed_header(packets) else { break };
+        packets = packets.get(start + length..).unwrap_or_default();
     }
     false
 }

@@ -129,18 +129,8 @@ pub(super) fn read_publish(kind: u8, mut body: Bytes, protocol: Protocol) -> Res
     if qos != Qos::AtMostOnce && id == 0 {
         return Err(malformed("a PUBLISH with packet id 0"));
     }
-    let mut publish = Publish {
-        dup: kind & 8 != 0,
-        qos,
-        retain: kind & 1 != 0,
-        id,
-        topic,
-        alias: None,
-        payload: Bytes::new(),
-        response_topic: None,
-        correlation_data: None,
-        user_properties: Vec::new(),
-    };
+    let mut publish =
+        Publish { dup: kind & 8 != 0, retain: kind & 1 != 0, id, ..Publish::new(topic, Bytes::new(), qos) };
     if protocol == Protocol::V5 {
         let mut properties = take_properties(&mut body)?;
         while properties.has_remaining() {

@@ -43,8 +43,6 @@ fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
         v5::Packet::Connect(connect, _, login) => {
             let properties = connect.properties.unwrap_or_else(v5::ConnectProperties::new);
             Packet::Connect(Connect {
-                protocol: Protocol::V5,
-                client_id: connect.client_id,
                 clean_start: connect.clean_start,
                 keep_alive_seconds: connect.keep_alive,
                 session_expiry_seconds: properties.session_expiry_interval.unwrap_or(0),
@@ -52,6 +50,7 @@ fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
                 packet_bytes_max: properties.max_packet_size,
                 topic_alias_maximum: properties.topic_alias_max.unwrap_or(0),
                 login: login.map(|login| (login.username, login.password)),
+                ..Connect::new(Protocol::V5, connect.client_id)
             })
         }
         v5::Packet::ConnAck(ack) => {
@@ -93,15 +92,12 @@ fn filter_from_v5(filter: v5::Filter) -> Filter {
 fn from_v4(packet: v4::Packet, reason: u8) -> Result<Packet, CodecError> {
     Ok(match packet {
         v4::Packet::Connect(connect) => Packet::Connect(Connect {
-            protocol: Protocol::V311,
-            client_id: connect.client_id,
             clean_start: connect.clean_session,
             keep_alive_seconds: connect.keep_alive,
             session_expiry_seconds: if connect.clean_session { 0 } else { u32::MAX },
             receive_maximum: RECEIVE_MAXIMUM_V311,
-            packet_bytes_max: None,
-            topic_alias_maximum: 0,
             login: connect.login.map(|login| (login.username, login.password)),
+            ..Connect::new(Protocol::V311, connect.client_id)
         }),
         v4::Packet::ConnAck(ack) => Packet::ConnAck(ConnAck {
             session_present: ack.session_present,
@@ -150,10 +146,7 @@ fn to_v5(packet: &Packet, will: Option<Will<'_>>) -> Option<v5::Packet> {
                 clean_start: connect.clean_start,
                 properties: Some(properties),
             };
-            let login = connect
-                .login
-                .as_ref()
-                .map(|(user, password)| v5::Login { username: user.clone(), password: password.clone() });
+            let login = connect.login.clone().map(|(username, password)| v5::Login { username, password });
             let will =
                 will.map(|will| v5::LastWill::new(will.topic, will.payload, QosV5::AtMostOnce, true, None));
             v5::Packet::Connect(packet, will, login)
@@ -223,10 +216,7 @@ fn to_v4(packet: &Packet, will: Option<Will<'_>>) -> Option<v4::Packet> {
             client_id: connect.client_id.clone(),
             clean_session: connect.clean_start,
             last_will: will.map(|will| v4::LastWill::new(will.topic, will.payload, QosV4::AtMostOnce, true)),
-            login: connect
-                .login
-                .as_ref()
-                .map(|(user, password)| v4::Login { username: user.clone(), password: password.clone() }),
+            login: connect.login.clone().map(|(username, password)| v4::Login { username, password }),
         }),
         Packet::ConnAck(ack) => v4::Packet::ConnAck(v4::ConnAck {
             session_present: ack.session_present,

@@ -137,7 +137,7 @@ fn is_encoded(payload: &[u8]) -> bool {
     is_wrapper || matches!(payload.len(), 4 | 8) && !is_text()
 }
 
-fn outbox(config: &EgressConfig, topic: SmolStr, payload: Payload) -> OutboxRecord {
+pub(in crate::mqtt) fn outbox(config: &EgressConfig, topic: SmolStr, payload: Payload) -> OutboxRecord {
     OutboxRecord {
         topic,
         payload,

@@ -329,20 +329,13 @@ impl Simulation {
             return self.start_member(index);
         }
         let mut read = self.begin_reading(index);
+        let (store, mut recovered) = self.open_store(index, |disk, base, limits, entropy| {
+            Store::open(disk, base, limits, entropy, &mut |key, value| read.take(key, value))
+        });
         let board = &mut self.boards[index.0];
-        board.disk.lie(self.plan.sabotage.lie_at_start());
-        let (disk, base, entropy) = (board.disk.clone(), board.base.clone(), self.random.u64(..));
-        let mut replay = |key: &[u8], value: Option<&[u8]>| read.take(key, value);
-        let (store, mut recovered) = match Store::open(disk, base, self.plan.store, entropy, &mut replay) {
-            Ok(opened) => opened,
-            Err(error) => {
-                unreachable!("seed {}: a power cut is no reason not to start: {error}", self.plan.seed)
-            }
-        };
         assert!(recovered.degraded.is_none(), "seed {}: a power cut is no corruption", self.plan.seed);
         let runtime = board.runtime(self.now);
         assert!(recovered.time.runtime_ms <= runtime.as_millis(), "a stamp of a time that never was");
-        board.identity = recovered.identity;
         board.store = Some(store);
         let has_lost_time = board.has_rebooted && self.are_clocks_faulty();
         self.start_clock(index, (!has_lost_time).then_some(runtime), &mut recovered.time);

@@ -5,6 +5,7 @@
 use embassy_time::Duration;
 
 use super::event::{BoardEvent, BoardIndex, Said};
+use super::members::ClusterMachines;
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
 use crate::cluster::{BoardId, MemberInput};
@@ -39,9 +40,7 @@ impl Simulation {
     }
 
     fn ask_for_part(&mut self, index: BoardIndex) {
-        let cluster_machines = self.boards[index.0].member.as_mut();
-        let Some(filling) = cluster_machines.and_then(|cluster_machines| cluster_machines.filling.as_mut())
-        else {
+        let Some(ClusterMachines { filling: Some(filling), .. }) = &mut self.boards[index.0].member else {
             return;
         };
         let Some(from_key) = filling.copy.wanted().map(<[u8]>::to_vec) else { return };
@@ -53,10 +52,7 @@ impl Simulation {
 
     /// Restarts the copy if request number `asked` is still unanswered.
     pub(super) fn ask_again(&mut self, index: BoardIndex, asked: u64) {
-        if let Some(filling) = self.boards[index.0]
-            .member
-            .as_ref()
-            .and_then(|cluster_machines| cluster_machines.filling.as_ref())
+        if let Some(ClusterMachines { filling: Some(filling), .. }) = &self.boards[index.0].member
             && filling.asked == asked
         {
             self.begin_copy(index, filling.from);

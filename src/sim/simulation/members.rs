@@ -27,7 +27,7 @@ use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::sim::base::SimBase;
 use crate::sim::disk::SimDisk;
 use crate::store::part::cut_contradicted;
-use crate::store::{Recovered, Store, StoreCommand, StoreEvent};
+use crate::store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 use crate::value::{TypeName, TypedValue};
 use crate::worker::io::{OperationNumber, SessionIndex, WorkerIndex, WorkerInput};
 
@@ -91,7 +91,7 @@ impl ClusterMachines {
 impl Simulation {
     pub(super) fn start_member(&mut self, index: BoardIndex) {
         let is_copied = self.settle_copy(index);
-        let (mut store, recovered) = self.open_shared(index);
+        let (mut store, recovered) = self.open_store(index, Store::open_shared);
         if is_copied {
             let _repaired_again_if_it_fails = store.forget_damage();
         }
@@ -125,16 +125,17 @@ impl Simulation {
         }
     }
 
-    fn open_shared(&mut self, index: BoardIndex) -> (Store<SimDisk, SimBase>, Recovered) {
+    pub(super) fn open_store<S>(
+        &mut self,
+        index: BoardIndex,
+        open: impl FnOnce(SimDisk, SimBase, StoreLimits, u64) -> Result<(S, Recovered), OpenError>,
+    ) -> (S, Recovered) {
         let board = &mut self.boards[index.0];
         board.disk.lie(self.plan.sabotage.lie_at_start());
         let (disk, base, entropy) = (board.disk.clone(), board.base.clone(), self.random.u64(..));
-        let (store, recovered) = match Store::open_shared(disk, base, self.plan.store, entropy) {
-            Ok(opened) => opened,
-            Err(error) => {
-                unreachable!("seed {}: a power cut is no reason not to start: {error}", self.plan.seed)
-            }
-        };
+        let (store, recovered) = open(disk, base, self.plan.store, entropy).unwrap_or_else(|error| {
+            unreachable!("seed {}: a power cut is no reason not to start: {error}", self.plan.seed)
+        });
         board.identity = recovered.identity;
         (store, recovered)
     }
