@@ -166,6 +166,17 @@ impl Report {
         self.errors.push(error);
     }
 
+    /// Adds an error, and returns `None` for the value that could not be read.
+    pub(crate) fn reject<T>(
+        &mut self,
+        place: Place,
+        message: impl Into<String>,
+        help: impl Into<Option<String>>,
+    ) -> Option<T> {
+        self.add(place, message, help);
+        None
+    }
+
     /// Adds a warning, which does not prevent the start.
     pub(crate) fn warn(&mut self, place: Place, message: impl Into<String>, help: impl Into<Option<String>>) {
         let warning = self.load_error(Severity::Warning, place, message.into(), help.into());

@@ -25,15 +25,10 @@ pub(crate) struct Fields<'n> {
 impl<'n> Fields<'n> {
     /// The fields of `node`; `what` names the mapping in errors.
     pub(crate) fn of(node: &'n Node, what: &'static str, report: &mut Report) -> Option<Self> {
-        match &node.value {
-            Value::Mapping(entries) => {
-                Some(Self { entries, place: node.begin(), what, known: Vec::new(), missing: Vec::new() })
-            }
-            other => {
-                expected(node.place, "a mapping", other, report);
-                None
-            }
-        }
+        let Value::Mapping(entries) = &node.value else {
+            return expected(node.place, "a mapping", &node.value, report);
+        };
+        Some(Self { entries, place: node.begin(), what, known: Vec::new(), missing: Vec::new() })
     }
 
     pub(crate) fn place(&self) -> Place {
@@ -45,6 +40,38 @@ impl<'n> Fields<'n> {
         self.known.push(key);
         let entry = self.entries.iter().find(|entry| entry.key == key)?;
         (entry.value.value != Value::Null).then_some(&entry.value)
+    }
+
+    /// Reads an optional whole number.
+    pub(crate) fn number<T: FromStr + PartialOrd + std::fmt::Display>(
+        &mut self,
+        key: &'static str,
+        least: T,
+        most: T,
+        report: &mut Report,
+    ) -> Option<T> {
+        number(self.optional(key)?, least, most, report)
+    }
+
+    /// Reads an optional duration.
+    pub(crate) fn duration(
+        &mut self,
+        key: &'static str,
+        least: Duration,
+        most: Duration,
+        report: &mut Report,
+    ) -> Option<Duration> {
+        duration(self.optional(key)?, least, most, report)
+    }
+
+    /// Reads an optional word, and returns its meaning.
+    pub(crate) fn one_of<T: Copy>(
+        &mut self,
+        key: &'static str,
+        words: &[(&str, T)],
+        report: &mut Report,
+    ) -> Option<T> {
+        one_of(self.optional(key)?, words, report)
     }
 
     /// Returns the value of `key`. If it is missing, [`finish`](Self::finish) reports that with `example`.
@@ -101,10 +128,7 @@ impl<'n> Fields<'n> {
 pub(crate) fn items<'n>(node: &'n Node, report: &mut Report) -> Option<&'n [Node]> {
     match &node.value {
         Value::Sequence(items) => Some(items),
-        other => {
-            expected(node.place, "a list", other, report);
-            None
-        }
+        other => expected(node.place, "a list", other, report),
     }
 }
 
@@ -112,12 +136,10 @@ pub(crate) fn items<'n>(node: &'n Node, report: &mut Report) -> Option<&'n [Node
 pub(crate) fn text<'n>(node: &'n Node, report: &mut Report) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.is_empty() => {
-            report.add(node.place, "this value must not be empty", None);
-            None
+            report.reject(node.place, "this value must not be empty", None)
         }
         Value::Text(text) if text.contains('\0') => {
-            report.add(node.place, "this value must not contain a NUL character", None);
-            None
+            report.reject(node.place, "this value must not contain a NUL character", None)
         }
         Value::Text(text) => Some(text),
         other => {
@@ -146,13 +168,8 @@ pub(crate) fn path(node: &Node, report: &mut Report) -> Option<PathBuf> {
 /// A name with its namespace: `example/fridge`.
 pub(crate) fn type_name(node: &Node, report: &mut Report) -> Option<TypeName> {
     let text = text(node, report)?;
-    match TypeName::parse(text) {
-        Ok(name) => Some(name),
-        Err(error) => {
-            report.add(node.place, error.to_string(), "for example `example/fridge`".to_owned());
-            None
-        }
-    }
+    let help = || "for example `example/fridge`".to_owned();
+    TypeName::parse(text).map_err(|error| report.add(node.place, error.to_string(), help())).ok()
 }
 
 pub(crate) fn truth(node: &Node, report: &mut Report) -> Option<bool> {
@@ -163,16 +180,14 @@ pub(crate) fn one_of<T: Copy>(node: &Node, words: &[(&str, T)], report: &mut Rep
     let all: Vec<String> = words.iter().map(|(word, _)| format!("`{word}`")).collect();
     let all = all.join(" or ");
     let Value::Text(text) = &node.value else {
-        expected(node.place, &all, &node.value, report);
-        return None;
+        return expected(node.place, &all, &node.value, report);
     };
     if let Some((_, meaning)) = words.iter().find(|(word, _)| word == text) {
         return Some(*meaning);
     }
     let near = suggest::nearest(text, words.iter().map(|(word, _)| *word));
     let message = format!("expected {all}, found {}", node.value.describe());
-    report.add(node.place, message, near.map(|near| format!("did you mean `{near}`?")));
-    None
+    report.reject(node.place, message, near.map(|near| format!("did you mean `{near}`?")))
 }
 
 /// A whole number from `least` to `most`.
@@ -188,8 +203,7 @@ where
     {
         return Some(number);
     }
-    expected(node.place, &format!("a whole number from {least} to {most}"), &node.value, report);
-    None
+    expected(node.place, &format!("a whole number from {least} to {most}"), &node.value, report)
 }
 
 /// A duration as StateFun writes it, from `least` to `most`.
@@ -204,23 +218,22 @@ pub(crate) fn duration(
         let message = format!("expected a duration, found {}", node.value.describe());
         let help =
             "a whole number and a unit: `100 ms`, `30 s`, `5 min`, `12 h`, `7 d`; without unit, milliseconds";
-        report.add(node.place, message, help.to_owned());
-        return None;
+        return report.reject(node.place, message, help.to_owned());
     };
     if duration < least || most < duration {
         let message =
             format!("expected a duration from {least:?} to {most:?}, found {}", node.value.describe());
-        report.add(node.place, message, None);
-        return None;
+        return report.reject(node.place, message, None);
     }
     Some(duration)
 }
 
-/// Reports a value of the wrong kind, unless it already has an error.
-pub(crate) fn expected(place: Place, wanted: &str, found: &Value, report: &mut Report) {
+/// Reports a value of the wrong kind, unless it has been reported as broken. Returns `None` for that value.
+pub(crate) fn expected<T>(place: Place, wanted: &str, found: &Value, report: &mut Report) -> Option<T> {
     if *found != Value::Broken {
         report.add(place, format!("expected {wanted}, found {}", found.describe()), None);
     }
+    None
 }
 
 /// Parses digits and an optional unit, ignoring case and surrounding spaces. The default unit is

@@ -11,7 +11,7 @@ use crate::module::declared::{Declared, FileUse, NamedFile};
 use crate::module::endpoint::check_header_value;
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
-use crate::module::yaml::{Node, Value};
+use crate::module::yaml::Node;
 use crate::remote::config::{
     BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, Served, UrlTemplate,
 };
@@ -67,7 +67,7 @@ fn read(
     };
     let retry = retry(fields.optional("retry"), report);
     let words = [("dead-letter", OnFailure::DeadLetter), ("block", OnFailure::Block)];
-    let on_failure = fields.optional("onFailure").and_then(|node| fields::one_of(node, &words, report));
+    let on_failure = fields.one_of("onFailure", &words, report);
     transport.headers = headers(fields.optional("headers"), &mut files, report);
     fields.finish(report);
     let (functions, url) = functions.zip(url)?;
@@ -87,8 +87,7 @@ pub(super) fn served(node: &Node, report: &mut Report) -> Option<Served> {
     let served = match text.strip_suffix("/*") {
         Some(namespace) if !namespace.is_empty() && !namespace.contains(['*', '/']) => {
             if FUNCTION_TYPE_BYTES_MAX < text.len() {
-                report.add(node.place, format!("the namespace `{namespace}` is too long"), None);
-                return None;
+                return report.reject(node.place, format!("the namespace `{namespace}` is too long"), None);
             }
             Served::Namespace(namespace.to_owned())
         }
@@ -96,8 +95,7 @@ pub(super) fn served(node: &Node, report: &mut Report) -> Option<Served> {
         _ => {
             let message = format!("`{text}` is neither a function nor a namespace");
             let help = "`namespace/name` is one function, `namespace/*` all of a namespace; a star stands for a whole name";
-            report.add(node.place, message, help.to_owned());
-            return None;
+            return report.reject(node.place, message, help.to_owned());
         }
     };
     let namespace = match &served {
@@ -105,8 +103,11 @@ pub(super) fn served(node: &Node, report: &mut Report) -> Option<Served> {
         Served::Namespace(namespace) => namespace,
     };
     if namespace == RESERVED_NAMESPACE {
-        report.add(node.place, format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"), None);
-        return None;
+        return report.reject(
+            node.place,
+            format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"),
+            None,
+        );
     }
     Some(served)
 }
@@ -123,21 +124,15 @@ fn url(node: &Node, functions: Option<&Served>, report: &mut Report) -> Option<U
         && template.url(function_type).is_none()
     {
         let message = format!("the name of `{function_type}` is not valid in the URL `{text}`");
-        report.add(node.place, message, "leave `{function.name}` out".to_owned());
-        return None;
+        return report.reject(node.place, message, "leave `{function.name}` out".to_owned());
     }
     Some(template)
 }
 
 /// Reads StateFun's back-pressure threshold as the batch limit. Zero or less selects FogFun's maximum.
 fn threshold_of_batch(node: &Node, report: &mut Report) -> Option<u32> {
-    let number = match &node.value {
-        Value::Text(text) => text.parse::<i64>().ok(),
-        _ => None,
-    };
-    let Some(number) = number else {
-        fields::expected(node.place, "a whole number", &node.value, report);
-        return None;
+    let Some(number) = node.text().and_then(|text| text.parse::<i64>().ok()) else {
+        return fields::expected(node.place, "a whole number", &node.value, report);
     };
     if number <= 0 {
         return Some(BATCH_INVOCATIONS_MAX);
@@ -157,14 +152,10 @@ fn batch(node: Option<&Node>, threshold: u32, report: &mut Report) -> BatchLimit
     let Some(mut fields) = node.and_then(|node| Fields::of(node, "`batch`", report)) else {
         return limits;
     };
-    if let Some(invocations) =
-        fields.optional("invocations").and_then(|node| fields::number(node, 1, BATCH_INVOCATIONS_MAX, report))
-    {
+    if let Some(invocations) = fields.number("invocations", 1, BATCH_INVOCATIONS_MAX, report) {
         limits.invocations_max = invocations;
     }
-    if let Some(node) = fields.optional("bytes") {
-        fields::number(node, 1, u32::MAX, report);
-    }
+    fields.number("bytes", 1, u32::MAX, report);
     fields.finish(report);
     limits
 }
@@ -180,9 +171,7 @@ fn retry(node: Option<&Node>, report: &mut Report) -> RetryPolicy {
     let Some(mut fields) = node.and_then(|node| Fields::of(node, "`retry`", report)) else {
         return policy;
     };
-    if let Some(attempts) =
-        fields.optional("attempts").and_then(|node| fields::number(node, 1, ATTEMPTS_MAX, report))
-    {
+    if let Some(attempts) = fields.number("attempts", 1, ATTEMPTS_MAX, report) {
         policy.attempts_max = attempts;
     }
     let mut backoff = |key| {
@@ -249,16 +238,17 @@ fn header_name(node: &Node, earlier: &[(String, Secret)], report: &mut Report) -
     let name = text.to_ascii_lowercase();
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     if !name.bytes().all(is_token) {
-        report.add(node.place, format!("`{text}` is not a valid header name"), None);
-        return None;
+        return report.reject(node.place, format!("`{text}` is not a valid header name"), None);
     }
     if PROTOCOL_HEADERS.contains(&name.as_str()) {
-        report.add(node.place, format!("`{text}` is set by FogFun and cannot be overridden"), None);
-        return None;
+        return report.reject(
+            node.place,
+            format!("`{text}` is set by FogFun and cannot be overridden"),
+            None,
+        );
     }
     if earlier.iter().any(|(earlier, _)| *earlier == name) {
-        report.add(node.place, format!("the header field `{text}` appears twice"), None);
-        return None;
+        return report.reject(node.place, format!("the header field `{text}` appears twice"), None);
     }
     Some(name)
 }

@@ -40,8 +40,11 @@ fn device(node: &Node, topic: &TopicTemplate, report: &mut Report) -> Option<Top
         let (name, topic) = (missing.name(), &topic.text);
         let message =
             format!("`{{{name}}}` is not in the topic `{topic}`, so several devices would share one topic");
-        report.add(node.place, message, "put it into `topic`, too, or leave it out here".to_owned());
-        return None;
+        return report.reject(
+            node.place,
+            message,
+            "put it into `topic`, too, or leave it out here".to_owned(),
+        );
     }
     Some(device)
 }

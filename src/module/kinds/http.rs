@@ -21,14 +21,9 @@ pub(super) fn read_ingress(spec: &Node, report: &mut Report) -> Option<Declared<
     let path = fields.optional("path").and_then(|node| path(node, report));
     let targets = fields.optional("targets").map(|node| targets(node, report));
     let origins = fields.optional("origins").map(|node| origins(node, report));
-    let payload_bytes_max =
-        fields.optional("payloadBytesMax").and_then(|node| fields::number(node, 1, VALUE_BYTES_MAX, report));
-    let idempotency_keys = fields
-        .optional("idempotencyKeys")
-        .and_then(|node| fields::number(node, 0, MESSAGE_IDS_REMEMBERED_MAX, report));
-    let wait_max = fields
-        .optional("waitMax")
-        .and_then(|node| fields::duration(node, Duration::ZERO, WAIT_MAX_MAX, report));
+    let payload_bytes_max = fields.number("payloadBytesMax", 1, VALUE_BYTES_MAX, report);
+    let idempotency_keys = fields.number("idempotencyKeys", 0, MESSAGE_IDS_REMEMBERED_MAX, report);
+    let wait_max = fields.duration("waitMax", Duration::ZERO, WAIT_MAX_MAX, report);
     fields.finish(report);
     let (name, listen) = name.zip(listen)?;
     let ingress = HttpIngress {
@@ -89,8 +84,7 @@ fn path(node: &Node, report: &mut Report) -> Option<String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
     if !text.starts_with('/') || text.contains("//") || !text.bytes().all(is_plain) {
         let help = "for example `/records`; letters, digits and `-._~/`".to_owned();
-        report.add(node.place, format!("`{text}` is not a valid path"), help);
-        return None;
+        return report.reject(node.place, format!("`{text}` is not a valid path"), help);
     }
     Some(text.trim_end_matches('/').to_owned())
 }
@@ -129,8 +123,7 @@ fn topics(node: &Node, report: &mut Report) -> Option<Vec<String>> {
     let nodes = fields::items(node, report)?;
     if PLAYGROUND_TOPICS_MAX < nodes.len() {
         let message = format!("at most {PLAYGROUND_TOPICS_MAX} topics are allowed, found {}", nodes.len());
-        report.add(node.place, message, None);
-        return None;
+        return report.reject(node.place, message, None);
     }
     let mut topics: Vec<String> = Vec::new();
     for node in nodes {

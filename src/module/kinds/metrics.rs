@@ -26,10 +26,7 @@ pub(super) fn read(spec: &Node, report: &mut Report) -> Option<Declared<MetricsC
     let client_id = fields.optional("clientId").and_then(|node| mqtt::client_id(node, report));
     let user = mqtt::login(&mut fields, broker.protocol, &mut files, report);
     let keep_alive = mqtt::keep_alive(&mut fields, report);
-    let interval = fields
-        .optional("interval")
-        .and_then(|node| fields::duration(node, INTERVAL_MIN, INTERVAL_MAX, report))
-        .unwrap_or(INTERVAL);
+    let interval = fields.duration("interval", INTERVAL_MIN, INTERVAL_MAX, report).unwrap_or(INTERVAL);
     fields.finish(report);
     let root = MetricsRoot::default();
     let config = MetricsConfig { broker, node, client_id, user, password: None, keep_alive, interval, root };

@@ -29,11 +29,8 @@ pub(super) fn session(
     let user = login(fields, broker.protocol, &mut files, report);
     let keep_alive = keep_alive(fields, report);
     let board = BoardProfile::default();
-    let receive_maximum =
-        fields.optional("receiveMaximum").and_then(|node| fields::number(node, 1, u16::MAX, report));
-    let packet_bytes_max = fields
-        .optional("packetBytesMax")
-        .and_then(|node| fields::number(node, PACKET_BYTES_MIN, PACKET_BYTES_MAX, report));
+    let receive_maximum = fields.number("receiveMaximum", 1, u16::MAX, report);
+    let packet_bytes_max = fields.number("packetBytesMax", PACKET_BYTES_MIN, PACKET_BYTES_MAX, report);
     let name = id?;
     let config = SessionConfig {
         client_id: client_id.unwrap_or_else(|| default_client_id(&name)),
@@ -53,7 +50,7 @@ pub(super) fn session(
 /// Reads `qos`. The default is 2, which exactly-once delivery requires.
 pub(super) fn qos(fields: &mut Fields<'_>, report: &mut Report) -> Qos {
     let words = [("0", Qos::AtMostOnce), ("1", Qos::AtLeastOnce), ("2", Qos::ExactlyOnce)];
-    fields.optional("qos").and_then(|node| fields::one_of(node, &words, report)).unwrap_or(Qos::ExactlyOnce)
+    fields.one_of("qos", &words, report).unwrap_or(Qos::ExactlyOnce)
 }
 
 pub(super) fn format(node: &Node, report: &mut Report) -> Option<Format> {
@@ -97,10 +94,7 @@ pub(super) fn login(
 
 /// Reads `keepAlive`. The default is 30 seconds.
 pub(super) fn keep_alive(fields: &mut Fields<'_>, report: &mut Report) -> Duration {
-    let given = fields.optional("keepAlive");
-    given
-        .and_then(|node| fields::duration(node, KEEP_ALIVE_MIN, KEEP_ALIVE_MAX, report))
-        .unwrap_or(KEEP_ALIVE)
+    fields.duration("keepAlive", KEEP_ALIVE_MIN, KEEP_ALIVE_MAX, report).unwrap_or(KEEP_ALIVE)
 }
 
 pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Broker {
@@ -111,10 +105,7 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
             .ok()
     });
     let protocols = [("5", Protocol::V5), ("3.1.1", Protocol::V311)];
-    let protocol = fields
-        .optional("protocol")
-        .and_then(|node| fields::one_of(node, &protocols, report))
-        .unwrap_or(Protocol::V5);
+    let protocol = fields.one_of("protocol", &protocols, report).unwrap_or(Protocol::V5);
     let ca_node = fields.optional("caFile");
     let certificate_node = fields.optional("clientCertificateFile");
     let key_node = fields.optional("clientKeyFile");
@@ -160,8 +151,7 @@ pub(super) fn client_id(node: &Node, report: &mut Report) -> Option<String> {
             "a client id may have at most {CLIENT_ID_BYTES_MAX} bytes, but this one has {}",
             text.len()
         );
-        report.add(node.place, message, None);
-        return None;
+        return report.reject(node.place, message, None);
     }
     Some(text.to_owned())
 }
@@ -170,13 +160,15 @@ fn session_expiry(fields: &mut Fields<'_>, protocol: Protocol, report: &mut Repo
     let node = fields.optional("sessionExpiry")?;
     if protocol == Protocol::V311 {
         let message = "MQTT 3.1.1 has no session expiry";
-        report.add(node.place, message, "leave it out: the broker's own setting applies".to_owned());
-        return None;
+        return report.reject(
+            node.place,
+            message,
+            "leave it out: the broker's own setting applies".to_owned(),
+        );
     }
     let expiry = fields::duration(node, SESSION_EXPIRY_MIN, SESSION_EXPIRY_MAX, report)?;
     if 0 < expiry.subsec_nanos() {
-        report.add(node.place, "MQTT counts session expiry in whole seconds", None);
-        return None;
+        return report.reject(node.place, "MQTT counts session expiry in whole seconds", None);
     }
     Some(expiry)
 }

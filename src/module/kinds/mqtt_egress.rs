@@ -28,8 +28,7 @@ pub(super) fn read(spec: &Node, report: &mut Report) -> Option<Declared<SessionC
         (Some(node), Some(topic)) => home_assistant::read(node, topic, report).map(Box::new),
         (Some(node), None) if topic_node.is_none() => {
             let message = "`homeAssistant` requires the egress to have a `topic`";
-            report.add(node.place, message, "add `topic: …`".to_owned());
-            None
+            report.reject(node.place, message, "add `topic: …`".to_owned())
         }
         _ => None,
     };

@@ -45,8 +45,7 @@ fn topic_nodes<'n>(node: &'n Node, report: &mut Report) -> Option<&'n [Node]> {
             "an ingress may have at most {INGRESS_TOPICS_MAX} topics, but this one has {}",
             nodes.len()
         );
-        report.add(node.place, message, "use wildcards, or several ingresses".to_owned());
-        return None;
+        return report.reject(node.place, message, "use wildcards, or several ingresses".to_owned());
     }
     Some(nodes)
 }
@@ -81,8 +80,7 @@ impl Topic {
         let pattern = topic_node.and_then(|node| pattern(node, report));
         let qos = mqtt::qos(&mut fields, report);
         let retained_words = [("taken", Retained::Taken), ("ignored", Retained::Ignored)];
-        let retained =
-            fields.optional("retained").and_then(|node| fields::one_of(node, &retained_words, report));
+        let retained = fields.one_of("retained", &retained_words, report);
         let format = match fields.optional("format") {
             Some(node) => mqtt::format(node, report),
             None => Some(Format::Raw),
@@ -177,8 +175,7 @@ fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut Repo
             "name a type of your own; the value is the JSON text as it comes".into(),
         ),
     };
-    report.add(node.place, message, help);
-    None
+    report.reject(node.place, message, help)
 }
 
 fn id(fields: &mut Fields<'_>, context: &Context<'_>, needed: bool, report: &mut Report) -> IdSource {
@@ -231,10 +228,7 @@ fn message_id(node: &Node, context: &Context<'_>, report: &mut Report) -> Option
             help,
         );
     }
-    let scope = match fields.optional("scope") {
-        None => Some(Scope::Topic),
-        Some(node) => scope(node, context, report),
-    };
+    let scope = fields.optional("scope").map_or(Some(Scope::Topic), |node| scope(node, context, report));
     let remembered = match fields.optional("remembered") {
         None => Some(MESSAGE_IDS_REMEMBERED),
         Some(node) => fields::number(node, 1, MESSAGE_IDS_REMEMBERED_MAX, report),
@@ -253,10 +247,7 @@ fn scope(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<Scop
     match &node.value {
         Value::Text(text) if text == "topic" => Some(Scope::Topic),
         Value::Text(text) if text == "ingress" => Some(Scope::Ingress),
-        other => {
-            fields::expected(node.place, "`topic`, `ingress` or `{capture: name}`", other, report);
-            None
-        }
+        other => fields::expected(node.place, "`topic`, `ingress` or `{capture: name}`", other, report),
     }
 }
 
@@ -278,8 +269,7 @@ fn source<'n>(
 ) -> Option<(IdSource, Fields<'n>)> {
     if let Value::Text(text) = &node.value {
         let message = format!("expected a mapping, found `{text}`");
-        report.add(node.place, message, format!("did you mean `{{{}: {text}}}`?", written.usual));
-        return None;
+        return report.reject(node.place, message, format!("did you mean `{{{}: {text}}}`?", written.usual));
     }
     let mut fields = Fields::of(node, written.what, report)?;
     let given: Vec<(&'static str, &Node)> = ["capture", "jsonPointer", "property"]
@@ -321,12 +311,8 @@ fn capture(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<St
 
 /// RFC 6901; `""` is the whole document.
 fn json_pointer(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<String> {
-    let pointer = match &node.value {
-        Value::Text(text) => text,
-        other => {
-            fields::expected(node.place, "a JSON pointer", other, report);
-            return None;
-        }
+    let Some(pointer) = node.text() else {
+        return fields::expected(node.place, "a JSON pointer", &node.value, report);
     };
     let escapes_end_well = pointer.split('~').skip(1).all(|behind| behind.starts_with(['0', '1']));
     if !(pointer.is_empty() || pointer.starts_with('/')) || !escapes_end_well {
@@ -335,21 +321,22 @@ fn json_pointer(node: &Node, context: &Context<'_>, report: &mut Report) -> Opti
             "for example `/{}`; `~0` stands for `~` and `~1` for `/`",
             pointer.replace(['~', '.', '$', '/'], "")
         );
-        report.add(node.place, message, help);
-        return None;
+        return report.reject(node.place, message, help);
     }
     if context.format.is_some_and(|format| format != Format::Json) {
-        report.add(node.place, "a JSON pointer needs `format: json`", None);
-        return None;
+        return report.reject(node.place, "a JSON pointer needs `format: json`", None);
     }
-    Some(pointer.clone())
+    Some(pointer.to_owned())
 }
 
 fn property(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<String> {
     let name = fields::text(node, report)?;
     if context.protocol == Protocol::V311 {
-        report.add(node.place, "MQTT 3.1.1 has no user properties", "use `protocol: 5`".to_owned());
-        return None;
+        return report.reject(
+            node.place,
+            "MQTT 3.1.1 has no user properties",
+            "use `protocol: 5`".to_owned(),
+        );
     }
     Some(name.to_owned())
 }

@@ -12,10 +12,6 @@ use crate::remote::program::Program;
 /// Reads a command line. No shell is involved: a string is split at whitespace, and a list is used as it is.
 pub(super) fn read(node: &Node, report: &mut Report) -> Option<UrlTemplate> {
     let words = match &node.value {
-        Value::Sequence(items) if items.is_empty() => {
-            report.add(node.place, "`program` must not be empty", EXAMPLE.to_owned());
-            return None;
-        }
         Value::Sequence(items) => {
             let words: Vec<_> =
                 items.iter().map(|item| fields::text(item, report).map(str::to_owned)).collect();
@@ -31,15 +27,13 @@ pub(super) fn read(node: &Node, report: &mut Report) -> Option<UrlTemplate> {
                     "to pass the arguments literally, write them as a list: `[{}]`",
                     words.join(", ")
                 );
-                report.add(node.place, message, help);
-                return None;
+                return report.reject(node.place, message, help);
             }
             text.split_whitespace().map(str::to_owned).collect()
         }
     };
     if words.first().is_none_or(|word| word.trim().is_empty()) {
-        report.add(node.place, "`program` must not be empty", EXAMPLE.to_owned());
-        return None;
+        return report.reject(node.place, "`program` must not be empty", EXAMPLE.to_owned());
     }
     let directory = report.beside("");
     let directory = if directory == Path::new("") { ".".into() } else { directory };

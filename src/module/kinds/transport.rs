@@ -19,7 +19,7 @@ use crate::value::credentials::TlsFiles;
 /// Reads `transport`. Omitted and invalid fields get their defaults.
 pub(super) fn read(node: Option<&Node>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
     let Some(mut fields) = node.and_then(|node| Fields::of(node, "`transport`", report)) else {
-        return transport(Times { call: ASYNC_CALL, connect: ASYNC_CONNECT, read: None, write: None });
+        return transport(ASYNC_CALL, ASYNC_CONNECT);
     };
     let type_node = fields.optional("type");
     let name = type_node.map_or(Some(ASYNC), |node| fields::text(node, report));
@@ -41,9 +41,9 @@ pub(super) fn read(node: Option<&Node>, files: &mut Vec<NamedFile>, report: &mut
 }
 
 pub(super) fn okhttp(timeouts: Option<&Node>, report: &mut Report) -> Transport {
-    let mut times = Times { call: CALL, connect: CONNECT, read: Some(SILENCE), write: Some(SILENCE) };
+    let mut times = Transport { read: Some(SILENCE), write: Some(SILENCE), ..transport(CALL, CONNECT) };
     if let Some(mut fields) = timeouts.and_then(|node| Fields::of(node, "`timeouts`", report)) {
-        times.call = duration(&mut fields, "call", report).unwrap_or(CALL);
+        times.call = fields.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
         let call = times.call;
         let mut part = |key, default: Duration| {
             let node = fields.optional(key);
@@ -61,7 +61,7 @@ pub(super) fn okhttp(timeouts: Option<&Node>, report: &mut Report) -> Transport 
         times.write = Some(part("write", SILENCE));
         fields.finish(report);
     }
-    Transport { redirects_max: OKHTTP_REDIRECTS_MAX, pool_ttl: OKHTTP_POOL_TTL, ..transport(times) }
+    Transport { redirects_max: OKHTTP_REDIRECTS_MAX, pool_ttl: OKHTTP_POOL_TTL, ..times }
 }
 
 fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
@@ -70,7 +70,7 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
         |node: Option<&Node>| node.and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, report));
     let call = time(call_node).unwrap_or(ASYNC_CALL);
     let connect = time(connect_node).unwrap_or(ASYNC_CONNECT);
-    let mut times = Times { call, connect, read: None, write: None };
+    let mut times = transport(call, connect);
     if let Some(mut timeouts) =
         fields.optional("timeouts").and_then(|node| Fields::of(node, "`timeouts`", report))
     {
@@ -81,8 +81,8 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
                 report.warn(node.place, message, "keep one of the two".to_owned());
             }
         }
-        times.call = duration(&mut timeouts, "call", report).unwrap_or(CALL);
-        times.connect = duration(&mut timeouts, "connect", report).unwrap_or(CONNECT);
+        times.call = timeouts.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
+        times.connect = timeouts.duration("connect", TIME_MIN, TIME_MAX, report).unwrap_or(CONNECT);
         for key in ["read", "write"] {
             if let Some(node) = timeouts.optional(key) {
                 let message = format!("`{key}` is ignored: only `{OKHTTP}` supports it");
@@ -92,17 +92,14 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
         timeouts.finish(report);
     }
     times.connect = times.connect.min(times.call);
-    let pool_ttl =
-        fields.optional("pool_ttl").and_then(|node| fields::duration(node, Duration::ZERO, TIME_MAX, report));
+    let pool_ttl = fields.duration("pool_ttl", Duration::ZERO, TIME_MAX, report);
     // These two are only validated here, and fitted to the board when all endpoints are known.
     for (key, least) in [("pool_size", 1), ("payload_max_bytes", PAYLOAD_BYTES_MIN)] {
-        if let Some(node) = fields.optional(key) {
-            fields::number(node, least, u32::MAX, report);
-        }
+        fields.number(key, least, u32::MAX, report);
     }
     let tls = tls(&mut fields, files, report);
     fields.finish(report);
-    Transport { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..transport(times) }
+    Transport { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..times }
 }
 
 fn tls(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> TlsFiles {
@@ -137,8 +134,7 @@ fn file(
     let text = fields::text(node, report)?;
     if let Some(name) = text.strip_prefix("classpath:") {
         let help = format!("write the path of the file, relative to the module's directory: `{name}`");
-        report.add(node.place, "`classpath:` is not supported", help);
-        return None;
+        return report.reject(node.place, "`classpath:` is not supported", help);
     }
     let path = match text.strip_prefix("file:") {
         // Both `file:///a` and `file:/a` mean `/a`. A host name is not supported.
@@ -150,24 +146,13 @@ fn file(
     Some(path)
 }
 
-fn duration(fields: &mut Fields<'_>, key: &'static str, report: &mut Report) -> Option<Duration> {
-    fields.optional(key).and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, report))
-}
-
-struct Times {
-    call: Duration,
-    connect: Duration,
-    read: Option<Duration>,
-    write: Option<Duration>,
-}
-
 /// Creates a transport with these timeouts. The limits that depend on the board are filled in later.
-fn transport(times: Times) -> Transport {
+fn transport(call: Duration, connect: Duration) -> Transport {
     Transport {
-        call: times.call,
-        connect: times.connect,
-        read: times.read,
-        write: times.write,
+        call,
+        connect,
+        read: None,
+        write: None,
         pool_size: 1,
         pool_ttl: ASYNC_POOL_TTL,
         payload_bytes_max: 0,

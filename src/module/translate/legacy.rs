@@ -25,15 +25,9 @@ pub(super) fn version(document: &Node, report: &mut Report) -> Option<Version> {
         Value::Text(text) => match text.as_str() {
             "3.0" => Some(Version::V3),
             "1.0" | "2.0" => Some(Version::V2),
-            other => {
-                report.add(node.place, format!("unknown legacy module version `{other}`"), help);
-                None
-            }
+            other => report.reject(node.place, format!("unknown legacy module version `{other}`"), help),
         },
-        other => {
-            fields::expected(node.place, "`\"3.0\"`", other, report);
-            None
-        }
+        other => fields::expected(node.place, "`\"3.0\"`", other, report),
     }
 }
 
@@ -130,8 +124,7 @@ fn gress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> 
     let known = KINDS.iter().filter(|kind| kind.version == version && kind.modern.ends_with(what));
     let Some(kind) = known.clone().find(|kind| kind.old == written) else {
         let help = suggest::help(written, known.map(|kind| kind.old));
-        report.add(kind_node.place, format!("unknown type `{written}` in a legacy module"), help);
-        return None;
+        return report.reject(kind_node.place, format!("unknown type `{written}` in a legacy module"), help);
     };
     let mut spec = renamed(part.spec.clone());
     if let Value::Mapping(entries) = &mut spec.value
