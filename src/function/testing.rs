@@ -13,8 +13,7 @@ use crate::function::{Context, Directory, FunctionError, StatefulFunction};
 use crate::store::BaseError;
 use crate::value::message::Message;
 use crate::value::payload::Payload;
-use crate::value::{Address, TypeName};
-use crate::value::{TypedValue, Value, ValueError};
+use crate::value::{Address, TypeName, TypedValue, Value, ValueError};
 
 /// One function with the state of all its ids.
 ///
@@ -82,7 +81,7 @@ impl<F: StatefulFunction> Harness<F> {
             self.now_ms,
             &mut self.effects,
             state,
-            &Everything,
+            &AnyDirectory { has_operations: true },
         );
         context.run(&mut self.function, &message.argument)?;
         state.apply(&self.effects.mutations);
@@ -167,9 +166,11 @@ impl StateAccess for MemoryState {
 }
 
 /// A directory in which every function type and egress exists.
-struct Everything;
+pub(crate) struct AnyDirectory {
+    pub(crate) has_operations: bool,
+}
 
-impl Directory for Everything {
+impl Directory for AnyDirectory {
     fn binds_function(&self, _: &TypeName) -> bool {
         true
     }
@@ -179,7 +180,7 @@ impl Directory for Everything {
     }
 
     fn has_operation(&self, _: &TypeName) -> bool {
-        true
+        self.has_operations
     }
 }
 

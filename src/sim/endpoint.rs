@@ -12,13 +12,12 @@ use prost::Message as _;
 use smol_str::SmolStr;
 
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
-use crate::function::testing::MemoryState;
-use crate::function::{Context, Directory, StatefulFunction};
+use crate::function::testing::{AnyDirectory, MemoryState};
+use crate::function::{Context, StatefulFunction};
 use crate::remote::call::{CallFailure, CallOutcome};
 use crate::value::message::Message;
 use crate::value::payload::Payload;
-use crate::value::{Address, TypeName};
-use crate::value::{TypedValue, UnknownFields};
+use crate::value::{Address, TypeName, TypedValue, UnknownFields};
 
 /// A process with functions, all of which declare the same persisted values.
 pub struct Endpoint {
@@ -102,8 +101,7 @@ impl Endpoint {
             let caller = invocation.caller.and_then(wire::Address::into_address);
             let argument = invocation.argument.map(wire::TypedValue::into_value).unwrap_or_default();
             let mut effects = Effects::default();
-            let context =
-                Context::new(&target, caller.as_ref(), None, 0, &mut effects, &mut state, &Everything);
+            let context = Context::new(&target, caller.as_ref(), None, 0, &mut effects, &mut state, &SDK);
             let ran = catch_unwind(AssertUnwindSafe(|| context.run(&mut **function, &argument)));
             ran.map_err(|_| "it panicked".to_owned())?.map_err(|error| error.to_string())?;
             merge(effects, &mut state, &mut changed, &mut response);
@@ -191,22 +189,8 @@ pub const CLOSES: &str = "closes the connection";
 /// An error with this text stands for a function that never returns.
 pub const HANGS: &str = "hangs";
 
-/// Accepts every function type and egress, because an SDK does not know what the module binds.
-struct Everything;
-
-impl Directory for Everything {
-    fn binds_function(&self, _function_type: &TypeName) -> bool {
-        true
-    }
-
-    fn has_egress(&self, _egress: &TypeName) -> bool {
-        true
-    }
-
-    fn has_operation(&self, _operation: &TypeName) -> bool {
-        false
-    }
-}
+/// An SDK does not know what the module binds, and has no async operations.
+const SDK: AnyDirectory = AnyDirectory { has_operations: false };
 
 impl From<TypedValue> for wire::TypedValue {
     fn from(value: TypedValue) -> Self {

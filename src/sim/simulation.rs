@@ -145,8 +145,6 @@ pub struct Simulation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub crashes: u64,
-    /// Crashes in the middle of a write.
-    pub crashes_in_store: u64,
     pub stops: u64,
     /// How often a board of a cluster became active.
     pub leads: u64,
@@ -154,7 +152,6 @@ pub struct Counts {
     pub copies: u64,
     /// How often a board's base was compared with another's.
     pub comparisons: u64,
-    pub disks_lost: u64,
     pub groups_damaged: u64,
     pub programs_replaced: u64,
     /// How often a helper got a request.

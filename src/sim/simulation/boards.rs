@@ -406,55 +406,39 @@ impl Simulation {
 
     /// Handles an event that has passed the leadership check or needs none.
     pub(super) fn do_at(&mut self, board: BoardIndex, event: BoardEvent) {
-        let event = match event {
-            BoardEvent::Store(command) => return self.handle_store(board, command),
-            BoardEvent::Member(input) => return self.handle_member(board, input),
-            BoardEvent::Compute(input) => return self.tell_scheduler(board, input),
-            BoardEvent::Program(event) => return self.handle_program(board, event),
-            BoardEvent::Lead { up_to, handoff } => {
-                return self.lead(board, up_to, handoff);
-            }
-            BoardEvent::Said { from, said } => return self.hear(board, from, said),
-            BoardEvent::ReadPart { to, from_key } => return self.read_part(board, to, from_key),
-            BoardEvent::Unanswered { asked } => return self.ask_again(board, asked),
-            BoardEvent::Confirmed { question } => return self.go_on_confirmed(board, question),
-            BoardEvent::Tried { asked_ms } => return self.note_trial(board, asked_ms),
-            BoardEvent::Probed { with_brokers } => return self.note_obstacles(board, with_brokers),
-            BoardEvent::Synchronised => return self.prove_clock(board),
-            BoardEvent::Thaw => return self.thaw(board),
-            event => event,
-        };
         let now = self.boards[board.0].runtime(self.now);
-        let SimBoard { running: Some(running), sabotaged, .. } = &mut self.boards[board.0] else { return };
-        match event {
-            BoardEvent::Worker { worker, input } => {
+        let SimBoard { running, sabotaged, .. } = &mut self.boards[board.0];
+        match (event, running) {
+            (BoardEvent::Store(command), _) => self.handle_store(board, command),
+            (BoardEvent::Member(input), _) => self.handle_member(board, input),
+            (BoardEvent::Compute(input), _) => self.tell_scheduler(board, input),
+            (BoardEvent::Program(event), _) => self.handle_program(board, event),
+            (BoardEvent::Lead { up_to, handoff }, _) => self.lead(board, up_to, handoff),
+            (BoardEvent::Said { from, said }, _) => self.hear(board, from, said),
+            (BoardEvent::ReadPart { to, from_key }, _) => self.read_part(board, to, from_key),
+            (BoardEvent::Unanswered { asked }, _) => self.ask_again(board, asked),
+            (BoardEvent::Confirmed { question }, _) => self.go_on_confirmed(board, question),
+            (BoardEvent::Tried { asked_ms }, _) => self.note_trial(board, asked_ms),
+            (BoardEvent::Probed { with_brokers }, _) => self.note_obstacles(board, with_brokers),
+            (BoardEvent::Synchronised, _) => self.prove_clock(board),
+            (BoardEvent::Thaw, _) => self.thaw(board),
+            // The other events are for a running node.
+            (_, None) => {}
+            (BoardEvent::Worker { worker, input }, Some(running)) => {
                 let working = running.machines.workers[worker.0].working_epoch();
                 sabotaged.note_delivery(self.plan.sabotage, worker, working, &input);
                 let outside = running.machines.deliver(now, Delivery::Worker(worker, input));
                 assert!(outside.is_none(), "every worker lives here");
                 self.schedule_run(board, worker);
             }
-            BoardEvent::Run { worker } => {
+            (BoardEvent::Run { worker }, Some(running)) => {
                 let batch = 1 + below(&mut self.random, 19);
                 if running.machines.workers[worker.0].run(now, batch) {
                     self.schedule_run(board, worker);
                 }
             }
-            BoardEvent::Node(input) => running.machines.node.handle_input(now, input),
-            BoardEvent::Store(_)
-            | BoardEvent::Member(_)
-            | BoardEvent::Compute(_)
-            | BoardEvent::Program(_)
-            | BoardEvent::Lead { .. }
-            | BoardEvent::Said { .. }
-            | BoardEvent::ReadPart { .. }
-            | BoardEvent::Unanswered { .. }
-            | BoardEvent::Confirmed { .. }
-            | BoardEvent::Tried { .. }
-            | BoardEvent::Probed { .. }
-            | BoardEvent::Synchronised
-            | BoardEvent::Thaw => unreachable!("that is for no node"),
-            BoardEvent::End { is_undisturbed } => {
+            (BoardEvent::Node(input), Some(running)) => running.machines.node.handle_input(now, input),
+            (BoardEvent::End { is_undisturbed }, Some(_)) => {
                 if is_undisturbed && !self.boards[board.0].has_stopped() {
                     let text = "nothing fails, and the board does not stop in time";
                     self.boards[board.0].watch.violation(text.to_owned());

@@ -115,7 +115,6 @@ impl Simulation {
         let event = store.handle(command);
         if dies {
             // The process crashes before it receives the store's answer.
-            self.counts.crashes_in_store += 1;
             self.crash(index);
             return;
         }

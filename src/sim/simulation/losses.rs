@@ -75,7 +75,6 @@ impl Simulation {
     /// Replaces the board's disk with an empty one.
     pub(super) fn lose_disk(&mut self, index: BoardIndex) {
         self.trace.remark(self.now, &format!("board {} has an empty disk", index.0));
-        self.counts.disks_lost += 1;
         let board = &mut self.boards[index.0];
         board.disk = SimDisk::default();
         board.base = SimBase::new(&board.disk);
