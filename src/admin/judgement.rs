@@ -181,13 +181,11 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Nee
     let &SnapshotsStatus { every_ms, age_ms, ref error } = snapshots?;
     let error = error.as_deref().unwrap_or_default();
     let is_late = every_ms.saturating_mul(2).saturating_add(SNAPSHOT_LASTS_MS) < age_ms;
-    (is_late || !error.is_empty()).then(|| Need {
-        kind: "snapshot-failed",
-        text: because("The scheduled snapshot was not written".to_owned(), error),
-        advice: "Check that the destination is reachable and has free space. The node keeps running, and retries.",
-        since_ms: Some(wall_ms.saturating_sub(age_ms)),
-        ..Need::default()
-    })
+    let text = because("The scheduled snapshot was not written".to_owned(), error);
+    let advice =
+        "Check that the destination is reachable and has free space. The node keeps running, and retries.";
+    let since_ms = Some(wall_ms.saturating_sub(age_ms));
+    (is_late || !error.is_empty()).then(|| Need { since_ms, ..Need::new("snapshot-failed", text, advice) })
 }
 
 /// Returns one need per broker, however many sessions it has.

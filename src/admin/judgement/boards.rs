@@ -36,20 +36,15 @@ pub(super) fn of_boards(cluster: &ClusterStatus) -> Option<Need> {
         return Some(Need::new("joins", text, advice));
     }
     if let Some(why) = &cluster.waits {
-        return Some(Need {
-            kind: "no-majority",
-            halts: true,
-            text: format!("No board is active: {why}{}", if names.is_empty() { "" } else { ". Missing: " })
-                + &names,
-            advice: match cluster.boards[..] {
-                [] => "Start the missing boards, or repair the network between them.",
-                _ => {
-                    "Start the missing boards, or repair the network between them. Brokers keep the messages, and nothing is lost. Recover from this board only if the others are lost for good."
-                }
-            },
-            command: (!cluster.boards.is_empty()).then(|| "fogfun cluster recover".to_owned()),
-            ..Need::default()
-        });
+        let missing = if names.is_empty() { "" } else { ". Missing: " };
+        let need = |advice| {
+            Need::new("no-majority", format!("No board is active: {why}{missing}{names}"), advice).halting()
+        };
+        if cluster.boards.is_empty() {
+            return Some(need("Start the missing boards, or repair the network between them."));
+        }
+        let advice = "Start the missing boards, or repair the network between them. Brokers keep the messages, and nothing is lost. Recover from this board only if the others are lost for good.";
+        return Some(need(advice).with_command("fogfun cluster recover"));
     }
     if !cluster.refused.is_empty() {
         let text = format!("{} cannot join, because it has a state of its own", cluster.refused.join(", "));

@@ -105,14 +105,8 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>) -> Need {
         Some(0) => "so it keeps no copy: if one more board fails, the cluster stops",
         Some(_) => "so it keeps no copy",
     };
-    Need {
-        kind,
-        halts: spare.is_none(),
-        text: format!("{what}, {follows}"),
-        advice,
-        command: command.map(str::to_owned),
-        ..Need::default()
-    }
+    let need = Need::new(kind, format!("{what}, {follows}"), advice);
+    Need { halts: spare.is_none(), command: command.map(str::to_owned), ..need }
 }
 
 #[cfg(test)]

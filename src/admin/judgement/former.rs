@@ -4,16 +4,12 @@ use super::{Need, because};
 use crate::admin::status::{FormerSessionStatus, HostStatus};
 
 pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Need> {
-    let need = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| Need {
-        kind: "former-session",
-        text: because(
-            format!(
-                "The broker {broker} queues messages for {name}, which module.yaml no longer names there"
-            ),
-            last_error,
-        ),
-        advice: "The node ends that session by itself once it can connect. If the broker is gone for good, ignore this.",
-        ..Need::default()
+    let need = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
+        let what = format!(
+            "The broker {broker} queues messages for {name}, which module.yaml no longer names there"
+        );
+        let advice = "The node ends that session by itself once it can connect. If the broker is gone for good, ignore this.";
+        Need::new("former-session", because(what, last_error), advice)
     };
     node.former_sessions.iter().map(need).collect()
 }

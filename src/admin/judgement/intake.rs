@@ -46,15 +46,9 @@ pub(super) fn of_intake(status: &Status, clock: &Clock) -> Option<Need> {
     let closed = closed.filter(|closed| !matches!(&*closed.why, "log" | "dead-letters"));
     let first = closed.min_by_key(|closed| closed.since_ms)?;
     let (text, advice) = words(&first.why);
-    (CLOSED_TOLD_AFTER_MS <= clock.age_ms(first.since_ms)).then(|| Need {
-        kind: "nothing-comes-in",
-        halts: true,
-        text: text.to_owned(),
-        advice,
-        since_ms: clock.wall(first.since_ms),
-        command: Some("fogfun top".to_owned()),
-        link: None,
-    })
+    let need = Need::new("nothing-comes-in", text.to_owned(), advice).halting().with_command("fogfun top");
+    let since_ms = clock.wall(first.since_ms);
+    (CLOSED_TOLD_AFTER_MS <= clock.age_ms(first.since_ms)).then_some(Need { since_ms, ..need })
 }
 
 #[cfg(test)]
