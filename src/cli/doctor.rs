@@ -99,8 +99,7 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
     if let Some(specification) = &specification {
         findings.extend(ports(specification, running.is_some()));
         for session in &specification.sessions {
-            let read = examine::broker(session).map_err(|error| error.to_string());
-            findings.extend(judge::broker(session, &read));
+            findings.extend(judge::broker(session, &examine::broker(session)));
         }
     }
     Ok(findings)

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
+use crate::host::connections::mqtt_client::ClientError;
 use crate::admin::judgement::{DEGRADED, KEY_GROUPS_STOPPED};
 use crate::admin::metrics::{HostSensors, THROTTLED_FLAGS};
 use crate::admin::wording::with_data;
@@ -224,19 +225,20 @@ pub(super) fn descriptors(max: Option<u64>, connections: u64) -> Finding {
 }
 
 /// Returns one finding per problem, or a single good one.
-pub(super) fn broker(session: &SessionConfig, read: &Result<Broker, String>) -> Vec<Finding> {
+pub(super) fn broker(session: &SessionConfig, read: &Result<Broker, ClientError>) -> Vec<Finding> {
     let name = format!("broker {}", session.name);
     let place = format!("{}:{}", session.broker.host, session.broker.port);
     let broker = match read {
         Ok(broker) => broker,
         Err(error) => {
-            let advice = if error.contains("TLS:") {
+            let advice = if error.is_tls() {
                 "correct the certificate, or the files that module.yaml names. The node waits for it"
             } else {
                 "check that the broker is running and listens for other machines (`listener` in mosquitto.conf). The node waits for it"
             };
             // An address that refuses is named already.
-            let text = if error.starts_with(&place) { error.clone() } else { format!("{place}: {error}") };
+            let error = error.to_string();
+            let text = if error.starts_with(&place) { error } else { format!("{place}: {error}") };
             return vec![Finding::fail(&name, text, advice)];
         }
     };
@@ -413,7 +415,10 @@ mod tests {
         assert_eq!(of(with(|ack| ack.receive_maximum = Some(20))), [Warn]);
         assert_eq!(of(with(|ack| ack.session_expiry_seconds = Some(60))), [Fail]);
         assert_eq!(of(with(|ack| ack.reason = 0x87)), [Fail]);
-        let down = super::broker(&session, &Err("refused".to_owned()));
+        let untrusted = ClientError::Io(TlsError::Handshake("it has expired".to_owned()).into());
+        let untrusted = super::broker(&session, &Err(untrusted)).remove(0);
+        assert!(untrusted.advice.unwrap().starts_with("correct the certificate"));
+        let down = super::broker(&session, &Err(std::io::Error::other("refused").into()));
         assert_eq!(down[0].verdict, Fail);
         let refused = super::broker(&session, &Ok(with(|ack| ack.reason = 0x86)));
         assert!(refused[0].text.contains("bad user name or password"));

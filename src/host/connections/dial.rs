@@ -34,7 +34,7 @@ pub(in crate::host) async fn open(
         };
         let Some(config) = config else { return Ok(Stream::plain(socket)) };
         let secured = Stream::secured(socket, tls::connection(config, host)?).await;
-        secured.map_err(|error| io::Error::new(error.kind(), format!("TLS: {}", tls::cause(&error))))
+        secured.map_err(|error| io::Error::new(error.kind(), tls::TlsError::Handshake(tls::cause(&error))))
     };
     let late = || Err(io::Error::new(ErrorKind::TimedOut, format!("no connection within {time_max:?}")));
     timeout(time_max, opened).await.unwrap_or_else(late)

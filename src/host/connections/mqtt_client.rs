@@ -18,6 +18,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::network::{open, read_password};
 use super::stream::Stream;
 use super::timeout::timeout;
+use super::tls::TlsError;
 use crate::module::Declared;
 use crate::mqtt::codec::{self, CodecError, ConnAck, Connect, Packet, Will};
 use crate::mqtt::config::{Broker, Protocol, SessionConfig};
@@ -50,6 +51,14 @@ pub enum ClientError {
     Unexpected(&'static str),
     #[error(transparent)]
     Codec(#[from] CodecError),
+}
+
+impl ClientError {
+    /// Returns whether the TLS handshake failed.
+    pub fn is_tls(&self) -> bool {
+        let Self::Io(error) = self else { return false };
+        matches!(error.get_ref().and_then(|inner| inner.downcast_ref()), Some(TlsError::Handshake(_)))
+    }
 }
 
 /// How to reach a broker.

@@ -126,6 +126,9 @@ pub enum TlsError {
     NoRoots,
     #[error("`{0}` is not a valid TLS server name")]
     Name(String),
+    /// The handshake with a server failed, for this cause.
+    #[error("TLS: {0}")]
+    Handshake(String),
     #[error(transparent)]
     Rustls(#[from] rustls::Error),
 }
