@@ -4,11 +4,11 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::host::connections::mqtt_client::ClientError;
 use crate::admin::judgement::{DEGRADED, KEY_GROUPS_STOPPED};
 use crate::admin::metrics::{HostSensors, THROTTLED_FLAGS};
 use crate::admin::wording::with_data;
 use crate::admin::{Status, judgement};
+use crate::host::connections::mqtt_client::ClientError;
 use crate::host::operator::examine::{Broker, Storage};
 use crate::module::BoardProfile;
 use crate::mqtt::config::{Protocol, Qos, Role, SessionConfig};
@@ -252,6 +252,11 @@ pub(super) fn broker(session: &SessionConfig, read: &Result<Broker, ClientError>
         )];
     }
     let mut found = Vec::new();
+    if ack.session_present {
+        let text = format!("{place} replaces the client id by the user name; its $SYS was not read");
+        let advice = "this check disconnects a running node for a moment; the session stays";
+        found.push(Finding::warn(&name, text, advice));
+    }
     if ack.qos_max < qos_wanted(&session.role) {
         let text = format!("{place} allows at most QoS {}", ack.qos_max as u8);
         let advice = "exactly once needs QoS 2: raise `max_qos`, or lower the QoS in module.yaml";
@@ -306,6 +311,7 @@ mod tests {
 
     use super::Verdict::{Fail, Ok as Good, Warn};
     use super::*;
+    use crate::host::connections::tls::TlsError;
     use crate::mqtt::codec::ConnAck;
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! `doctor` connects as the session would, to see what the broker grants, and reads `$SYS` if allowed. For an
 //! ingress it sends itself two records. Finally it connects with a clean start, which removes its session.
+//!
+//! The client id is new, so the broker has no session for it. If there is one nevertheless, the broker has
+//! replaced the id by the user name, and the session is the node's. Then `doctor` leaves it at once.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +17,6 @@ use crate::mqtt::config::{Qos, Role, SessionConfig};
 
 /// `$SYS` topics are retained, so they arrive at once or not at all.
 const SYS_TIME_MAX: Duration = Duration::from_secs(2);
-/// Appended to the session's own client id.
-const DOCTOR: &str = "doctor";
 /// If `doctor` is interrupted, the broker discards its session after this time.
 const SESSION_TIME_MAX: Duration = Duration::from_secs(60);
 const DROPPED: &str = "$SYS/broker/publish/messages/dropped";
@@ -42,15 +43,19 @@ pub fn broker(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> 
 }
 
 async fn examine(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> {
-    let dialer = Dialer::of(session);
-    let (mut client, ack) = dialer.connect(Connect { clean_start: true, ..connect(session, DOCTOR) }).await?;
+    let (dialer, name) = (Dialer::of(session), format!("doctor-{:08x}", fastrand::u32(..)));
+    let (mut client, ack) = dialer.connect(connect(session, &name)).await?;
+    if ack.session_present {
+        client.disconnect().await;
+        return Ok(Broker { ack, version: None, dropped: None, keeps_qos_0: None });
+    }
     let (version, dropped) = read_sys(&mut client).await.unwrap_or_default();
     client.disconnect().await;
     let keeps_qos_0 = match session.role {
-        Role::Ingress { .. } => keeps_qos_0(session).await.unwrap_or_default(),
+        Role::Ingress { .. } => keeps_qos_0(session, &name).await.unwrap_or_default(),
         Role::Egress(_) => None,
     };
-    dialer.end_session(connect(session, DOCTOR)).await?;
+    dialer.end_session(connect(session, &name)).await?;
     Ok(Broker { ack, version, dropped, keeps_qos_0 })
 }
 
@@ -94,9 +99,9 @@ async fn read_sys(client: &mut Client) -> Result<(Option<String>, Option<u64>), 
 
 /// Subscribes, disconnects, publishes one record with QoS 0 and one with QoS 1, and checks which of them the
 /// broker queued. Returns `None` if even the second is missing: the broker does not allow the topic.
-async fn keeps_qos_0(session: &Declared<SessionConfig>) -> Result<Option<bool>, ClientError> {
+async fn keeps_qos_0(session: &Declared<SessionConfig>, name: &str) -> Result<Option<bool>, ClientError> {
     let (dialer, topic) = (Dialer::of(session), format!("$fogfun/doctor/{}", std::process::id()));
-    let resume = connect(session, DOCTOR).resuming(SESSION_TIME_MAX);
+    let resume = connect(session, name).resuming(SESSION_TIME_MAX);
     let (mut away, _) = dialer.connect(resume.clone()).await?;
     let filter =
         Filter { filter: topic.clone(), qos: Qos::AtLeastOnce, retain_handling: RetainHandling::Never };
@@ -122,4 +127,22 @@ async fn keeps_qos_0(session: &Declared<SessionConfig>) -> Result<Option<bool>, 
         _ => None,
     };
     back.wait_for(verdict).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::connections::mqtt_client::tests::{MockBroker, RESUMED, run};
+    use crate::mqtt::config::Protocol;
+
+    #[test]
+    fn a_session_that_is_found_is_left_alone() {
+        let mock = MockBroker::new(Protocol::V5);
+        let module = mock.module(&["me"]);
+        let examined = std::thread::spawn(move || broker(&module.sessions[0]));
+        // The mock answers one login, so a second one, with a clean start, would fail the examination.
+        let connect = run(mock.answer(RESUMED)).1;
+        assert!(!connect.clean_start && 0 < connect.session_expiry_seconds);
+        assert!(examined.join().unwrap().unwrap().ack.session_present);
+    }
 }
