@@ -53,7 +53,7 @@
 //! | All calls to the operating system | [`host`] |
 //! | Deterministic simulation of the same state machines | [`sim`] |
 //!
-//! The state machines [`Worker`](worker::Worker), [`Node`](engine::node::Node) and
+//! The state machines [`Worker`](worker::Worker), [`NodeMachine`](engine::node::NodeMachine) and
 //! [`Session`](mqtt::session::Session) are pure: they use no clock, socket, file or thread. A shell drives
 //! them through `handle_input`, `poll_output` and `poll_timeout`.
 

@@ -24,7 +24,7 @@ use crate::host::operator::page;
 use crate::host::process::signals::Reload;
 use crate::host::repair::needs_copy;
 use crate::host::snapshots::Keeper;
-use crate::host::snapshots::place::Place;
+use crate::host::snapshots::place::Destination;
 use crate::host::storage::base::is_of_first_version;
 use crate::host::storage::files::{read_small, read_small_text};
 use crate::module::{Application, BoardProfile, Specification, parse_duration};
@@ -80,7 +80,7 @@ fn keep_snapshots(arguments: &Run) -> Result<Kept, Failure> {
             )
         };
         let every = parse_duration(&arguments.every).filter(|every| !every.is_zero()).ok_or_else(wrong)?;
-        let (data, place) = (arguments.data.clone(), Place::parse(place)?);
+        let (data, place) = (arguments.data.clone(), Destination::parse(place)?);
         let keeper = Keeper { data, place, every, keep: arguments.keep };
         keeper.spawn(kept.clone()).map_err(|error| format!("cannot start a thread: {error}"))?;
     }

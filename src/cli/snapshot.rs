@@ -8,14 +8,14 @@ use crate::admin::wording::with_data;
 use crate::host::node::snapshot::Incoming;
 use crate::host::process::clock::{LocalTime, wall_ms};
 use crate::host::snapshots;
-use crate::host::snapshots::place::Place;
+use crate::host::snapshots::place::Destination;
 use crate::state::frame::take_record;
 use crate::state::key::Key;
 
 pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
     match command {
         SnapshotCommand::Create(arguments) => {
-            let place = Place::parse(&arguments.place)?;
+            let place = Destination::parse(&arguments.place)?;
             let saved = snapshots::create(&arguments.data, &place)?;
             say(&place.show(&saved.name));
             if let Some(lacks) = saved.lacks {
@@ -23,7 +23,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
                 return Err(Failure(Exit::Degraded, text));
             }
         }
-        SnapshotCommand::List(arguments) => list(&Place::parse(&arguments.place)?)?,
+        SnapshotCommand::List(arguments) => list(&Destination::parse(&arguments.place)?)?,
         SnapshotCommand::Inspect(arguments) => return inspect(&arguments.file),
         SnapshotCommand::Restore(arguments) => {
             let lacks = snapshots::restore(&arguments.file, &arguments.data)?;
@@ -39,7 +39,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn list(place: &Place) -> Result<(), Failure> {
+fn list(place: &Destination) -> Result<(), Failure> {
     let mut rows = Vec::new();
     for (name, size) in place.list()? {
         let mut input = place.open(&name)?;
@@ -60,7 +60,7 @@ fn list(place: &Place) -> Result<(), Failure> {
 
 /// Reads and verifies the whole snapshot.
 fn inspect(file: &str) -> Result<Exit, Failure> {
-    let (place, name) = Place::of(file)?;
+    let (place, name) = Destination::of(file)?;
     let mut input = place.open(&name)?;
     let incoming = Incoming::open(&mut *input).map_err(|error| format!("{file}: {error}"))?;
     let (when, identity) = (made(incoming.head.made_ms), incoming.head.identity);

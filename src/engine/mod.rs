@@ -21,7 +21,7 @@ pub mod time;
 
 use embassy_time::Instant;
 
-use crate::engine::node::Node;
+use crate::engine::node::NodeMachine;
 use crate::store::BaseRead;
 use crate::value::key_group::WorkerIndex;
 use crate::worker::io::WorkerInput;
@@ -35,7 +35,7 @@ pub use delivery::Delivery;
 /// [`handle_timeout`](Self::handle_timeout) at the time that [`poll_timeout`](Self::poll_timeout) returns.
 /// Each of these calls may change what the others return.
 pub struct Engine<B, N> {
-    pub node: Node,
+    pub node: NodeMachine,
     /// The first workers of the board, in order.
     pub workers: Vec<Worker<B, N>>,
 }

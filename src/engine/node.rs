@@ -50,7 +50,7 @@ pub struct NodeConfig {
 
 /// The epoch coordinator. Drain [`poll_output`](Self::poll_output) after each input and timeout.
 #[derive(Debug)]
-pub struct Node {
+pub struct NodeMachine {
     config: NodeConfig,
     outputs: VecDeque<NodeOutput>,
     activities: Vec<Activity>,
@@ -120,7 +120,7 @@ struct PendingRecord {
     value: Vec<u8>,
 }
 
-impl Node {
+impl NodeMachine {
     /// A node whose workers have recovered `config.epoch` and work in the next one.
     pub fn new(config: NodeConfig, now: Instant) -> Self {
         let log = config.log;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 
-use super::node::{Node, NodeConfig};
+use super::node::{NodeConfig, NodeMachine};
 use crate::compute::Mode;
 use crate::connector::io::SessionStart;
 use crate::module::Application;
@@ -57,7 +57,7 @@ impl Replay {
 }
 
 impl Blueprint {
-    pub fn node(&self, recovered: &Recovered, now: Instant) -> Node {
+    pub fn node(&self, recovered: &Recovered, now: Instant) -> NodeMachine {
         let config = NodeConfig {
             workers: self.placement.worker_count(),
             pause: self.pause,
@@ -69,7 +69,7 @@ impl Blueprint {
             // A command on a stopped node must not trigger a fold.
             log: if self.is_served { recovered.log } else { LogFill::Room },
         };
-        Node::new(config, now)
+        NodeMachine::new(config, now)
     }
 
     pub fn workers(self, recovered: &Recovered, replay: Replay) -> impl Iterator<Item = WorkerSeed> {

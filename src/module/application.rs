@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::error::{LoadErrors, Place, Report, help_or};
+use super::error::{LoadErrors, Report, Span, help_or};
 use super::kinds::Specification;
 use super::{RESERVED_NAMESPACE, suggest};
 use crate::compute::helper::Provider;
@@ -244,7 +244,7 @@ impl Application {
                 reserved(text, report);
             } else if self.functions.insert(name, Bound::Embedded(provider)).is_some() {
                 let message = format!("the application binds the function `{text}` twice");
-                report.add(Place::NOWHERE, message, None);
+                report.add(Span::NOWHERE, message, None);
             }
         }
     }
@@ -255,10 +255,10 @@ impl Application {
                 reserved(namespace, report);
             } else if namespace.is_empty() || namespace.contains('/') {
                 let message = format!("the application binds the invalid namespace `{namespace}`");
-                report.add(Place::NOWHERE, message, "a namespace is the part before the slash".to_owned());
+                report.add(Span::NOWHERE, message, "a namespace is the part before the slash".to_owned());
             } else if self.namespaces.insert(namespace.to_owned(), Bound::Embedded(provider)).is_some() {
                 let message = format!("the application binds the namespace `{namespace}` twice");
-                report.add(Place::NOWHERE, message, None);
+                report.add(Span::NOWHERE, message, None);
             }
         }
     }
@@ -274,7 +274,7 @@ impl Application {
             };
             if self.operations.insert(name, operation).is_some() {
                 let message = format!("the application binds the operation `{text}` twice");
-                report.add(Place::NOWHERE, message, None);
+                report.add(Span::NOWHERE, message, None);
             }
         }
     }
@@ -309,7 +309,7 @@ impl Application {
             if !ingresses.contains(&text) {
                 let message = format!("the application binds a router of `{text}`, which is not an ingress");
                 let help = help_or(text, &ingresses, "add a document of kind `fogfun.mqtt.v1/ingress`");
-                report.add(Place::NOWHERE, message, help);
+                report.add(Span::NOWHERE, message, help);
                 continue;
             }
             self.routers.entry(name).or_default().push(provider);
@@ -320,7 +320,7 @@ impl Application {
         if self.connectors_of(Direction::In).is_empty() {
             let help =
                 "add a document of kind `fogfun.mqtt.v1/ingress` or `fogfun.http.v1/ingress`".to_owned();
-            report.add(Place::NOWHERE, "the module has no ingress, so it cannot receive records", help);
+            report.add(Span::NOWHERE, "the module has no ingress, so it cannot receive records", help);
         }
         for session in &self.sessions {
             let Role::Ingress { subscriptions } = &session.role else { continue };
@@ -362,7 +362,7 @@ impl Application {
     }
 
     /// Checks that the target is bound, and that a remote target's name yields a valid URL.
-    fn check_target(&self, target: &TypeName, place: Place, report: &mut Report) {
+    fn check_target(&self, target: &TypeName, place: Span, report: &mut Report) {
         match self.binding(target) {
             None => {
                 let message = format!("unknown function `{target}`");
@@ -457,7 +457,7 @@ fn nearest<'a>(name: &TypeName, known: impl Iterator<Item = &'a TypeName>) -> Op
 
 fn bound_name(what: &str, text: &str, report: &mut Report) -> Option<TypeName> {
     TypeName::parse(text)
-        .map_err(|error| report.add(Place::NOWHERE, format!("the application binds {what} {error}"), None))
+        .map_err(|error| report.add(Span::NOWHERE, format!("the application binds {what} {error}"), None))
         .ok()
 }
 
@@ -465,7 +465,7 @@ fn reserved(text: &str, report: &mut Report) {
     let message = format!(
         "the application binds `{text}`: the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"
     );
-    report.add(Place::NOWHERE, message, None);
+    report.add(Span::NOWHERE, message, None);
 }
 
 const NO_FUNCTIONS: &str = "no functions are bound: add a document of kind `io.statefun.endpoints.v2/http`, or \

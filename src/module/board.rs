@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use toml::de::{DeTable, DeValue};
 
-use super::error::{LoadErrors, Place, Report, Source};
+use super::error::{LoadErrors, Report, Source, Span};
 use super::suggest;
 use crate::limits::{VALUE_BYTES_MAX, WORKERS_MAX};
 use crate::store::Compression;
@@ -132,12 +132,12 @@ impl BoardProfile {
         let mut report = Report::new(Arc::clone(&source));
         if BOARD_BYTES_MAX < text.len() {
             let message = format!("the file has {} bytes; the limit is {BOARD_BYTES_MAX}", text.len());
-            report.add(Place::NOWHERE, message, None);
+            report.add(Span::NOWHERE, message, None);
             return report.finish(Self::default());
         }
         let (table, errors) = DeTable::parse_recoverable(text);
         for error in &errors {
-            let place = error.span().map_or(Place::NOWHERE, |span| source.place(span));
+            let place = error.span().map_or(Span::NOWHERE, |span| source.place(span));
             report.add(place, format!("this is not TOML: {}", error.message()), None);
         }
         let mut board = Self::default();
@@ -226,7 +226,7 @@ impl BoardProfile {
     }
 
     /// Checks the relations between limits. An error points to the last involved key in the file.
-    fn check(&self, places: &[(&str, Place)], report: &mut Report) {
+    fn check(&self, places: &[(&str, Span)], report: &mut Report) {
         let relations: [(bool, &[&str], &str, &str); 4] = [
             (
                 self.segment_bytes.saturating_mul(2) <= self.log_bytes_max,
@@ -256,7 +256,7 @@ impl BoardProfile {
         for (holds, names, message, help) in relations {
             if !holds {
                 let named = places.iter().filter(|(name, _)| names.contains(name));
-                let place = named.map(|(_, place)| *place).max().unwrap_or(Place::NOWHERE);
+                let place = named.map(|(_, place)| *place).max().unwrap_or(Span::NOWHERE);
                 report.add(place, message, help.to_owned());
             }
         }

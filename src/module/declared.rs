@@ -9,8 +9,8 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::error::{Place, Report};
-use super::yaml::{Node, Value};
+use super::error::{Report, Span};
+use super::yaml::{Value, Yaml};
 use crate::value::credentials::Secret;
 
 /// The settings of one document, with their source. Dereferences to the settings.
@@ -18,19 +18,19 @@ pub struct Declared<T: ?Sized> {
     /// The settings without their source.
     pub config: Arc<T>,
     /// The document's `spec:` node.
-    pub(super) spec: Node,
+    pub(super) spec: Yaml,
     pub(super) files: Vec<NamedFile>,
 }
 
 impl<T> Declared<T> {
-    pub(super) fn new(config: T, spec: &Node, files: Vec<NamedFile>) -> Self {
+    pub(super) fn new(config: T, spec: &Yaml, files: Vec<NamedFile>) -> Self {
         Self { config: Arc::new(config), spec: spec.clone(), files }
     }
 }
 
 impl<T: ?Sized> Declared<T> {
     /// Returns the value that the document sets explicitly at `path`, which is `key` or `key/key`.
-    pub(super) fn said(&self, path: &str) -> Option<&Node> {
+    pub(super) fn said(&self, path: &str) -> Option<&Yaml> {
         let said = path.split('/').try_fold(&self.spec, |node, key| node.find(key))?;
         (said.value != Value::Null).then_some(said)
     }
@@ -41,7 +41,7 @@ impl<T: ?Sized> Declared<T> {
     }
 
     /// Returns the position of the first of `paths` that the document sets, or else of the document's start.
-    pub(super) fn place(&self, paths: &[&str]) -> Place {
+    pub(super) fn place(&self, paths: &[&str]) -> Span {
         let said = paths.iter().find_map(|path| self.said(path));
         said.map_or_else(|| self.spec.begin(), |node| node.place)
     }
@@ -73,7 +73,7 @@ impl<T: fmt::Debug + ?Sized> fmt::Debug for Declared<T> {
 pub(super) struct NamedFile {
     pub(super) used_as: FileUse,
     pub(super) path: PathBuf,
-    pub(super) place: Place,
+    pub(super) place: Span,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

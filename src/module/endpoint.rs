@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::board::BoardProfile;
 use super::declared::{Declared, FileUse};
-use super::error::{Place, Report};
+use super::error::{Report, Span};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::remote::config::EndpointConfig;
 use crate::value::credentials::Secret;
@@ -22,7 +22,7 @@ use crate::value::credentials::Secret;
 #[derive(Clone, Copy)]
 struct Asked {
     number: u64,
-    place: Place,
+    place: Span,
 }
 
 /// Returns each endpoint's budget for bodies in flight, in bytes.

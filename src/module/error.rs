@@ -27,7 +27,7 @@ impl LoadErrors {
     /// Creates a single error without a position, for example for an unreadable file.
     pub(crate) fn of_file(file: &str, message: impl Into<String>, help: Option<String>) -> Self {
         let mut report = Report::new(Arc::new(Source::new(file, "")));
-        report.add(Place::NOWHERE, message, help);
+        report.add(Span::NOWHERE, message, help);
         report.into_errors()
     }
 }
@@ -54,7 +54,7 @@ impl fmt::Display for LoadErrors {
 pub struct LoadError {
     severity: Severity,
     file: String,
-    pub(super) place: Place,
+    pub(super) place: Span,
     source_line: String,
     pub(super) message: String,
     help: Option<String>,
@@ -69,7 +69,7 @@ enum Severity {
 
 impl fmt::Display for LoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Place { line, column, length } = self.place;
+        let Span { line, column, length } = self.place;
         let severity = match self.severity {
             Severity::Error => "",
             Severity::Warning => "warning: ",
@@ -96,7 +96,7 @@ impl fmt::Display for LoadError {
 
 /// A span within one line of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Place {
+pub(crate) struct Span {
     /// The line, counted from 1. Zero means no position.
     pub(crate) line: usize,
     /// The column in characters, counted from 1.
@@ -105,7 +105,7 @@ pub(crate) struct Place {
     pub(crate) length: usize,
 }
 
-impl Place {
+impl Span {
     pub(crate) const NOWHERE: Self = Self { line: 0, column: 0, length: 0 };
 }
 
@@ -121,11 +121,11 @@ impl Source {
     }
 
     /// Converts a byte range into a position.
-    pub(crate) fn place(&self, range: std::ops::Range<usize>) -> Place {
+    pub(crate) fn place(&self, range: std::ops::Range<usize>) -> Span {
         let before = self.text.get(..range.start).unwrap_or(&self.text);
         let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
         let covered = self.text.get(range).unwrap_or_default();
-        Place {
+        Span {
             line: before.matches('\n').count() + 1,
             column: before.get(line_start..).unwrap_or_default().chars().count() + 1,
             length: covered.lines().next().unwrap_or_default().chars().count(),
@@ -157,7 +157,7 @@ impl Report {
         Path::new(&self.source.file).parent().unwrap_or(Path::new("")).join(path)
     }
 
-    pub(crate) fn add(&mut self, place: Place, message: impl Into<String>, help: impl Into<Option<String>>) {
+    pub(crate) fn add(&mut self, place: Span, message: impl Into<String>, help: impl Into<Option<String>>) {
         if LOAD_ERRORS_MAX <= self.errors.len() {
             self.omitted += 1;
             return;
@@ -169,7 +169,7 @@ impl Report {
     /// Adds an error, and returns `None` for the value that could not be read.
     pub(crate) fn reject<T>(
         &mut self,
-        place: Place,
+        place: Span,
         message: impl Into<String>,
         help: impl Into<Option<String>>,
     ) -> Option<T> {
@@ -178,7 +178,7 @@ impl Report {
     }
 
     /// Adds a warning, which does not prevent the start.
-    pub(crate) fn warn(&mut self, place: Place, message: impl Into<String>, help: impl Into<Option<String>>) {
+    pub(crate) fn warn(&mut self, place: Span, message: impl Into<String>, help: impl Into<Option<String>>) {
         let warning = self.load_error(Severity::Warning, place, message.into(), help.into());
         self.warnings.push(warning);
     }
@@ -189,7 +189,7 @@ impl Report {
     }
 
     /// Adds an error that only matters if nothing else is wrong.
-    pub(crate) fn add_unless_any(&mut self, place: Place, message: &str, help: String) {
+    pub(crate) fn add_unless_any(&mut self, place: Span, message: &str, help: String) {
         if self.errors.is_empty() {
             self.add(place, message, help);
         }
@@ -203,7 +203,7 @@ impl Report {
     fn load_error(
         &self,
         severity: Severity,
-        place: Place,
+        place: Span,
         message: String,
         help: Option<String>,
     ) -> LoadError {

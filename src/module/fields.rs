@@ -8,15 +8,15 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::error::{Place, Report};
+use super::error::{Report, Span};
 use super::suggest;
-use super::yaml::{Entry, Node, Value, quotes};
+use super::yaml::{Entry, Value, Yaml, quotes};
 use crate::value::TypeName;
 
 /// A mapping that is being read.
 pub(crate) struct Fields<'n> {
     entries: &'n [Entry],
-    place: Place,
+    place: Span,
     what: &'static str,
     known: Vec<&'static str>,
     missing: Vec<(&'static str, &'static str)>,
@@ -24,19 +24,19 @@ pub(crate) struct Fields<'n> {
 
 impl<'n> Fields<'n> {
     /// The fields of `node`; `what` names the mapping in errors.
-    pub(crate) fn of(node: &'n Node, what: &'static str, report: &mut Report) -> Option<Self> {
+    pub(crate) fn of(node: &'n Yaml, what: &'static str, report: &mut Report) -> Option<Self> {
         let Value::Mapping(entries) = &node.value else {
             return expected(node.place, "a mapping", &node.value, report);
         };
         Some(Self { entries, place: node.begin(), what, known: Vec::new(), missing: Vec::new() })
     }
 
-    pub(crate) fn place(&self) -> Place {
+    pub(crate) fn place(&self) -> Span {
         self.place
     }
 
     /// Returns the value of `key`, unless it is missing or null.
-    pub(crate) fn optional(&mut self, key: &'static str) -> Option<&'n Node> {
+    pub(crate) fn optional(&mut self, key: &'static str) -> Option<&'n Yaml> {
         self.known.push(key);
         let entry = self.entries.iter().find(|entry| entry.key == key)?;
         (entry.value.value != Value::Null).then_some(&entry.value)
@@ -75,7 +75,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Returns the value of `key`. If it is missing, [`finish`](Self::finish) reports that with `example`.
-    pub(crate) fn required(&mut self, key: &'static str, example: &'static str) -> Option<&'n Node> {
+    pub(crate) fn required(&mut self, key: &'static str, example: &'static str) -> Option<&'n Yaml> {
         let found = self.optional(key);
         if found.is_none() {
             self.missing.push((key, example));
@@ -94,7 +94,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Returns the position of the key, as opposed to its value.
-    pub(crate) fn key_place(&self, key: &str) -> Option<Place> {
+    pub(crate) fn key_place(&self, key: &str) -> Option<Span> {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| entry.key_place)
     }
 
@@ -125,7 +125,7 @@ impl<'n> Fields<'n> {
     }
 }
 
-pub(crate) fn items<'n>(node: &'n Node, report: &mut Report) -> Option<&'n [Node]> {
+pub(crate) fn items<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
     match &node.value {
         Value::Sequence(items) => Some(items),
         other => expected(node.place, "a list", other, report),
@@ -133,7 +133,7 @@ pub(crate) fn items<'n>(node: &'n Node, report: &mut Report) -> Option<&'n [Node
 }
 
 /// Reads a non-empty string.
-pub(crate) fn text<'n>(node: &'n Node, report: &mut Report) -> Option<&'n str> {
+pub(crate) fn text<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.is_empty() => {
             report.reject(node.place, "this value must not be empty", None)
@@ -161,22 +161,22 @@ pub(crate) fn text<'n>(node: &'n Node, report: &mut Report) -> Option<&'n str> {
 }
 
 /// A path, relative to the directory of the file that names it.
-pub(crate) fn path(node: &Node, report: &mut Report) -> Option<PathBuf> {
+pub(crate) fn path(node: &Yaml, report: &mut Report) -> Option<PathBuf> {
     text(node, report).map(|text| report.beside(text))
 }
 
 /// A name with its namespace: `example/fridge`.
-pub(crate) fn type_name(node: &Node, report: &mut Report) -> Option<TypeName> {
+pub(crate) fn type_name(node: &Yaml, report: &mut Report) -> Option<TypeName> {
     let text = text(node, report)?;
     let help = || "for example `example/fridge`".to_owned();
     TypeName::parse(text).map_err(|error| report.add(node.place, error.to_string(), help())).ok()
 }
 
-pub(crate) fn truth(node: &Node, report: &mut Report) -> Option<bool> {
+pub(crate) fn truth(node: &Yaml, report: &mut Report) -> Option<bool> {
     one_of(node, &[("true", true), ("false", false)], report)
 }
 
-pub(crate) fn one_of<T: Copy>(node: &Node, words: &[(&str, T)], report: &mut Report) -> Option<T> {
+pub(crate) fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Report) -> Option<T> {
     let all: Vec<String> = words.iter().map(|(word, _)| format!("`{word}`")).collect();
     let all = all.join(" or ");
     let Value::Text(text) = &node.value else {
@@ -191,7 +191,7 @@ pub(crate) fn one_of<T: Copy>(node: &Node, words: &[(&str, T)], report: &mut Rep
 }
 
 /// A whole number from `least` to `most`.
-pub(crate) fn number<T>(node: &Node, least: T, most: T, report: &mut Report) -> Option<T>
+pub(crate) fn number<T>(node: &Yaml, least: T, most: T, report: &mut Report) -> Option<T>
 where
     T: FromStr + PartialOrd + std::fmt::Display,
 {
@@ -208,7 +208,7 @@ where
 
 /// A duration as StateFun writes it, from `least` to `most`.
 pub(crate) fn duration(
-    node: &Node,
+    node: &Yaml,
     least: Duration,
     most: Duration,
     report: &mut Report,
@@ -229,7 +229,7 @@ pub(crate) fn duration(
 }
 
 /// Reports a value of the wrong kind, unless it has been reported as broken. Returns `None` for that value.
-pub(crate) fn expected<T>(place: Place, wanted: &str, found: &Value, report: &mut Report) -> Option<T> {
+pub(crate) fn expected<T>(place: Span, wanted: &str, found: &Value, report: &mut Report) -> Option<T> {
     if *found != Value::Broken {
         report.add(place, format!("expected {wanted}, found {}", found.describe()), None);
     }

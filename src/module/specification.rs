@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use super::board::BoardProfile;
 use super::declared::{FileUse, NamedFile};
-use super::error::{LoadErrors, Place, Report, Source};
+use super::error::{LoadErrors, Report, Source, Span};
 use super::fields::{self, Fields};
 use super::kinds::{KINDS, Specification, twice};
-use super::yaml::{self, Node, Value};
+use super::yaml::{self, Value, Yaml};
 use super::{endpoint, suggest, translate};
 use crate::mqtt::config::{Broker, Role};
 use crate::mqtt::metrics::status_topic;
@@ -33,7 +33,7 @@ impl Specification {
         let documents = yaml::read(text, Some(environment), &mut report);
         if documents.is_empty() {
             let help = "for example a document of kind `fogfun.mqtt.v1/ingress`".to_owned();
-            report.add_unless_any(Place::NOWHERE, "the file is empty", help);
+            report.add_unless_any(Span::NOWHERE, "the file is empty", help);
         }
         match documents.as_slice() {
             [only] if translate::is_old_form(only) => {
@@ -123,7 +123,7 @@ impl Specification {
         report.finish(self)
     }
 
-    fn read(&mut self, document: &Node, report: &mut Report) {
+    fn read(&mut self, document: &Yaml, report: &mut Report) {
         let Some(mut fields) = Fields::of(document, "a document", report) else {
             return;
         };
@@ -254,7 +254,7 @@ fn read_password(
 }
 
 /// Checks that the keep-alive outlasts an invocation, which blocks the thread that sends PINGREQ.
-fn check_keep_alive(keep_alive: Duration, place: Place, board: &BoardProfile, report: &mut Report) {
+fn check_keep_alive(keep_alive: Duration, place: Span, board: &BoardProfile, report: &mut Report) {
     let least = board.invocation_max() * 2;
     if keep_alive < least {
         let message = format!(

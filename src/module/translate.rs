@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::error::{LoadErrors, Place, Report, Source};
-use super::yaml::{self, Node, Value};
+use super::error::{LoadErrors, Report, Source, Span};
+use super::yaml::{self, Value, Yaml};
 
 mod legacy;
 mod yaml_text;
@@ -31,7 +31,7 @@ pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
     }
     if read.is_empty() {
         let help = "there is nothing to translate".to_owned();
-        report.add_unless_any(Place::NOWHERE, "the file is empty", help);
+        report.add_unless_any(Span::NOWHERE, "the file is empty", help);
     }
     let egresses = egress_ids(&read);
     let mut written = Vec::new();
@@ -53,12 +53,12 @@ pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
 }
 
 /// Returns whether this is the legacy form, in which one document holds the whole module.
-pub(super) fn is_old_form(document: &Node) -> bool {
+pub(super) fn is_old_form(document: &Yaml) -> bool {
     document.find("version").is_some() && document.find("kind").is_none()
 }
 
 /// Converts a legacy 3.0 module into documents. Reports any other version, and returns no documents for it.
-pub(super) fn modern(document: &Node, report: &mut Report) -> Vec<Node> {
+pub(super) fn modern(document: &Yaml, report: &mut Report) -> Vec<Yaml> {
     match legacy::version(document, report) {
         None => Vec::new(),
         Some(Version::V3) => legacy::documents(document, Version::V3, report),
@@ -79,7 +79,7 @@ pub(super) fn modern(document: &Node, report: &mut Report) -> Vec<Node> {
 }
 
 /// For an unsupported StateFun kind, returns the error message and a replacement as help.
-pub(super) fn refusal(kind: &str, spec: Option<&Node>) -> Option<(String, String)> {
+pub(super) fn refusal(kind: &str, spec: Option<&Yaml>) -> Option<(String, String)> {
     let unsupported = Unsupported::of(kind)?;
     let help = format!(
         "use this instead; `fogfun check --translate` prints the whole file:\n{}",
@@ -89,7 +89,7 @@ pub(super) fn refusal(kind: &str, spec: Option<&Node>) -> Option<(String, String
 }
 
 /// Translates the documents and joins them into one file.
-fn documents(modern: &[Node]) -> String {
+fn documents(modern: &[Yaml]) -> String {
     let egresses = egress_ids(modern);
     let written = modern.iter().map(|node| match unsupported(node) {
         Some(kind) => ours(kind, node.find("spec"), &egresses),
@@ -137,22 +137,22 @@ fn chunks(text: &str) -> Vec<Chunk> {
     chunks
 }
 
-fn unsupported(document: &Node) -> Option<&'static Unsupported> {
-    document.find("kind").and_then(Node::text).and_then(Unsupported::of)
+fn unsupported(document: &Yaml) -> Option<&'static Unsupported> {
+    document.find("kind").and_then(Yaml::text).and_then(Unsupported::of)
 }
 
 /// Returns the egress ids. StateFun lets an ingress share one, but FogFun's sessions need unique names.
-fn egress_ids(documents: &[Node]) -> BTreeSet<&str> {
-    let is_egress = |document: &&Node| {
-        document.find("kind").and_then(Node::text).is_some_and(|kind| kind.ends_with("/egress"))
+fn egress_ids(documents: &[Yaml]) -> BTreeSet<&str> {
+    let is_egress = |document: &&Yaml| {
+        document.find("kind").and_then(Yaml::text).is_some_and(|kind| kind.ends_with("/egress"))
     };
     (documents.iter().filter(is_egress))
         .filter_map(|document| document.find("spec")?.find("id")?.text())
         .collect()
 }
 
-fn ours(kind: &Unsupported, spec: Option<&Node>, egresses: &BTreeSet<&str>) -> String {
-    let nothing = Node { place: Place::NOWHERE, value: Value::Null };
+fn ours(kind: &Unsupported, spec: Option<&Yaml>, egresses: &BTreeSet<&str>) -> String {
+    let nothing = Yaml { place: Span::NOWHERE, value: Value::Null };
     let spec = spec.unwrap_or(&nothing);
     let mut yaml = Lines::default();
     match kind.translation {
@@ -162,10 +162,10 @@ fn ours(kind: &Unsupported, spec: Option<&Node>, egresses: &BTreeSet<&str>) -> S
     yaml.text
 }
 
-fn ingress(spec: &Node, list: &str, stream: &str, egresses: &BTreeSet<&str>, yaml: &mut Lines) {
+fn ingress(spec: &Yaml, list: &str, stream: &str, egresses: &BTreeSet<&str>, yaml: &mut Lines) {
     yaml.line(0, "kind: fogfun.mqtt.v1/ingress");
     yaml.line(0, "spec:");
-    let id = spec.find("id").and_then(Node::text).unwrap_or("example/in");
+    let id = spec.find("id").and_then(Yaml::text).unwrap_or("example/in");
     if egresses.contains(id) {
         yaml.comment(2, &format!("An egress has the id `{id}`; ids must be unique."));
         yaml.field(2, "id", &format!("{id}-in"));
@@ -179,12 +179,12 @@ fn ingress(spec: &Node, list: &str, stream: &str, egresses: &BTreeSet<&str>, yam
     if topics.is_empty() {
         yaml.comment(4, "Fill in: the original had no topic.");
     }
-    let nothing = Node { place: Place::NOWHERE, value: Value::Null };
+    let nothing = Yaml { place: Span::NOWHERE, value: Value::Null };
     for topic in if topics.is_empty() { vec![&nothing] } else { topics } {
-        let name = topic.find(stream).and_then(Node::text).unwrap_or("example");
+        let name = topic.find(stream).and_then(Yaml::text).unwrap_or("example");
         yaml.field(4, "- topic", &format!("{name}/{{id}}"));
         yaml.comment(6, "Raw bytes. For devices that send text, numbers or JSON, set `format`.");
-        match topic.find("valueType").and_then(Node::text) {
+        match topic.find("valueType").and_then(Yaml::text) {
             Some(value_type) => yaml.field(6, "valueType", value_type),
             None => {
                 yaml.comment(6, "Fill in: the type that the functions see.");
@@ -203,10 +203,10 @@ fn ingress(spec: &Node, list: &str, stream: &str, egresses: &BTreeSet<&str>, yam
     }
 }
 
-fn egress(kind: &Unsupported, spec: &Node, yaml: &mut Lines) {
+fn egress(kind: &Unsupported, spec: &Yaml, yaml: &mut Lines) {
     yaml.line(0, "kind: fogfun.mqtt.v1/egress");
     yaml.line(0, "spec:");
-    yaml.field(2, "id", spec.find("id").and_then(Node::text).unwrap_or("example/out"));
+    yaml.field(2, "id", spec.find("id").and_then(Yaml::text).unwrap_or("example/out"));
     session(spec, &["id", "deliverySemantic"], yaml);
     if kind.name.contains("kafka") {
         yaml.comment(2, "A Kafka record is published to its own topic; its key is not used.");
@@ -215,7 +215,7 @@ fn egress(kind: &Unsupported, spec: &Node, yaml: &mut Lines) {
                     records are refused.";
         yaml.comment(2, text);
     }
-    let semantic = spec.find("deliverySemantic").and_then(|node| node.find("type")).and_then(Node::text);
+    let semantic = spec.find("deliverySemantic").and_then(|node| node.find("type")).and_then(Yaml::text);
     match semantic {
         Some("at-least-once") => {
             yaml.comment(2, "At least once, as it was; 2 is exactly once.");
@@ -230,8 +230,8 @@ fn egress(kind: &Unsupported, spec: &Node, yaml: &mut Lines) {
 }
 
 /// Writes the part that ingress and egress share: the broker's address, and a list of omitted keys.
-fn session(spec: &Node, translated: &[&str], yaml: &mut Lines) {
-    let was = ["address", "awsRegion"].iter().find_map(|key| spec.find(key)).and_then(Node::text);
+fn session(spec: &Yaml, translated: &[&str], yaml: &mut Lines) {
+    let was = ["address", "awsRegion"].iter().find_map(|key| spec.find(key)).and_then(Yaml::text);
     let was = was.map(|was| format!(" It was `{was}`.")).unwrap_or_default();
     yaml.comment(2, &format!("Fill in, or set BROKER: where the MQTT broker is.{was}"));
     yaml.line(2, "address: mqtt://${BROKER:-localhost}");
@@ -246,10 +246,10 @@ fn session(spec: &Node, translated: &[&str], yaml: &mut Lines) {
 }
 
 /// In StateFun a topic that is named again replaces the earlier one.
-fn last_of_each<'n>(topics: &'n [Node], stream: &str) -> Vec<&'n Node> {
-    let name = |topic: &'n Node| topic.find(stream).and_then(Node::text);
+fn last_of_each<'n>(topics: &'n [Yaml], stream: &str) -> Vec<&'n Yaml> {
+    let name = |topic: &'n Yaml| topic.find(stream).and_then(Yaml::text);
     let replaced =
-        |index: usize, topic: &'n Node| topics.iter().skip(index + 1).any(|later| name(later) == name(topic));
+        |index: usize, topic: &'n Yaml| topics.iter().skip(index + 1).any(|later| name(later) == name(topic));
     topics
         .iter()
         .enumerate()
@@ -258,9 +258,9 @@ fn last_of_each<'n>(topics: &'n [Node], stream: &str) -> Vec<&'n Node> {
         .collect()
 }
 
-fn distinct(nodes: &[Node]) -> Vec<&str> {
+fn distinct(nodes: &[Yaml]) -> Vec<&str> {
     let mut names = Vec::new();
-    for name in nodes.iter().filter_map(Node::text) {
+    for name in nodes.iter().filter_map(Yaml::text) {
         if !names.contains(&name) {
             names.push(name);
         }

@@ -11,15 +11,15 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::environment::substitute;
-use super::error::{Place, Report, without_url_password};
+use super::error::{Report, Span, without_url_password};
 use crate::limits::{MODULE_BYTES_MAX, MODULE_DEPTH_MAX, MODULE_NODES_MAX, MODULE_TEXT_BYTES_MAX};
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Node {
-    pub(crate) place: Place,
+pub(crate) struct Yaml {
+    pub(crate) place: Span,
     pub(crate) value: Value,
 }
 
@@ -30,7 +30,7 @@ pub(crate) enum Value {
     Null,
     /// Any other scalar, variables replaced.
     Text(String),
-    Sequence(Vec<Node>),
+    Sequence(Vec<Yaml>),
     Mapping(Vec<Entry>),
     /// A value that already has an error. Callers report no further errors for it.
     Broken,
@@ -39,11 +39,11 @@ pub(crate) enum Value {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Entry {
     pub(crate) key: String,
-    pub(crate) key_place: Place,
-    pub(crate) value: Node,
+    pub(crate) key_place: Span,
+    pub(crate) value: Yaml,
 }
 
-impl Node {
+impl Yaml {
     pub(crate) fn find(&self, key: &str) -> Option<&Self> {
         match &self.value {
             Value::Mapping(entries) => {
@@ -69,7 +69,7 @@ impl Node {
     }
 
     /// The position for errors about the whole node. For a mapping, that is its first key.
-    pub(crate) fn begin(&self) -> Place {
+    pub(crate) fn begin(&self) -> Span {
         match &self.value {
             Value::Mapping(entries) => entries.first().map_or(self.place, |entry| entry.key_place),
             _ => self.place,
@@ -102,10 +102,10 @@ pub(crate) fn read(
     text: &str,
     environment: Option<&dyn Fn(&str) -> Option<String>>,
     report: &mut Report,
-) -> Vec<Node> {
+) -> Vec<Yaml> {
     if MODULE_BYTES_MAX < text.len() {
         let message = format!("the file has {} bytes; the limit is {MODULE_BYTES_MAX}", text.len());
-        report.add(Place::NOWHERE, message, None);
+        report.add(Span::NOWHERE, message, None);
         return Vec::new();
     }
     let mut builder = Builder {
@@ -140,10 +140,10 @@ struct GiveUp;
 struct Builder<'a> {
     environment: Option<&'a dyn Fn(&str) -> Option<String>>,
     report: &'a mut Report,
-    documents: Vec<Node>,
+    documents: Vec<Yaml>,
     open: Vec<Open>,
     /// Anchored values and how large they are.
-    anchors: BTreeMap<usize, Rc<(Node, Size)>>,
+    anchors: BTreeMap<usize, Rc<(Yaml, Size)>>,
     /// The size read so far, with aliases expanded.
     read: Size,
     /// The size of the copies kept in `anchors`.
@@ -170,7 +170,7 @@ impl Size {
 
 /// A collection that is still being parsed.
 struct Open {
-    place: Place,
+    place: Span,
     anchor: usize,
     /// The size read before this collection began.
     read_before: Size,
@@ -178,12 +178,12 @@ struct Open {
 }
 
 enum Collection {
-    Sequence(Vec<Node>),
-    Mapping { entries: Vec<Entry>, merges: Vec<Node>, key: Option<(Option<String>, Place)> },
+    Sequence(Vec<Yaml>),
+    Mapping { entries: Vec<Entry>, merges: Vec<Yaml>, key: Option<(Option<String>, Span)> },
 }
 
 impl Builder<'_> {
-    fn take(&mut self, event: Event<'_>, place: Place) -> Result<(), GiveUp> {
+    fn take(&mut self, event: Event<'_>, place: Span) -> Result<(), GiveUp> {
         match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let is_key = self.awaits_key();
@@ -191,7 +191,7 @@ impl Builder<'_> {
                 let value = self.scalar(&text, quoted, is_key, place);
                 let size = Size::of_text(&value);
                 self.count(size, place)?;
-                self.add(Node { place, value }, anchor, size)?;
+                self.add(Yaml { place, value }, anchor, size)?;
             }
             Event::SequenceStart(anchor, tag) => {
                 self.check_tag(tag.as_deref(), place);
@@ -210,7 +210,7 @@ impl Builder<'_> {
                 };
                 let (node, size) = &*anchored;
                 self.count(*size, place)?;
-                let node = Node { place: node.place, value: node.value.clone() };
+                let node = Yaml { place: node.place, value: node.value.clone() };
                 self.add(node, 0, *size)?;
             }
             Event::DocumentEnd => {
@@ -222,12 +222,12 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn count(&mut self, size: Size, place: Place) -> Result<(), GiveUp> {
+    fn count(&mut self, size: Size, place: Span) -> Result<(), GiveUp> {
         self.read = self.read.and(size);
         self.check_size(place)
     }
 
-    fn check_size(&mut self, place: Place) -> Result<(), GiveUp> {
+    fn check_size(&mut self, place: Span) -> Result<(), GiveUp> {
         let held = self.read.and(self.anchored);
         let too_much = if MODULE_NODES_MAX < held.nodes {
             format!("{MODULE_NODES_MAX} values")
@@ -241,7 +241,7 @@ impl Builder<'_> {
         Err(GiveUp)
     }
 
-    fn begin(&mut self, collection: Collection, anchor: usize, place: Place) -> Result<(), GiveUp> {
+    fn begin(&mut self, collection: Collection, anchor: usize, place: Span) -> Result<(), GiveUp> {
         if MODULE_DEPTH_MAX <= self.open.len() {
             too_deep(place, self.report);
             return Err(GiveUp);
@@ -258,7 +258,7 @@ impl Builder<'_> {
             Collection::Sequence(items) => Value::Sequence(items),
             Collection::Mapping { entries, merges, .. } => Value::Mapping(self.merged(entries, merges)),
         };
-        let node = Node { place: open.place, value };
+        let node = Yaml { place: open.place, value };
         let size = Size {
             nodes: self.read.nodes - open.read_before.nodes,
             bytes: self.read.bytes - open.read_before.bytes,
@@ -267,7 +267,7 @@ impl Builder<'_> {
     }
 
     /// Adds a finished value to its parent, or to the documents.
-    fn add(&mut self, node: Node, anchor: usize, size: Size) -> Result<(), GiveUp> {
+    fn add(&mut self, node: Yaml, anchor: usize, size: Size) -> Result<(), GiveUp> {
         if 0 < anchor {
             self.anchored = self.anchored.and(size);
             self.check_size(node.place)?;
@@ -298,7 +298,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn merged(&mut self, mut entries: Vec<Entry>, merges: Vec<Node>) -> Vec<Entry> {
+    fn merged(&mut self, mut entries: Vec<Entry>, merges: Vec<Yaml>) -> Vec<Entry> {
         for merge in merges {
             let sources = match merge.value {
                 Value::Sequence(items) => items,
@@ -328,7 +328,7 @@ impl Builder<'_> {
         matches!(self.open.last(), Some(Open { collection: Collection::Mapping { key: None, .. }, .. }))
     }
 
-    fn scalar(&mut self, text: &str, quoted: bool, is_key: bool, place: Place) -> Value {
+    fn scalar(&mut self, text: &str, quoted: bool, is_key: bool, place: Span) -> Value {
         if !quoted && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
             return Value::Null;
         }
@@ -348,7 +348,7 @@ impl Builder<'_> {
     }
 
     /// Returns whether the tag is `!!str`. Other core schema tags are ignored, and custom tags are reported.
-    fn check_tag(&mut self, tag: Option<&Tag>, place: Place) -> bool {
+    fn check_tag(&mut self, tag: Option<&Tag>, place: Span) -> bool {
         let Some(tag) = tag else { return false };
         if !tag.is_yaml_core_schema() {
             let message = format!("the tag `{tag}` is not supported");
@@ -358,7 +358,7 @@ impl Builder<'_> {
     }
 }
 
-fn key_of(node: Node, report: &mut Report) -> (Option<String>, Place) {
+fn key_of(node: Yaml, report: &mut Report) -> (Option<String>, Span) {
     let place = node.place;
     match node.value {
         Value::Text(text) => (Some(text), place),
@@ -369,13 +369,13 @@ fn key_of(node: Node, report: &mut Report) -> (Option<String>, Place) {
     }
 }
 
-fn too_deep(place: Place, report: &mut Report) {
+fn too_deep(place: Span, report: &mut Report) {
     report.add(place, format!("nested more than {MODULE_DEPTH_MAX} levels deep"), None);
 }
 
 fn syntax_error(text: &str, error: &ScanError, report: &mut Report) {
     let marker = error.marker();
-    let place = Place { line: marker.line(), column: marker.col() + 1, length: 1 };
+    let place = Span { line: marker.line(), column: marker.col() + 1, length: 1 };
     // The scanner reads brackets ahead of the events, and has a higher limit of its own.
     if error.info().contains("recursion limit") {
         return too_deep(place, report);
@@ -389,7 +389,7 @@ fn syntax_error(text: &str, error: &ScanError, report: &mut Report) {
         .find(|(_, line)| indented_by_tab(line));
     match tab {
         Some((index, line)) => {
-            let place = Place {
+            let place = Span {
                 line: index + 1,
                 column: line.chars().take_while(|character| *character == ' ').count() + 1,
                 length: 1,
@@ -424,9 +424,9 @@ pub(crate) fn quotes(text: &str) -> String {
     format!("a string that begins with `{first}` needs quotes: `'{text}'`")
 }
 
-fn place_of(span: Span) -> Place {
+fn place_of(span: saphyr_parser::Span) -> Span {
     let (start, end) = (span.start, span.end);
-    Place {
+    Span {
         line: start.line(),
         column: start.col() + 1,
         length: if start.line() == end.line() {

@@ -72,7 +72,7 @@ pub enum Lie {
 
 #[derive(Default, Debug)]
 struct Inner {
-    nodes: Vec<Node>,
+    nodes: Vec<Inode>,
     live: BTreeMap<String, usize>,
     durable: BTreeMap<String, usize>,
     changes: Vec<Change>,
@@ -91,7 +91,7 @@ struct Inner {
 }
 
 #[derive(Clone, Default, Debug)]
-struct Node {
+struct Inode {
     live: Vec<u8>,
     durable: Vec<u8>,
     writes: Vec<(usize, Vec<u8>)>,
@@ -209,7 +209,7 @@ impl SimDisk {
     pub fn put(&self, name: &str, bytes: &[u8]) {
         let mut inner = self.0.borrow_mut();
         let node = inner.nodes.len();
-        inner.nodes.push(Node { live: bytes.to_vec(), durable: bytes.to_vec(), writes: Vec::new() });
+        inner.nodes.push(Inode { live: bytes.to_vec(), durable: bytes.to_vec(), writes: Vec::new() });
         inner.live.insert(name.to_owned(), node);
         inner.durable.insert(name.to_owned(), node);
     }
@@ -302,7 +302,7 @@ impl Disk for SimDisk {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             let node = inner.nodes.len();
-            inner.nodes.push(Node::default());
+            inner.nodes.push(Inode::default());
             inner.live.insert(name.to_owned(), node);
             inner.changes.push(Change::Adds { name: name.to_owned(), node });
             Ok(SimFile { node, boot: inner.boot })

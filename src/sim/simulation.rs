@@ -1,6 +1,6 @@
 //! Runs boards with their disks and clocks, a broker and clients in one thread, from one seed.
 //!
-//! This is a second shell around the production code: `Worker`, `Node`, `Session`, and `Store` with its
+//! This is a second shell around the production code: `Worker`, `NodeMachine`, `Session`, and `Store` with its
 //! recovery. Every output passes through an event queue in virtual time, with its own delay. A board may
 //! crash at every output and during every write. The seed decides everything, so equal seeds give equal
 //! traces. Several boards form a cluster (`members`).

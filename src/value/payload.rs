@@ -11,10 +11,10 @@ use smol_str::SmolStr;
 
 /// The bytes of a value. Payloads compare by content.
 #[derive(Clone)]
-pub struct Payload(Place);
+pub struct Payload(Repr);
 
 #[derive(Clone)]
-enum Place {
+enum Repr {
     Inline { length: u8, bytes: [u8; INLINE_BYTES_MAX] },
     Shared(Bytes),
 }
@@ -24,26 +24,26 @@ const INLINE_BYTES_MAX: usize = 38;
 
 impl Payload {
     /// A payload without bytes, for constants.
-    pub const EMPTY: Self = Self(Place::Inline { length: 0, bytes: [0; INLINE_BYTES_MAX] });
+    pub const EMPTY: Self = Self(Repr::Inline { length: 0, bytes: [0; INLINE_BYTES_MAX] });
 
     /// A copy of `bytes`; allocates only beyond 38 bytes.
     #[must_use]
     pub fn copy_from(bytes: &[u8]) -> Self {
         if INLINE_BYTES_MAX < bytes.len() {
-            return Self(Place::Shared(Bytes::copy_from_slice(bytes)));
+            return Self(Repr::Shared(Bytes::copy_from_slice(bytes)));
         }
         let mut inline = [0; INLINE_BYTES_MAX];
         inline[..bytes.len()].copy_from_slice(bytes);
         #[expect(clippy::cast_possible_truncation, reason = "at most 38")]
-        Self(Place::Inline { length: bytes.len() as u8, bytes: inline })
+        Self(Repr::Inline { length: bytes.len() as u8, bytes: inline })
     }
 
     /// Converts to [`Bytes`], which copies a short payload.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         match &self.0 {
-            Place::Inline { .. } => Bytes::copy_from_slice(self),
-            Place::Shared(bytes) => bytes.clone(),
+            Repr::Inline { .. } => Bytes::copy_from_slice(self),
+            Repr::Shared(bytes) => bytes.clone(),
         }
     }
 
@@ -51,8 +51,8 @@ impl Payload {
     #[must_use]
     pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Place::Inline { .. } => 0,
-            Place::Shared(bytes) => allocation_bytes(bytes.len()),
+            Repr::Inline { .. } => 0,
+            Repr::Shared(bytes) => allocation_bytes(bytes.len()),
         }
     }
 }
@@ -82,8 +82,8 @@ impl Deref for Payload {
     #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Place::Inline { length, bytes } => &bytes[..usize::from(*length)],
-            Place::Shared(bytes) => bytes,
+            Repr::Inline { length, bytes } => &bytes[..usize::from(*length)],
+            Repr::Shared(bytes) => bytes,
         }
     }
 }
@@ -97,7 +97,7 @@ impl AsRef<[u8]> for Payload {
 /// Copies short bytes inline and shares long ones.
 impl From<Bytes> for Payload {
     fn from(bytes: Bytes) -> Self {
-        if bytes.len() <= INLINE_BYTES_MAX { Self::copy_from(&bytes) } else { Self(Place::Shared(bytes)) }
+        if bytes.len() <= INLINE_BYTES_MAX { Self::copy_from(&bytes) } else { Self(Repr::Shared(bytes)) }
     }
 }
 
@@ -106,7 +106,7 @@ impl From<Vec<u8>> for Payload {
         if bytes.len() <= INLINE_BYTES_MAX {
             Self::copy_from(&bytes)
         } else {
-            Self(Place::Shared(bytes.into()))
+            Self(Repr::Shared(bytes.into()))
         }
     }
 }

@@ -11,22 +11,22 @@ use crate::mqtt::config::{Format, Protocol, Role, SessionConfig};
 
 /// A box in the diagram: an ingress, function or egress of module.yaml.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct FlowBox {
     key: String,
     name: String,
     detail: Option<String>,
 }
 
 /// Returns ingresses, functions, then egresses. Functions bound by namespace appear once they are called.
-pub(crate) fn places(application: &Application) -> Vec<Place> {
+pub(crate) fn places(application: &Application) -> Vec<FlowBox> {
     let sessions = |prefix: &'static str, detail: fn(&SessionConfig) -> Option<Option<String>>| {
         let sessions = application.sessions.iter();
         sessions.filter_map(move |session| {
             let name = session.name.to_string();
-            Some(Place { key: format!("{prefix}:{name}"), name, detail: detail(&session.config)? })
+            Some(FlowBox { key: format!("{prefix}:{name}"), name, detail: detail(&session.config)? })
         })
     };
-    let mut places: Vec<Place> = sessions("in", |session| match &session.role {
+    let mut places: Vec<FlowBox> = sessions("in", |session| match &session.role {
         Role::Ingress { subscriptions } => {
             let first = subscriptions.first().map(|subscription| subscription.pattern.text.clone());
             let more = subscriptions.len().saturating_sub(1);
@@ -37,7 +37,7 @@ pub(crate) fn places(application: &Application) -> Vec<Place> {
     .collect();
     let is_ingress = |port: &HttpConfig| matches!(port.role, HttpRole::Ingress(_));
     places.extend(http("in", application.http.iter().map(|port| &**port).filter(|port| is_ingress(port))));
-    places.extend(application.function_types().map(|name| Place {
+    places.extend(application.function_types().map(|name| FlowBox {
         key: format!("fn:{name}"),
         name: name.to_string(),
         detail: None,
@@ -51,10 +51,10 @@ pub(crate) fn places(application: &Application) -> Vec<Place> {
 }
 
 /// All HTTP ports share one box.
-fn http<'a>(prefix: &str, ports: impl Iterator<Item = &'a HttpConfig>) -> Option<Place> {
+fn http<'a>(prefix: &str, ports: impl Iterator<Item = &'a HttpConfig>) -> Option<FlowBox> {
     let ports: Vec<String> = ports.map(|port| format!("port {}", port.listen.port())).collect();
     let key = format!("{prefix}:http");
-    (!ports.is_empty()).then(|| Place { key, name: "HTTP".to_owned(), detail: Some(ports.join(", ")) })
+    (!ports.is_empty()).then(|| FlowBox { key, name: "HTTP".to_owned(), detail: Some(ports.join(", ")) })
 }
 
 /// Returns a command that publishes a first message; `None` if every ingress needs TLS or a login.
@@ -90,7 +90,7 @@ pub(crate) fn flows(status: &Status) -> Flows {
 }
 
 /// `before` holds the counts of a minute ago.
-pub(crate) fn flow(places: &[Place], status: &Status, now: &Flows, before: Option<&Flows>) -> Value {
+pub(crate) fn flow(places: &[FlowBox], status: &Status, now: &Flows, before: Option<&Flows>) -> Value {
     let mut places = places.to_vec();
     // Functions that are bound by namespace go after those that the module names.
     let behind = places.iter().rposition(|place| !place.key.starts_with("out:")).map_or(0, |last| last + 1);
@@ -100,7 +100,7 @@ pub(crate) fn flow(places: &[Place], status: &Status, now: &Flows, before: Optio
                 key.strip_prefix("fn:").filter(|_| places.iter().all(|place| place.key != *key))
             {
                 let (key, name) = (key.clone(), name.to_owned());
-                places.insert(behind, Place { key, name, detail: None });
+                places.insert(behind, FlowBox { key, name, detail: None });
             }
         }
     }

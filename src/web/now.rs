@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Clock;
 use super::answers::timer;
-use super::flow::{Flows, Place, flow, flows};
+use super::flow::{FlowBox, Flows, flow, flows};
 use crate::admin::judgement::{Judgement, judge};
 use crate::admin::metrics::{BUCKET_BOUNDS_US, Histogram};
 use crate::admin::wording::with_data;
@@ -74,7 +74,7 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) uptime_ms: u64,
     /// Size and free space of the data directory's file system, if known.
     pub(crate) storage_bytes: Option<[u64; 2]>,
-    pub(crate) places: &'a [Place],
+    pub(crate) places: &'a [FlowBox],
     /// A command that publishes a first message.
     pub(crate) first_message: Option<&'a str>,
 }

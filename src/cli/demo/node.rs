@@ -23,7 +23,7 @@ pub(super) const END_PATIENCE: Duration = Duration::from_secs(10);
 const LOG_LINES: usize = 12;
 
 /// The node's processes and directory. Dropping this value kills the processes and removes the directory.
-pub(super) struct Node {
+pub(super) struct NodeProcesses {
     directory: PathBuf,
     boards: Vec<Board>,
 }
@@ -35,7 +35,7 @@ struct Board {
     child: Option<Child>,
 }
 
-impl Node {
+impl NodeProcesses {
     /// Creates a private temporary directory. Starts no process.
     pub(super) fn new(module_yaml: &str, boards: usize) -> io::Result<Self> {
         let name = format!("fogfun-demo-{}-{:08x}", std::process::id(), fastrand::u32(..));
@@ -140,7 +140,7 @@ impl Board {
     }
 }
 
-impl Drop for Node {
+impl Drop for NodeProcesses {
     fn drop(&mut self) {
         for board in &mut self.boards {
             let _ = board.kill();

@@ -11,7 +11,7 @@ use super::Plan;
 use super::books::Books;
 use super::fridges::Fridges;
 use super::network::{self, Network};
-use super::node::{END_PATIENCE, Node};
+use super::node::{END_PATIENCE, NodeProcesses};
 use super::screen::Screen;
 use super::table::{ROWS_MAX, View};
 use crate::cli::broker::{self, Event};
@@ -72,7 +72,7 @@ struct Stage<'a> {
     plan: &'a Plan,
     network: Network,
     events: Receiver<Event>,
-    node: Node,
+    node: NodeProcesses,
     /// The URL of the live page.
     page: Option<String>,
     fridges: Fridges,
@@ -104,7 +104,8 @@ impl<'a> Stage<'a> {
         let (sender, events) = broker::channel();
         network::watch_signals(sender.clone()).map_err(DemoError::SetUp)?;
         let network = Network::listen(sender).map_err(DemoError::SetUp)?;
-        let node = Node::new(&plan.module_yaml(network.port()), plan.boards).map_err(DemoError::SetUp)?;
+        let node =
+            NodeProcesses::new(&plan.module_yaml(network.port()), plan.boards).map_err(DemoError::SetUp)?;
         Ok(Self {
             plan,
             network,

@@ -25,7 +25,7 @@ use async_signal::{Signal, Signals};
 use smol::stream::StreamExt;
 
 use self::files::Files;
-use self::node::Node;
+use self::node::NodeProcess;
 use self::records::Records;
 use super::arguments::Dev;
 use super::{Exit, Failure, complain, load, say};
@@ -49,7 +49,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         Some(directory.join("Cargo.toml")).filter(|path| module.embedded().is_none() && path.exists());
     let mut files = Files::new(directory);
     let mut records = Records::new()?;
-    let mut node = Node::new(arguments, manifest);
+    let mut node = NodeProcess::new(arguments, manifest);
     if !node.build()? {
         return Ok(Exit::Failed);
     }

@@ -18,7 +18,7 @@ use crate::host::operator::admin;
 const SUBSCRIBE_TIME: Duration = Duration::from_millis(300);
 
 /// Dropping this value stops the node.
-pub(super) struct Node<'a> {
+pub(super) struct NodeProcess<'a> {
     arguments: &'a Dev,
     /// The Cargo.toml of an application in Rust.
     manifest: Option<PathBuf>,
@@ -29,7 +29,7 @@ pub(super) struct Node<'a> {
     has_run: bool,
 }
 
-impl<'a> Node<'a> {
+impl<'a> NodeProcess<'a> {
     pub(super) fn new(arguments: &'a Dev, manifest: Option<PathBuf>) -> Self {
         Self { arguments, manifest, child: None, connected: None, has_run: false }
     }
@@ -110,7 +110,7 @@ impl<'a> Node<'a> {
     }
 }
 
-impl Drop for Node<'_> {
+impl Drop for NodeProcess<'_> {
     fn drop(&mut self) {
         self.stop();
     }

@@ -13,7 +13,7 @@ fn after(milliseconds: u64) -> Instant {
 
 /// A node whose workers, store and clock the test plays.
 struct Bench {
-    node: Node,
+    node: NodeMachine,
     now: Instant,
 }
 
@@ -27,7 +27,7 @@ impl Bench {
         let log = LogFill::Room;
         let config =
             NodeConfig { workers, pause: PAUSE, epoch_age: AGE, entry: ENTRY, epoch, view, time, log };
-        Self { node: Node::new(config, START), now: START }
+        Self { node: NodeMachine::new(config, START), now: START }
     }
 
     fn tell(&mut self, input: NodeInput) -> Vec<NodeOutput> {
@@ -413,7 +413,7 @@ fn a_full_log_is_told_until_a_fold_has_made_room() {
 #[test]
 fn a_start_that_finds_the_log_at_its_bound_folds_at_once() {
     let mut bench = Bench::new(1);
-    bench.node = Node::new(NodeConfig { log: LogFill::FoldDue, ..bench.node.config.clone() }, START);
+    bench.node = NodeMachine::new(NodeConfig { log: LogFill::FoldDue, ..bench.node.config.clone() }, START);
     assert_eq!(timed(&bench.pass_until(START)), [(0, "fold".to_owned())]);
 }
 

@@ -14,7 +14,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use self::place::{Place, Saved, name_end};
+use self::place::{Destination, Saved, name_end};
 use crate::admin::judgement::THIS_BOARD;
 use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminRequest, Status};
@@ -33,7 +33,7 @@ use crate::store::{Base, BaseError, BaseRead, Mark, found, set_aside};
 use crate::value::key_group::KeyGroup;
 
 /// Saves a snapshot of a data directory, through its node if one runs.
-pub fn create(data: &Path, place: &Place) -> Result<Saved, String> {
+pub fn create(data: &Path, place: &Destination) -> Result<Saved, String> {
     let mut input = match ask(data)? {
         Some(node) => node,
         None => ask_at_rest(data)?,
@@ -63,7 +63,7 @@ fn ask_at_rest(data: &Path) -> Result<UnixStream, String> {
 /// Makes periodic snapshots, through the admin socket like any other client.
 pub struct Keeper {
     pub data: PathBuf,
-    pub place: Place,
+    pub place: Destination,
     pub every: Duration,
     /// The number of snapshots to keep. The newest whole one stays in addition.
     pub keep: usize,
@@ -167,7 +167,7 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
 /// Returns what the snapshot lacks. Until the operator accepts that loss, the directory is degraded, and the
 /// key groups that are not whole count as damaged, so their ids are not invoked.
 pub fn restore(file: &str, data: &Path) -> Result<Option<String>, String> {
-    let (place, name) = Place::of(file)?;
+    let (place, name) = Destination::of(file)?;
     let mut input = place.open(&name)?;
     let of_file = |error: String| format!("{file}: {error}");
     let incoming = Incoming::open(&mut *input).map_err(of_file)?;

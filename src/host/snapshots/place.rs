@@ -10,7 +10,7 @@ use crate::host::node::snapshot::{Head, Incoming};
 use crate::host::process::clock::utc;
 use crate::host::storage::files::{private, sync_directory};
 
-pub enum Place {
+pub enum Destination {
     Directory(PathBuf),
     Bucket(Box<Bucket>),
 }
@@ -22,7 +22,7 @@ pub struct Saved {
     pub lacks: Option<String>,
 }
 
-impl Place {
+impl Destination {
     /// `s3://BUCKET/PREFIX`, or a directory.
     pub fn parse(text: &str) -> Result<Self, String> {
         let Some(place) = text.strip_prefix("s3://") else { return Ok(Self::Directory(text.into())) };
@@ -206,7 +206,7 @@ mod tests {
         let save = |made_ms: u64, input: &mut dyn Read| {
             let mut incoming = Incoming::open(input).unwrap();
             incoming.head.made_ms = made_ms;
-            Place::Directory(directory.path().to_owned()).save(incoming).map(|saved| saved.name)
+            Destination::Directory(directory.path().to_owned()).save(incoming).map(|saved| saved.name)
         };
         let mut behind_head = &bytes[..];
         Incoming::open(&mut behind_head).unwrap();
@@ -221,7 +221,7 @@ mod tests {
             save(1_001, &mut Slow { bytes, left: behind_head.len(), meanwhile: Some(meanwhile) })
         });
         assert_eq!(first.as_deref(), Ok("fogfun-19700101T000001.001Z-0000000000000007.snapshot"));
-        let place = Place::Directory(directory.path().to_owned());
+        let place = Destination::Directory(directory.path().to_owned());
         let names = place.list().unwrap();
         assert_eq!(names.len(), 2, "{names:?}");
         for (name, _) in names {

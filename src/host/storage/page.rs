@@ -27,7 +27,7 @@ pub(super) enum Kind {
     Header = 8,
 }
 
-pub(super) struct Node<'p> {
+pub(super) struct PageEntry<'p> {
     pub(super) key: &'p [u8],
     /// The size of a leaf's value, or the low bits of a branch's child.
     size: usize,
@@ -82,7 +82,7 @@ impl<'p> Page<'p> {
     }
 
     /// The nodes of a branch or a leaf, if LMDB can follow every pointer to them.
-    pub(super) fn nodes(self) -> Option<Vec<Node<'p>>> {
+    pub(super) fn nodes(self) -> Option<Vec<PageEntry<'p>>> {
         let (pointers, first) = (self.pointers()?, self.first_node()?);
         let count = pointers.len();
         let is_tree = self.is(Kind::Leaf) && 0 < count || self.is(Kind::Branch) && 1 < count;
@@ -105,10 +105,10 @@ impl<'p> Page<'p> {
         u16_at(self.0, WORD + 6)
     }
 
-    pub(super) fn node(self, at: usize) -> Option<Node<'p>> {
+    pub(super) fn node(self, at: usize) -> Option<PageEntry<'p>> {
         let bytes = self.0.get(at..)?;
         let (key, rest) = bytes.get(NODE_HEAD_BYTES..)?.split_at_checked(u16_at(bytes, 6)?)?;
-        Some(Node { key, size: u32_at(bytes, 0)?, flags: u16_at(bytes, 4)?, rest })
+        Some(PageEntry { key, size: u32_at(bytes, 0)?, flags: u16_at(bytes, 4)?, rest })
     }
 
     /// The number of overflow pages that begin with this one.
@@ -137,7 +137,7 @@ impl<'p> Page<'p> {
     }
 }
 
-impl<'p> Node<'p> {
+impl<'p> PageEntry<'p> {
     /// The page to which a node of a branch leads.
     pub(super) fn child(&self) -> usize {
         self.size | self.flags.checked_shl(32).unwrap_or(0)

@@ -1,8 +1,8 @@
 //! `fogfun.dead-letters.v1/policy`: what happens if there are too many dead letters.
 
-use crate::module::error::{Place, Report};
+use crate::module::error::{Report, Span};
 use crate::module::fields::{self, Fields};
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 
 /// What happens to a new dead letter when its group is full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -15,7 +15,7 @@ pub enum WhenFull {
     Wait,
 }
 
-pub(super) fn read(spec: &Node, report: &mut Report) -> Option<(WhenFull, Place)> {
+pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<(WhenFull, Span)> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.dead-letters.v1/policy`", report)?;
     let node = fields.required("whenFull", "wait");
     fields.finish(report);

@@ -11,18 +11,18 @@ use crate::module::declared::{Declared, FileUse, NamedFile};
 use crate::module::endpoint::check_header_value;
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 use crate::remote::config::{
     BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, Served, UrlTemplate,
 };
 use crate::value::TypeName;
 use crate::value::credentials::Secret;
 
-pub(super) fn read_v2(spec: &Node, report: &mut Report) -> Option<Declared<EndpointConfig>> {
+pub(super) fn read_v2(spec: &Yaml, report: &mut Report) -> Option<Declared<EndpointConfig>> {
     read(spec, "`spec` of `io.statefun.endpoints.v2/http`", Version::V2, report)
 }
 
-pub(super) fn read_v1(spec: &Node, report: &mut Report) -> Option<Declared<EndpointConfig>> {
+pub(super) fn read_v1(spec: &Yaml, report: &mut Report) -> Option<Declared<EndpointConfig>> {
     read(spec, "`spec` of `io.statefun.endpoints.v1/http`", Version::V1, report)
 }
 
@@ -36,7 +36,7 @@ enum Version {
 }
 
 fn read(
-    spec: &Node,
+    spec: &Yaml,
     what: &'static str,
     version: Version,
     report: &mut Report,
@@ -82,7 +82,7 @@ fn read(
 }
 
 /// One function, `namespace/name`, or all of a namespace, `namespace/*`.
-pub(super) fn served(node: &Node, report: &mut Report) -> Option<Served> {
+pub(super) fn served(node: &Yaml, report: &mut Report) -> Option<Served> {
     let text = fields::text(node, report)?;
     let served = match text.strip_suffix("/*") {
         Some(namespace) if !namespace.is_empty() && !namespace.contains(['*', '/']) => {
@@ -112,7 +112,7 @@ pub(super) fn served(node: &Node, report: &mut Report) -> Option<Served> {
     Some(served)
 }
 
-fn url(node: &Node, functions: Option<&Served>, report: &mut Report) -> Option<UrlTemplate> {
+fn url(node: &Yaml, functions: Option<&Served>, report: &mut Report) -> Option<UrlTemplate> {
     let text = fields::text(node, report)?;
     let help =
         "for example `http://functions:8000/statefun`; `{function.name}` stands for the function's name";
@@ -130,7 +130,7 @@ fn url(node: &Node, functions: Option<&Served>, report: &mut Report) -> Option<U
 }
 
 /// Reads StateFun's back-pressure threshold as the batch limit. Zero or less selects FogFun's maximum.
-fn threshold_of_batch(node: &Node, report: &mut Report) -> Option<u32> {
+fn threshold_of_batch(node: &Yaml, report: &mut Report) -> Option<u32> {
     let Some(number) = node.text().and_then(|text| text.parse::<i64>().ok()) else {
         return fields::expected(node.place, "a whole number", &node.value, report);
     };
@@ -147,7 +147,7 @@ fn threshold_of_batch(node: &Node, report: &mut Report) -> Option<u32> {
 }
 
 /// Reads `batch`. The byte limit is fitted to the board later, when all endpoints are known.
-fn batch(node: Option<&Node>, threshold: u32, report: &mut Report) -> BatchLimits {
+fn batch(node: Option<&Yaml>, threshold: u32, report: &mut Report) -> BatchLimits {
     let mut limits = BatchLimits { invocations_max: threshold, bytes_max: 0 };
     let Some(mut fields) = node.and_then(|node| Fields::of(node, "`batch`", report)) else {
         return limits;
@@ -161,7 +161,7 @@ fn batch(node: Option<&Node>, threshold: u32, report: &mut Report) -> BatchLimit
 }
 
 /// Reads `retry`. Omitted values are filled in from the board later.
-fn retry(node: Option<&Node>, report: &mut Report) -> RetryPolicy {
+fn retry(node: Option<&Yaml>, report: &mut Report) -> RetryPolicy {
     let mut policy = RetryPolicy {
         attempts_max: 1,
         backoff_first: BACKOFF_MIN,
@@ -196,7 +196,7 @@ fn retry(node: Option<&Node>, report: &mut Report) -> RetryPolicy {
     policy
 }
 
-fn headers(node: Option<&Node>, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<(String, Secret)> {
+fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<(String, Secret)> {
     let Some((node, nodes)) = node.and_then(|node| Some((node, fields::items(node, report)?))) else {
         return Vec::new();
     };
@@ -233,7 +233,7 @@ fn headers(node: Option<&Node>, files: &mut Vec<NamedFile>, report: &mut Report)
     headers
 }
 
-fn header_name(node: &Node, earlier: &[(String, Secret)], report: &mut Report) -> Option<String> {
+fn header_name(node: &Yaml, earlier: &[(String, Secret)], report: &mut Report) -> Option<String> {
     let text = fields::text(node, report)?;
     let name = text.to_ascii_lowercase();
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);

@@ -3,11 +3,11 @@
 use super::mqtt;
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 use crate::mqtt::config::{Component, Entity, OfCaller, TopicTemplate};
 
 /// Reads the entity. `topic` is the egress's topic, which carries the entity's values.
-pub(super) fn read(node: &Node, topic: &TopicTemplate, report: &mut Report) -> Option<Entity> {
+pub(super) fn read(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<Entity> {
     let mut fields = Fields::of(node, "`homeAssistant`", report)?;
     let components =
         [Component::Sensor, Component::BinarySensor].map(|component| (component.word(), component));
@@ -32,7 +32,7 @@ pub(super) fn read(node: &Node, topic: &TopicTemplate, report: &mut Report) -> O
 }
 
 /// Reads `device`. A topic belongs to one device, so the name may use only the topic's placeholders.
-fn device(node: &Node, topic: &TopicTemplate, report: &mut Report) -> Option<TopicTemplate> {
+fn device(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<TopicTemplate> {
     let device = mqtt::template(node, report)?;
     if let Some(missing) =
         device.placeholders().find(|missing| topic.placeholders().all(|other| other != *missing))

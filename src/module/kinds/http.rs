@@ -11,10 +11,10 @@ use crate::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, VALUE_BYT
 use crate::module::declared::Declared;
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 use crate::remote::config::Served;
 
-pub(super) fn read_ingress(spec: &Node, report: &mut Report) -> Option<Declared<HttpConfig>> {
+pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.http.v1/ingress`", report)?;
     let name = fields.required("id", "example/orders").and_then(|node| fields::type_name(node, report));
     let listen = listen(&mut fields, LOOPBACK, report);
@@ -39,7 +39,7 @@ pub(super) fn read_ingress(spec: &Node, report: &mut Report) -> Option<Declared<
     Some(Declared::new(config, spec, Vec::new()))
 }
 
-pub(super) fn read_playground_ingress(spec: &Node, report: &mut Report) -> Option<Declared<HttpConfig>> {
+pub(super) fn read_playground_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `io.statefun.playground.v1/ingress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
     fields.finish(report);
@@ -56,7 +56,7 @@ pub(super) fn read_playground_ingress(spec: &Node, report: &mut Report) -> Optio
     Some(Declared::new(config, spec, Vec::new()))
 }
 
-pub(super) fn read_playground_egress(spec: &Node, report: &mut Report) -> Option<Declared<HttpConfig>> {
+pub(super) fn read_playground_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `io.statefun.playground.v1/egress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
     let topics = fields.required("topics", "[greetings]").and_then(|node| topics(node, report));
@@ -79,7 +79,7 @@ fn listen(fields: &mut Fields<'_>, default: Ipv4Addr, report: &mut Report) -> Op
 }
 
 /// Reads a path such as `/a/b`, and removes a trailing slash.
-fn path(node: &Node, report: &mut Report) -> Option<String> {
+fn path(node: &Yaml, report: &mut Report) -> Option<String> {
     let text = fields::text(node, report)?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
     if !text.starts_with('/') || text.contains("//") || !text.bytes().all(is_plain) {
@@ -89,7 +89,7 @@ fn path(node: &Node, report: &mut Report) -> Option<String> {
     Some(text.trim_end_matches('/').to_owned())
 }
 
-fn targets(node: &Node, report: &mut Report) -> Vec<Served> {
+fn targets(node: &Yaml, report: &mut Report) -> Vec<Served> {
     let nodes = fields::items(node, report).unwrap_or_default();
     if nodes.is_empty() {
         let help = "without `targets` every function can be addressed".to_owned();
@@ -99,7 +99,7 @@ fn targets(node: &Node, report: &mut Report) -> Vec<Served> {
 }
 
 /// Reads origins in the form that browsers send: lower case, without path or default port.
-fn origins(node: &Node, report: &mut Report) -> Vec<String> {
+fn origins(node: &Yaml, report: &mut Report) -> Vec<String> {
     let mut origins = Vec::new();
     for node in fields::items(node, report).unwrap_or_default() {
         let Some(text) = fields::text(node, report) else { continue };
@@ -119,7 +119,7 @@ fn origins(node: &Node, report: &mut Report) -> Vec<String> {
     origins
 }
 
-fn topics(node: &Node, report: &mut Report) -> Option<Vec<String>> {
+fn topics(node: &Yaml, report: &mut Report) -> Option<Vec<String>> {
     let nodes = fields::items(node, report)?;
     if PLAYGROUND_TOPICS_MAX < nodes.len() {
         let message = format!("at most {PLAYGROUND_TOPICS_MAX} topics are allowed, found {}", nodes.len());

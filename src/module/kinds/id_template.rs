@@ -1,11 +1,11 @@
 //! A target id that combines several captures of a topic: `id: "{room}/{sensor}"`.
 
 use crate::module::error::{Report, help_or};
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 use crate::mqtt::config::{IdPart, IdSource, TopicPattern};
 
 /// Parses literal text and capture names in braces, and reports mistakes.
-pub(super) fn read(node: &Node, text: &str, pattern: Option<&TopicPattern>, report: &mut Report) -> IdSource {
+pub(super) fn read(node: &Yaml, text: &str, pattern: Option<&TopicPattern>, report: &mut Report) -> IdSource {
     let Some(pattern) = pattern else { return IdSource::None };
     let mut parts = Vec::new();
     let mut rest = text;
@@ -30,7 +30,7 @@ pub(super) fn read(node: &Node, text: &str, pattern: Option<&TopicPattern>, repo
     IdSource::Captures(parts)
 }
 
-pub(super) fn report_unknown_capture(node: &Node, name: &str, pattern: &TopicPattern, report: &mut Report) {
+pub(super) fn report_unknown_capture(node: &Yaml, name: &str, pattern: &TopicPattern, report: &mut Report) {
     let message = format!("the topic `{}` has no capture `{name}`", pattern.text);
     let names: Vec<&str> = pattern.capture_names().collect();
     let remedy = format!("write `{{{name}}}` as one level of the topic");

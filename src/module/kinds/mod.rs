@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use super::declared::Declared;
-use super::error::{LoadError, Place, Report, Source};
-use super::yaml::Node;
+use super::error::{LoadError, Report, Source, Span};
+use super::yaml::Yaml;
 use crate::connector::ConnectorConfig;
 use crate::http::config::HttpConfig;
 use crate::mqtt::config::{MetricsConfig, Role, SessionConfig};
@@ -32,7 +32,7 @@ pub(super) struct Kind {
     /// The value of `kind:`.
     pub(super) name: &'static str,
     /// Reads the document's `spec:` node.
-    pub(super) read: fn(spec: &Node, module: &mut Specification, report: &mut Report),
+    pub(super) read: fn(spec: &Yaml, module: &mut Specification, report: &mut Report),
 }
 
 pub(super) const KINDS: &[Kind] = &[
@@ -87,7 +87,7 @@ pub struct Specification {
     pub metrics: Option<Declared<MetricsConfig>>,
     pub when_full: WhenFull,
     pub warnings: Vec<LoadError>,
-    pub(super) when_full_place: Option<Place>,
+    pub(super) when_full_place: Option<Span>,
     pub(super) source: Arc<Source>,
 }
 
@@ -111,14 +111,14 @@ impl Specification {
     }
 
     /// Returns the ids of all ingresses and egresses, which must be unique.
-    pub(super) fn ids(&self) -> Vec<(&TypeName, Place)> {
+    pub(super) fn ids(&self) -> Vec<(&TypeName, Span)> {
         let sessions = self.sessions.iter().map(|session| (&session.name, session.place(&["id"])));
         // The playground's kinds have no key for their ids.
         sessions.chain(self.others.iter().map(|other| (other.name(), other.place(&["id", "port"])))).collect()
     }
 
     /// Returns the `targets` of all ingresses.
-    pub(super) fn targets(&self) -> Vec<(Served, Place)> {
+    pub(super) fn targets(&self) -> Vec<(Served, Span)> {
         let mut targets = Vec::new();
         for session in &self.sessions {
             let Role::Ingress { subscriptions } = &session.role else { continue };
@@ -134,7 +134,7 @@ impl Specification {
         targets
     }
 
-    fn read_metrics(spec: &Node, module: &mut Self, report: &mut Report) {
+    fn read_metrics(spec: &Yaml, module: &mut Self, report: &mut Report) {
         let Some(metrics) = metrics::read(spec, report) else { return };
         if let Some(first) = &module.metrics {
             let line = first.place(&[]).line;
@@ -145,7 +145,7 @@ impl Specification {
         }
     }
 
-    fn read_dead_letters(spec: &Node, module: &mut Self, report: &mut Report) {
+    fn read_dead_letters(spec: &Yaml, module: &mut Self, report: &mut Report) {
         let Some((when_full, place)) = dead_letters::read(spec, report) else { return };
         if let Some(first) = module.when_full_place {
             twice(place, "the key", "whenFull", first, report);
@@ -156,7 +156,7 @@ impl Specification {
 }
 
 /// Reports a duplicate declaration.
-pub(super) fn twice(place: Place, what: &str, name: &str, first: Place, report: &mut Report) {
+pub(super) fn twice(place: Span, what: &str, name: &str, first: Span, report: &mut Report) {
     let message = format!("{what} `{name}` is declared twice");
     report.add(place, message, format!("the first is in line {}", first.line));
 }

@@ -9,7 +9,7 @@ use crate::module::broker_url::BrokerUrl;
 use crate::module::declared::{FileUse, NamedFile};
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 use crate::mqtt::config::{Broker, Format, IDENTITY, Protocol, Qos, Role, SessionConfig, TopicTemplate};
 use crate::value::TypeName;
 use crate::value::credentials::TlsFiles;
@@ -53,13 +53,13 @@ pub(super) fn qos(fields: &mut Fields<'_>, report: &mut Report) -> Qos {
     fields.one_of("qos", &words, report).unwrap_or(Qos::ExactlyOnce)
 }
 
-pub(super) fn format(node: &Node, report: &mut Report) -> Option<Format> {
+pub(super) fn format(node: &Yaml, report: &mut Report) -> Option<Format> {
     let words =
         [("raw", Format::Raw), ("text", Format::Text), ("json", Format::Json), ("number", Format::Number)];
     fields::one_of(node, &words, report)
 }
 
-pub(super) fn template(node: &Node, report: &mut Report) -> Option<TopicTemplate> {
+pub(super) fn template(node: &Yaml, report: &mut Report) -> Option<TopicTemplate> {
     let text = fields::text(node, report)?;
     let template = TopicTemplate::parse(text);
     template.map_err(|error| report.add(node.place, format!("`{text}`: {error}"), None)).ok()
@@ -133,7 +133,7 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
 }
 
 fn file(
-    node: Option<&Node>,
+    node: Option<&Yaml>,
     used_as: FileUse,
     files: &mut Vec<NamedFile>,
     report: &mut Report,
@@ -144,7 +144,7 @@ fn file(
     Some(path)
 }
 
-pub(super) fn client_id(node: &Node, report: &mut Report) -> Option<String> {
+pub(super) fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
     let text = fields::text(node, report)?;
     if CLIENT_ID_BYTES_MAX < text.len() {
         let message = format!(

@@ -4,10 +4,10 @@ use super::{home_assistant, mqtt};
 use crate::module::declared::Declared;
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 use crate::mqtt::config::{EgressConfig, Format, Role, SessionConfig};
 
-pub(super) fn read(spec: &Node, report: &mut Report) -> Option<Declared<SessionConfig>> {
+pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/egress`", report)?;
     let topic_node = fields.optional("topic");
     let topic = topic_node.and_then(|node| mqtt::template(node, report));

@@ -6,17 +6,17 @@ use super::{id_template, mqtt};
 use crate::connector::format::{JSON_TYPENAME, RECORD_TYPENAME};
 use crate::limits::{INGRESS_TOPICS_MAX, MESSAGE_IDS_REMEMBERED_MAX};
 use crate::module::declared::Declared;
-use crate::module::error::{Place, Report};
+use crate::module::error::{Report, Span};
 use crate::module::fields::{self, Fields};
 use crate::module::suggest;
-use crate::module::yaml::{Node, Value};
+use crate::module::yaml::{Value, Yaml};
 use crate::mqtt::config::{
     Format, IdSource, MessageIdSource, Protocol, Retained, Role, Scope, SessionConfig, Subscription,
     TopicPattern,
 };
 use crate::value::{TypeName, Value as _};
 
-pub(super) fn read(spec: &Node, report: &mut Report) -> Option<Declared<SessionConfig>> {
+pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;
     let topics_node =
         fields.required("topics", "[{topic: \"fridge/{id}\", format: number, targets: [example/fridge]}]");
@@ -35,7 +35,7 @@ pub(super) fn read(spec: &Node, report: &mut Report) -> Option<Declared<SessionC
     Some(Declared::new(config, spec, files))
 }
 
-fn topic_nodes<'n>(node: &'n Node, report: &mut Report) -> Option<&'n [Node]> {
+fn topic_nodes<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
     let nodes = fields::items(node, report)?;
     if nodes.is_empty() {
         report.add(node.place, "an ingress needs at least one topic", None);
@@ -70,11 +70,11 @@ fn check_overlaps(topics: &[Topic], report: &mut Report) {
 
 struct Topic {
     subscription: Subscription,
-    place: Place,
+    place: Span,
 }
 
 impl Topic {
-    fn read(node: &Node, protocol: Protocol, report: &mut Report) -> Option<Self> {
+    fn read(node: &Yaml, protocol: Protocol, report: &mut Report) -> Option<Self> {
         let mut fields = Fields::of(node, "a topic", report)?;
         let topic_node = fields.required("topic", "fridge/{id}/temperature");
         let pattern = topic_node.and_then(|node| pattern(node, report));
@@ -114,14 +114,14 @@ struct Context<'a> {
     protocol: Protocol,
 }
 
-fn pattern(node: &Node, report: &mut Report) -> Option<TopicPattern> {
+fn pattern(node: &Yaml, report: &mut Report) -> Option<TopicPattern> {
     let text = fields::text(node, report)?;
     TopicPattern::parse(text)
         .map_err(|error| report.add(node.place, format!("`{text}` is not a valid topic: {error}"), None))
         .ok()
 }
 
-fn targets(node: Option<&Node>, report: &mut Report) -> Vec<TypeName> {
+fn targets(node: Option<&Yaml>, report: &mut Report) -> Vec<TypeName> {
     let nodes = node.and_then(|node| fields::items(node, report)).unwrap_or_default();
     let mut targets = Vec::new();
     for node in nodes {
@@ -217,7 +217,7 @@ fn id(fields: &mut Fields<'_>, context: &Context<'_>, needed: bool, report: &mut
     }
 }
 
-fn message_id(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<MessageIdSource> {
+fn message_id(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<MessageIdSource> {
     let written = SourceKey { what: "`messageId`", usual: "property", beside: &["scope", "remembered"] };
     let (source, mut fields) = source(node, &written, context, report)?;
     if let IdSource::Capture(_) = source {
@@ -237,7 +237,7 @@ fn message_id(node: &Node, context: &Context<'_>, report: &mut Report) -> Option
     Some(MessageIdSource { source, scope: scope?, remembered: remembered? })
 }
 
-fn scope(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<Scope> {
+fn scope(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<Scope> {
     if let Value::Mapping(_) = node.value {
         let mut fields = Fields::of(node, "`scope`", report)?;
         let capture = fields.required("capture", "id").and_then(|node| capture(node, context, report));
@@ -262,7 +262,7 @@ struct SourceKey {
 
 /// One of `capture`, `jsonPointer` and `property`; the caller finishes the fields.
 fn source<'n>(
-    node: &'n Node,
+    node: &'n Yaml,
     written: &SourceKey,
     context: &Context<'_>,
     report: &mut Report,
@@ -272,7 +272,7 @@ fn source<'n>(
         return report.reject(node.place, message, format!("did you mean `{{{}: {text}}}`?", written.usual));
     }
     let mut fields = Fields::of(node, written.what, report)?;
-    let given: Vec<(&'static str, &Node)> = ["capture", "jsonPointer", "property"]
+    let given: Vec<(&'static str, &Yaml)> = ["capture", "jsonPointer", "property"]
         .into_iter()
         .filter_map(|key| Some((key, fields.optional(key)?)))
         .collect();
@@ -299,7 +299,7 @@ fn source<'n>(
     Some((source?, fields))
 }
 
-fn capture(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<String> {
+fn capture(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<String> {
     let name = fields::text(node, report)?;
     let pattern = context.pattern?;
     if pattern.capture_names().any(|capture| capture == name) {
@@ -310,7 +310,7 @@ fn capture(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<St
 }
 
 /// RFC 6901; `""` is the whole document.
-fn json_pointer(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<String> {
+fn json_pointer(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<String> {
     let Some(pointer) = node.text() else {
         return fields::expected(node.place, "a JSON pointer", &node.value, report);
     };
@@ -329,7 +329,7 @@ fn json_pointer(node: &Node, context: &Context<'_>, report: &mut Report) -> Opti
     Some(pointer.to_owned())
 }
 
-fn property(node: &Node, context: &Context<'_>, report: &mut Report) -> Option<String> {
+fn property(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<String> {
     let name = fields::text(node, report)?;
     if context.protocol == Protocol::V311 {
         return report.reject(

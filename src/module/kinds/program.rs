@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use crate::module::error::Report;
 use crate::module::fields;
-use crate::module::yaml::{Node, Value};
+use crate::module::yaml::{Value, Yaml};
 use crate::remote::config::UrlTemplate;
 use crate::remote::program::Program;
 
 /// Reads a command line. No shell is involved: a string is split at whitespace, and a list is used as it is.
-pub(super) fn read(node: &Node, report: &mut Report) -> Option<UrlTemplate> {
+pub(super) fn read(node: &Yaml, report: &mut Report) -> Option<UrlTemplate> {
     let words = match &node.value {
         Value::Sequence(items) => {
             let words: Vec<_> =

@@ -12,12 +12,12 @@ use crate::module::declared::{FileUse, NamedFile};
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
 use crate::module::suggest;
-use crate::module::yaml::Node;
+use crate::module::yaml::Yaml;
 use crate::remote::config::Transport;
 use crate::value::credentials::TlsFiles;
 
 /// Reads `transport`. Omitted and invalid fields get their defaults.
-pub(super) fn read(node: Option<&Node>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
+pub(super) fn read(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
     let Some(mut fields) = node.and_then(|node| Fields::of(node, "`transport`", report)) else {
         return transport(ASYNC_CALL, ASYNC_CONNECT);
     };
@@ -40,7 +40,7 @@ pub(super) fn read(node: Option<&Node>, files: &mut Vec<NamedFile>, report: &mut
     }
 }
 
-pub(super) fn okhttp(timeouts: Option<&Node>, report: &mut Report) -> Transport {
+pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut Report) -> Transport {
     let mut times = Transport { read: Some(SILENCE), write: Some(SILENCE), ..transport(CALL, CONNECT) };
     if let Some(mut fields) = timeouts.and_then(|node| Fields::of(node, "`timeouts`", report)) {
         times.call = fields.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
@@ -67,7 +67,7 @@ pub(super) fn okhttp(timeouts: Option<&Node>, report: &mut Report) -> Transport 
 fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
     let (call_node, connect_node) = (fields.optional("call"), fields.optional("connect"));
     let mut time =
-        |node: Option<&Node>| node.and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, report));
+        |node: Option<&Yaml>| node.and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, report));
     let call = time(call_node).unwrap_or(ASYNC_CALL);
     let connect = time(connect_node).unwrap_or(ASYNC_CONNECT);
     let mut times = transport(call, connect);
@@ -125,7 +125,7 @@ fn tls(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report)
 
 /// A path, or a URL with `file:`.
 fn file(
-    node: Option<&Node>,
+    node: Option<&Yaml>,
     used_as: FileUse,
     files: &mut Vec<NamedFile>,
     report: &mut Report,

@@ -4,11 +4,11 @@
 //! - `"1.0"` and `"2.0"` (StateFun 2.x) use another wire protocol. The error shows the converted documents,
 //!   to help with the migration.
 
-use crate::module::error::{Place, Report};
+use crate::module::error::{Report, Span};
 use crate::module::fields::{self, Fields};
 use crate::module::kinds::{ENDPOINT_V1, ENDPOINT_V2};
 use crate::module::suggest;
-use crate::module::yaml::{Entry, Node, Value};
+use crate::module::yaml::{Entry, Value, Yaml};
 
 /// The legacy form of StateFun 3.0 or of 2.x.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(super) enum Version {
 }
 
 /// Returns the document's version. Reports an unknown one and returns `None`.
-pub(super) fn version(document: &Node, report: &mut Report) -> Option<Version> {
+pub(super) fn version(document: &Yaml, report: &mut Report) -> Option<Version> {
     let node = document.find("version")?;
     let help = "use `\"3.0\"`; later modules have documents with `kind` and `spec`".to_owned();
     match &node.value {
@@ -32,7 +32,7 @@ pub(super) fn version(document: &Node, report: &mut Report) -> Option<Version> {
 }
 
 /// Returns the equivalent documents with `kind` and `spec`.
-pub(super) fn documents(document: &Node, version: Version, report: &mut Report) -> Vec<Node> {
+pub(super) fn documents(document: &Yaml, version: Version, report: &mut Report) -> Vec<Yaml> {
     let Some(spec) = module_spec(document, report) else {
         return Vec::new();
     };
@@ -60,7 +60,7 @@ pub(super) fn documents(document: &Node, version: Version, report: &mut Report) 
 }
 
 /// Returns `module.spec`, after checking that `module.meta.type` is `remote`.
-fn module_spec<'n>(document: &'n Node, report: &mut Report) -> Option<&'n Node> {
+fn module_spec<'n>(document: &'n Yaml, report: &mut Report) -> Option<&'n Yaml> {
     let mut fields = Fields::of(document, "a legacy module", report)?;
     fields.skip(&["version"]);
     let module = fields.required("module", "{meta: {type: remote}, spec: {…}}");
@@ -78,12 +78,12 @@ fn module_spec<'n>(document: &'n Node, report: &mut Report) -> Option<&'n Node> 
 
 /// An item of a list: its `meta` and `spec`.
 struct Part<'n> {
-    place: Place,
-    meta: &'n Node,
-    spec: &'n Node,
+    place: Span,
+    meta: &'n Yaml,
+    spec: &'n Yaml,
 }
 
-fn parts<'n>(list: Option<&'n Node>, item: &'static str, report: &mut Report) -> Vec<Part<'n>> {
+fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut Report) -> Vec<Part<'n>> {
     let nodes = list.and_then(|node| fields::items(node, report)).unwrap_or_default();
     let mut parts = Vec::new();
     for node in nodes {
@@ -106,7 +106,7 @@ fn parts<'n>(list: Option<&'n Node>, item: &'static str, report: &mut Report) ->
     parts
 }
 
-fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Node> {
+fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Yaml> {
     let mut meta = Fields::of(part.meta, "`meta` of an endpoint", report)?;
     let kind = meta.required("kind", "http");
     meta.finish(report);
@@ -114,7 +114,7 @@ fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Node> {
     Some(document(part.place, kind?.place, ENDPOINT_V1, part.spec.clone()))
 }
 
-fn gress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> Option<Node> {
+fn gress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> Option<Yaml> {
     let mut meta = Fields::of(part.meta, "`meta` of an ingress or egress", report)?;
     let kind_node = meta.required("type", "io.statefun.kafka/ingress");
     let id = meta.required("id", "example/orders");
@@ -136,7 +136,7 @@ fn gress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> 
 }
 
 /// Converts a 2.x function into an endpoint.
-fn function(part: &Part<'_>) -> Option<Node> {
+fn function(part: &Part<'_>) -> Option<Yaml> {
     let own = |key: &str| part.spec.find(key).cloned();
     let mut spec = vec![entry("functions", part.meta.find("type")?.clone())];
     spec.push(entry("urlPathTemplate", own("endpoint")?));
@@ -144,14 +144,14 @@ fn function(part: &Part<'_>) -> Option<Node> {
     let times = [("call", own("timeout")), ("connect", own("connectTimeout"))];
     let times: Vec<Entry> = times.into_iter().filter_map(|(key, node)| Some(entry(key, node?))).collect();
     if !times.is_empty() {
-        spec.push(entry("transport", Node { place: part.place, value: Value::Mapping(times) }));
+        spec.push(entry("transport", Yaml { place: part.place, value: Value::Mapping(times) }));
     }
-    let spec = Node { place: part.spec.place, value: Value::Mapping(spec) };
+    let spec = Yaml { place: part.spec.place, value: Value::Mapping(spec) };
     Some(document(part.place, part.place, ENDPOINT_V2, spec))
 }
 
 /// Renames the legacy key `typeUrl` to `valueType`.
-fn renamed(mut spec: Node) -> Node {
+fn renamed(mut spec: Yaml) -> Yaml {
     let Value::Mapping(entries) = &mut spec.value else {
         return spec;
     };
@@ -168,12 +168,12 @@ fn renamed(mut spec: Node) -> Node {
     spec
 }
 
-fn document(place: Place, kind_place: Place, kind: &str, spec: Node) -> Node {
-    let kind = Node { place: kind_place, value: Value::Text(kind.to_owned()) };
-    Node { place, value: Value::Mapping(vec![entry("kind", kind), entry("spec", spec)]) }
+fn document(place: Span, kind_place: Span, kind: &str, spec: Yaml) -> Yaml {
+    let kind = Yaml { place: kind_place, value: Value::Text(kind.to_owned()) };
+    Yaml { place, value: Value::Mapping(vec![entry("kind", kind), entry("spec", spec)]) }
 }
 
-fn entry(key: &str, value: Node) -> Entry {
+fn entry(key: &str, value: Yaml) -> Entry {
     Entry { key: key.to_owned(), key_place: value.place, value }
 }
 

@@ -1,10 +1,10 @@
 //! Writes a tree as block-style YAML with minimal quoting. [`yaml`](crate::module::yaml) reads it back
 //! unchanged.
 
-use crate::module::yaml::{Node, Value};
+use crate::module::yaml::{Value, Yaml};
 
 /// Returns the unindented lines of a value. The parser's depth limit bounds the recursion.
-pub(super) fn lines(node: &Node) -> Vec<String> {
+pub(super) fn lines(node: &Yaml) -> Vec<String> {
     match &node.value {
         Value::Null | Value::Broken => vec!["null".to_owned()],
         Value::Text(text) => vec![scalar(text)],
@@ -52,7 +52,7 @@ pub(super) fn scalar(text: &str) -> String {
     quoted
 }
 
-fn is_block(node: &Node) -> bool {
+fn is_block(node: &Yaml) -> bool {
     match &node.value {
         Value::Sequence(items) => !items.is_empty(),
         Value::Mapping(entries) => !entries.is_empty(),
@@ -74,11 +74,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::module::error::{Place, Report, Source};
+    use crate::module::error::{Report, Source, Span};
     use crate::module::yaml::{self, Entry};
 
-    fn without_places(node: &Node) -> Node {
-        let place = Place::NOWHERE;
+    fn without_places(node: &Yaml) -> Yaml {
+        let place = Span::NOWHERE;
         let value = match &node.value {
             Value::Sequence(items) => Value::Sequence(items.iter().map(without_places).collect()),
             Value::Mapping(entries) => Value::Mapping(
@@ -93,11 +93,11 @@ mod tests {
             ),
             other => other.clone(),
         };
-        Node { place, value }
+        Yaml { place, value }
     }
 
-    fn tree() -> impl Strategy<Value = Node> {
-        let node = |value| Node { place: Place::NOWHERE, value };
+    fn tree() -> impl Strategy<Value = Yaml> {
+        let node = |value| Yaml { place: Span::NOWHERE, value };
         let text = prop_oneof!["[a-z0-9{}$:*#' \n\"\\\\,&!~-]{0,8}", "null|~|---|[.]{3}|\\PC{0,5}"];
         let leaf = prop_oneof![Just(Value::Null), text.clone().prop_map(Value::Text)].prop_map(node);
         leaf.prop_recursive(4, 20, 4, move |inner| {
@@ -108,7 +108,7 @@ mod tests {
                     entries
                         .into_iter()
                         .filter(|(key, _)| key != "<<")
-                        .map(|(key, value)| Entry { key, key_place: Place::NOWHERE, value })
+                        .map(|(key, value)| Entry { key, key_place: Span::NOWHERE, value })
                         .collect()
                 )),
             ]
@@ -122,7 +122,7 @@ mod tests {
             prop_assume!(tree.value != Value::Null);
             let text = lines(&tree).join("\n");
             let mut report = Report::new(Arc::new(Source::new("m", &text)));
-            let read: Vec<Node> = yaml::read(&text, None, &mut report).iter().map(without_places).collect();
+            let read: Vec<Yaml> = yaml::read(&text, None, &mut report).iter().map(without_places).collect();
             prop_assert_eq!(read, vec![tree], "{}", text);
         }
     }

@@ -26,12 +26,12 @@ impl Origin {
 /// The idle connections, and the number of those in use.
 #[derive(Default)]
 pub(super) struct Pool {
-    places: RefCell<BTreeMap<Origin, Place>>,
+    origins: RefCell<BTreeMap<Origin, Connections>>,
 }
 
 /// The connections of one origin. Removed when it has none.
 #[derive(Default)]
-struct Place {
+struct Connections {
     under_way: usize,
     idle: Vec<(Instant, Connection)>,
 }
@@ -47,25 +47,25 @@ pub(super) struct Slot {
 
 impl Pool {
     pub(super) fn enter(self: &Rc<Self>, origin: Origin, connections_max: usize) -> Slot {
-        let mut places = self.places.borrow_mut();
-        let place = places.entry(origin.clone()).or_default();
-        place.under_way += 1;
-        let is_beyond = connections_max < place.under_way;
+        let mut origins = self.origins.borrow_mut();
+        let connections = origins.entry(origin.clone()).or_default();
+        connections.under_way += 1;
+        let is_beyond = connections_max < connections.under_way;
         Slot { pool: Rc::clone(self), origin, connections_max, is_beyond }
     }
 
     /// Closes expired idle connections. Returns when the next one expires.
     pub(super) fn close_expired(&self, now: Instant) -> Option<Instant> {
-        let mut places = self.places.borrow_mut();
-        for place in places.values_mut() {
-            place.idle.retain(|(until, connection)| now < *until && !connection.sender.is_closed());
+        let mut origins = self.origins.borrow_mut();
+        for connections in origins.values_mut() {
+            connections.idle.retain(|(until, connection)| now < *until && !connection.sender.is_closed());
         }
-        places.retain(|_, place| !place.is_empty());
-        places.values().flat_map(|place| &place.idle).map(|(until, _)| *until).min()
+        origins.retain(|_, connections| !connections.is_empty());
+        origins.values().flat_map(|connections| &connections.idle).map(|(until, _)| *until).min()
     }
 }
 
-impl Place {
+impl Connections {
     fn is_empty(&self) -> bool {
         self.under_way == 0 && self.idle.is_empty()
     }
@@ -74,8 +74,8 @@ impl Place {
 impl Slot {
     /// Takes an idle connection that is not known to be closed.
     pub(super) fn reuse(&self, now: Instant) -> Option<Connection> {
-        let mut places = self.pool.places.borrow_mut();
-        let idle = &mut places.get_mut(&self.origin)?.idle;
+        let mut origins = self.pool.origins.borrow_mut();
+        let idle = &mut origins.get_mut(&self.origin)?.idle;
         while let Some((until, connection)) = idle.pop() {
             if now < until && !connection.sender.is_closed() {
                 return Some(connection);
@@ -86,22 +86,22 @@ impl Slot {
 
     /// Returns the connection to the pool, where it may stay idle for `time_max`.
     pub(super) fn keep(self, connection: Connection, time_max: Duration) {
-        let mut places = self.pool.places.borrow_mut();
-        if let Some(place) = places.get_mut(&self.origin)
-            && place.under_way + place.idle.len() <= self.connections_max
+        let mut origins = self.pool.origins.borrow_mut();
+        if let Some(connections) = origins.get_mut(&self.origin)
+            && connections.under_way + connections.idle.len() <= self.connections_max
         {
-            place.idle.push((Instant::now() + time_max, connection));
+            connections.idle.push((Instant::now() + time_max, connection));
         }
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut places = self.pool.places.borrow_mut();
-        if let Some(place) = places.get_mut(&self.origin) {
-            place.under_way -= 1;
-            if place.is_empty() {
-                places.remove(&self.origin);
+        let mut origins = self.pool.origins.borrow_mut();
+        if let Some(connections) = origins.get_mut(&self.origin) {
+            connections.under_way -= 1;
+            if connections.is_empty() {
+                origins.remove(&self.origin);
             }
         }
     }

@@ -36,7 +36,7 @@ use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors;
 use crate::http::server::request::Refusal;
 use crate::module::Application;
-use crate::web::flow::{Place, first_message, places};
+use crate::web::flow::{FlowBox, first_message, places};
 use crate::web::now::{self, History, SAMPLE_MS, Surroundings};
 
 pub use auth::{remove_user, set_user};
@@ -72,7 +72,7 @@ struct Shared {
     /// The token that requests need in order to change something. Each start creates a new one.
     token: String,
     authenticator: auth::Authenticator,
-    places: Vec<Place>,
+    places: Vec<FlowBox>,
     function_types: Vec<String>,
     first_message: Option<String>,
     history: RefCell<History>,

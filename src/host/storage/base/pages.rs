@@ -106,7 +106,7 @@ impl Walk<'_> {
         visit: &mut Visit<'_>,
     ) -> Result<(), String> {
         let Some(root) = root else { return Ok(()) };
-        let place = Place { number: root, depth: 0, holds: Keys::default() };
+        let place = TreePage { number: root, depth: 0, holds: Keys::default() };
         self.descend(place, Some(keys), visit).map(drop)
     }
 
@@ -115,7 +115,7 @@ impl Walk<'_> {
         let (mut free, mut is_whole) = (Vec::new(), true);
         let Some(root) = roots.free else { return Ok(free) };
         // The keys are integers, which do not sort as bytes.
-        let place = Place { number: root, depth: 0, holds: Keys::default() };
+        let place = TreePage { number: root, depth: 0, holds: Keys::default() };
         let _all = self.descend(place, None, &mut |key, list| {
             is_whole &= free_pages(key, list).map(|pages| free.extend(pages)).is_some();
             ControlFlow::Continue(())
@@ -127,11 +127,11 @@ impl Walk<'_> {
     /// Visits the entries below a page. Without `wanted` it visits all, and ignores their order.
     fn descend(
         &mut self,
-        place: Place<'_>,
+        place: TreePage<'_>,
         wanted: Option<Keys<'_>>,
         visit: &mut Visit<'_>,
     ) -> Result<ControlFlow<()>, String> {
-        let Place { number, depth, holds } = place;
+        let TreePage { number, depth, holds } = place;
         let page = self.page(number)?;
         let nodes = page.page().nodes().filter(|_| depth < DEPTH_MAX).ok_or_else(|| malformed(number))?;
         let is_branch = page.page().is(Kind::Branch);
@@ -149,7 +149,7 @@ impl Walk<'_> {
                 }
                 let from = if at == 0 { holds.from } else { holds.from.max(node.key) };
                 let holds = Keys { from, until: next.into_iter().chain(holds.until).min() };
-                self.descend(Place { number: node.child(), depth: depth + 1, holds }, wanted, visit)?
+                self.descend(TreePage { number: node.child(), depth: depth + 1, holds }, wanted, visit)?
             } else if node.key < keys.from {
                 continue;
             } else {
@@ -239,7 +239,7 @@ fn is_searchable<'k>(keys: impl Iterator<Item = &'k [u8]>, wanted: Keys<'_>, hol
 
 /// A page in a tree.
 #[derive(Clone, Copy)]
-struct Place<'k> {
+struct TreePage<'k> {
     number: usize,
     depth: usize,
     /// The keys that searches look for in this page.

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use crate::host::storage::page::{
-    HEAD_BYTES, Header, Kind, NODE_HEAD_BYTES, Node, Page, SIGNED_BYTES, Value,
+    HEAD_BYTES, Header, Kind, NODE_HEAD_BYTES, Page, PageEntry, SIGNED_BYTES, Value,
 };
 use crate::limits::READ_ATTEMPTS_MAX;
 use crate::store::audit::unseal;
@@ -87,7 +87,7 @@ impl Pages {
     }
 
     /// A node's value, the overflow pages that hold it, and whether their head is right.
-    pub(super) fn value(&self, node: &Node<'_>) -> Option<(Vec<u8>, Range<usize>, bool)> {
+    pub(super) fn value(&self, node: &PageEntry<'_>) -> Option<(Vec<u8>, Range<usize>, bool)> {
         match node.value()? {
             Value::Here(value) => Some((value.to_vec(), 0..0, true)),
             Value::Overflow { first, bytes } if bytes <= VALUE_BYTES_MAX => {
@@ -186,7 +186,7 @@ impl Block {
     }
 
     /// The nodes of a branch or a leaf with an intact structure.
-    pub(super) fn nodes(&self, kind: Kind) -> Option<Vec<Node<'_>>> {
+    pub(super) fn nodes(&self, kind: Kind) -> Option<Vec<PageEntry<'_>>> {
         self.is_intact(kind).then(|| self.page().nodes())?
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::pages::{Block, Entries, Pages, Sealed, is_delete};
 use crate::host::storage::base::decode_mark;
-use crate::host::storage::page::{Database, Header, Kind, Node, Value, database_name, free_pages};
+use crate::host::storage::page::{Database, Header, Kind, PageEntry, Value, database_name, free_pages};
 use crate::limits::KEY_GROUPS;
 use crate::state::key::group_number;
 use crate::store::Mark;
@@ -115,7 +115,7 @@ impl Roots {
 
     pub(super) fn decode(page: &Block) -> Option<Self> {
         let [meta, values] = &page.nodes(Kind::Leaf)?[..] else { return None };
-        let database = |node: &Node<'_>, name: &[u8]| match node.value()? {
+        let database = |node: &PageEntry<'_>, name: &[u8]| match node.value()? {
             Value::Database(bytes) if database_name(node.key) == name => Database::named(bytes),
             _ => None,
         };
