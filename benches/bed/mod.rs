@@ -93,12 +93,12 @@ impl Bed {
         Self::start_with(directory, application, plan, || {})
     }
 
-    /// The store's thread calls `rouse` after each event.
+    /// The store's thread calls `wake_up` after each event.
     pub fn start_with(
         directory: &Path,
         application: Arc<Application>,
         plan: &Plan,
-        rouse: impl Fn() + Send + 'static,
+        wake_up: impl Fn() + Send + 'static,
     ) -> Self {
         let board = module::BoardProfile::default();
         let (base, reader) = LmdbBase::open(&directory.join("base"), 17_179_869_184).unwrap();
@@ -126,7 +126,11 @@ impl Bed {
         let sessions = application.sessions.len();
         Self {
             board: Engine { node, workers },
-            store: if plan.is_real_time { on_thread(store, rouse) } else { StoreSide::Here(Box::new(store)) },
+            store: if plan.is_real_time {
+                on_thread(store, wake_up)
+            } else {
+                StoreSide::Here(Box::new(store))
+            },
             application,
             connections: vec![None; sessions],
             answers: vec![BytesMut::new(); sessions],
@@ -261,7 +265,7 @@ impl Bed {
     }
 }
 
-fn on_thread(mut store: Store<FileDisk, LmdbBase>, rouse: impl Fn() + Send + 'static) -> StoreSide {
+fn on_thread(mut store: Store<FileDisk, LmdbBase>, wake_up: impl Fn() + Send + 'static) -> StoreSide {
     let (commands, taken) = channel();
     let (told, events) = channel();
     std::thread::spawn(move || {
@@ -269,7 +273,7 @@ fn on_thread(mut store: Store<FileDisk, LmdbBase>, rouse: impl Fn() + Send + 'st
             if told.send(store.handle(command)).is_err() {
                 return;
             }
-            rouse();
+            wake_up();
         }
     });
     StoreSide::Thread(commands, events)

@@ -43,7 +43,7 @@ pub fn run(endpoint: &Endpoint, load: Load) -> (Figures, Vec<Bytes>) {
     let application = application(module, &module_yaml(endpoint.port, load.batch));
     let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
     let roused = Arc::clone(&inbox);
-    let mut bed = Bed::start_with(directory.path(), application, &plan, move || roused.rouse());
+    let mut bed = Bed::start_with(directory.path(), application, &plan, move || roused.wake_up());
     bed.settle();
     let executor = Rc::new(smol::LocalExecutor::new());
     let client = HttpClient::new(endpoints, &executor, Arc::clone(&inbox));
@@ -98,7 +98,8 @@ impl Drive<'_> {
             true
         };
         let is_in_time = smol::future::or(done, late).await;
-        assert!(is_in_time, "stuck: {:?}, {} ticks, {:?}", self.bed.counts, self.ticks, self.client);
+        let (counts, ticks) = (&self.bed.counts, self.ticks);
+        assert!(is_in_time, "stuck: {counts:?}, {ticks} ticks, {:?}", self.client.status());
     }
 
     async fn go_on(&mut self, is_fed: bool, is_done: impl Fn(&Self) -> bool) {

@@ -97,10 +97,13 @@ mod tests {
         let (other, unknown) = (board("cellar", json!({ "program": "2" })), board("shed", json!(null)));
         let boards = [board("attic", busy), other, unknown, json!({ "name": "barn", "version": "0.1.0" })];
         let status = Status::from(json!({ "node": { "cluster": { "serves": "attic", "boards": boards } } }));
-        let told: Vec<_> = copies(&status.node).into_iter().map(|copy| copy.computes).collect();
-        assert_eq!(told[0].as_deref(), Some("4 cores, 85 % busy: a/b 412/s"));
-        assert!(told[1].as_ref().unwrap().contains("differs") && told[2].is_none(), "{told:?}");
-        assert_eq!(told[3].as_deref(), Some("nothing: it runs without `--compute`"));
+        let described: Vec<_> = copies(&status.node).into_iter().map(|copy| copy.computes).collect();
+        assert_eq!(described[0].as_deref(), Some("4 cores, 85 % busy: a/b 412/s"));
+        assert!(
+            described[1].as_ref().unwrap().contains("differs") && described[2].is_none(),
+            "{described:?}"
+        );
+        assert_eq!(described[3].as_deref(), Some("nothing: it runs without `--compute`"));
     }
 
     #[test]
@@ -111,9 +114,9 @@ mod tests {
         let cluster = json!({ "serves": "attic", "committed": 1000, "boards": boards });
         let copies = |node: &serde_json::Value| copies(&Status::from(json!({ "node": node })).node);
         let found = copies(&json!({ "cluster": cluster }));
-        let told: Vec<_> =
+        let described: Vec<_> =
             found.iter().map(|copy| (copy.is_here, copy.serves, copy.lacks, copy.away_ms)).collect();
-        assert_eq!(told, [(true, false, 0, None), (false, true, 0, None), (false, false, 800, Some(7))]);
+        assert_eq!(described, [(true, false, 0, None), (false, true, 0, None), (false, false, 800, Some(7))]);
         assert_eq!(copies(&json!({})), []);
         assert_eq!(copies(&json!({ "cluster": { "outside": "replaced", "boards": [{}] } })), []);
     }

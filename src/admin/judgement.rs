@@ -96,9 +96,11 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     let cluster = node.cluster.as_ref().unwrap_or(&alone);
     let mut needs = of_faults(cluster);
     // Avoids reporting a storage fault twice.
-    let is_told = has_own(cluster);
+    let has_own_faults = has_own(cluster);
     needs.extend(
-        of_storage(node).into_iter().filter(|need| !is_told || !["latched", DEGRADED].contains(&need.kind)),
+        of_storage(node)
+            .into_iter()
+            .filter(|need| !has_own_faults || !["latched", DEGRADED].contains(&need.kind)),
     );
     needs.extend(damage::of_stopped_groups(status));
     needs.extend(of_other_number(cluster).or_else(|| of_boards(cluster)));
@@ -294,14 +296,14 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
     let is_function = kind.is_empty();
     let newest = group.newest.as_ref();
     let messages = if group.letters == 1 { "message" } else { "messages" };
-    let mut said = if is_function {
+    let mut summary = if is_function {
         format!("{of} could not handle {} {messages}", group.letters)
     } else {
         let are = if group.letters == 1 { "is" } else { "are" };
         format!("{} {messages} of {of} {are} set aside", group.letters)
     };
     if 0 < group.dropped {
-        said.push_str(&format!(" and {} dropped, because there were too many", group.dropped));
+        summary.push_str(&format!(" and {} dropped, because there were too many", group.dropped));
     }
     let reason = newest.map_or(kind, |newest| &newest.reason);
     let reason = match newest.and_then(|newest| newest.topic.as_ref()) {
@@ -318,7 +320,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
     Need {
         kind: "dead-letter",
         halts,
-        text: because(said, &reason),
+        text: because(summary, &reason),
         advice: match (halts, is_function) {
             (true, _) => {
                 "The node accepts no messages until there are fewer. Fix the cause, then retry or drop them."

@@ -79,7 +79,8 @@ pub enum AdminRequest {
     /// The node replies with a snapshot instead of a line of JSON.
     Snapshot,
     /// `cluster recover`: a majority of the boards is lost, and the cluster continues from this board.
-    BeginAnew,
+    #[serde(rename = "begin-anew")]
+    Recover,
     /// Admits waiting boards beyond the number with which the cluster was started.
     AddBoards,
     /// Removes the named boards from the cluster.
@@ -89,7 +90,7 @@ pub enum AdminRequest {
 impl AdminRequest {
     /// Whether the request changes the cluster's membership. The member thread answers such requests.
     pub fn is_of_boards(&self) -> bool {
-        matches!(self, Self::BeginAnew | Self::AddBoards | Self::RemoveBoards { .. })
+        matches!(self, Self::Recover | Self::AddBoards | Self::RemoveBoards { .. })
     }
 
     pub fn only_reads(&self) -> bool {
@@ -100,7 +101,7 @@ impl AdminRequest {
             Self::StateSet { .. } | Self::StateDelete { .. } => false,
             Self::MessageCount { .. } => true,
             Self::Snapshot | Self::MessageDrop { .. } => false,
-            Self::AcceptDegraded | Self::BeginAnew | Self::AddBoards | Self::RemoveBoards { .. } => false,
+            Self::AcceptDegraded | Self::Recover | Self::AddBoards | Self::RemoveBoards { .. } => false,
             Self::DeadLetterRetry { .. } | Self::DeadLetterDrop { .. } => false,
         }
     }

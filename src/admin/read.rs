@@ -71,7 +71,7 @@ impl AdminRequest {
             },
             "accept-degraded" => Self::AcceptDegraded,
             "snapshot" => Self::Snapshot,
-            "begin-anew" => Self::BeginAnew,
+            "begin-anew" => Self::Recover,
             "add-boards" => Self::AddBoards,
             "remove-boards" => Self::RemoveBoards { names: fields.texts("names")? },
             other => return Err(format!("unknown request `{other}`")),
@@ -356,7 +356,7 @@ mod tests {
             AdminRequest::MessageCount { function_type: text("a/b"), id: None },
             AdminRequest::MessageDrop { function_type: text("a/b"), id: Some(text("1")) },
             AdminRequest::AcceptDegraded,
-            AdminRequest::BeginAnew,
+            AdminRequest::Recover,
             AdminRequest::AddBoards,
             AdminRequest::RemoveBoards { names: vec![text("attic")] },
         ];

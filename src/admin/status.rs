@@ -62,13 +62,13 @@ impl Status {
     }
 
     /// Records accepted over MQTT and HTTP since the start.
-    pub fn came_in(&self) -> u64 {
+    pub fn records_in(&self) -> u64 {
         let served = &self.node.http.served;
         self.received() + served.accepted + served.replied
     }
 
     /// Records that brokers and HTTP clients have got since the start.
-    pub fn went_out(&self) -> u64 {
+    pub fn records_out(&self) -> u64 {
         let served = &self.node.http.served;
         self.published() + served.replied + served.fetched
     }
@@ -458,6 +458,6 @@ mod tests {
     fn a_record_over_http_that_got_a_reply_came_in_and_its_reply_went_out() {
         let served = json!({ "accepted": 1, "replied": 20, "fetched": 300, "repeated": 4000 });
         let status = Status::from(json!({ "node": { "http": { "served": served } } }));
-        assert_eq!((status.came_in(), status.went_out()), (21, 320));
+        assert_eq!((status.records_in(), status.records_out()), (21, 320));
     }
 }

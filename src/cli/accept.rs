@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::{Exit, Failure, ask, say};
+use super::{Exit, Failure, ask, print};
 use crate::admin::{AdminReply, AdminRequest, Status};
 use crate::host::node::pause::PAUSES;
 use crate::host::operator::admin;
@@ -17,11 +17,11 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
     };
     let Accepted { lost, rebuilt } = accepted;
     if lost.is_none() && rebuilt.is_none() {
-        say("nothing was lost");
+        print("nothing was lost");
         return Ok(Exit::Done);
     }
-    say("accepted: the node is no longer degraded");
-    lost.inspect(|lost| say(&format!("the node had reported: {lost}")));
+    print("accepted: the node is no longer degraded");
+    lost.inspect(|lost| print(&format!("the node had reported: {lost}")));
     rebuilt.map_or(Ok(()), |rebuilt| show(&rebuilt)).map(|()| Exit::Done)
 }
 
@@ -44,18 +44,18 @@ fn of_running(data: &Path, lost: Option<String>) -> Result<Accepted, Failure> {
 }
 
 fn show(Rebuilt { kept, list }: &Rebuilt) -> Result<(), Failure> {
-    say(&format!("the base was rebuilt; the damaged file is in {}: replace the storage", kept.display()));
+    print(&format!("the base was rebuilt; the damaged file is in {}: replace the storage", kept.display()));
     let Some(list) = list else {
-        say("the new base has every entry: the sums of all key groups match");
+        print("the new base has every entry: the sums of all key groups match");
         return Ok(());
     };
     let failed = |error: std::io::Error| format!("{}: {error}", list.display());
     let mut lines = BufReader::new(std::fs::File::open(list).map_err(failed)?).lines();
     for line in lines.by_ref().take(LINES_MAX) {
-        say(&line.map_err(failed)?);
+        print(&line.map_err(failed)?);
     }
     let whose = if lines.next().is_some() { "the list continues" } else { "this list is also" };
-    say(&format!("{whose} in {}; ids that no page names any more are not in it", list.display()));
+    print(&format!("{whose} in {}; ids that no page names any more are not in it", list.display()));
     Ok(())
 }
 

@@ -20,10 +20,10 @@ pub(super) fn line(data: &Path, question: &AdminRequest) -> Result<String, Failu
 /// Asks the running node; `None` if no node runs.
 pub(super) fn running(data: &Path, question: &AdminRequest) -> Result<Option<String>, Failure> {
     let answer = admin::ask(data, question);
-    Ok(answer.map_err(|error| format!("{}: {}", admin::socket_path(data).display(), told(&error)))?)
+    Ok(answer.map_err(|error| format!("{}: {}", admin::socket_path(data).display(), describe(&error)))?)
 }
 
-fn told(error: &std::io::Error) -> String {
+fn describe(error: &std::io::Error) -> String {
     match error.kind() {
         ErrorKind::PermissionDenied => "permission denied: run this as root, or as the node's user".to_owned(),
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
@@ -113,7 +113,7 @@ pub(super) fn done(data: &Path, question: &AdminRequest, word: &str) -> Result<E
     match count(data, question)? {
         0 => Err(Failure(Exit::NotFound, "not found".to_owned())),
         count => {
-            super::say(&format!("{word}: {count}"));
+            super::print(&format!("{word}: {count}"));
             Ok(Exit::Done)
         }
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::arguments::ClusterCommand;
 use super::terminal::{Colour, put, size};
 use super::words::{count, duration};
-use super::{Exit, Failure, ask, say, status};
+use super::{Exit, Failure, ask, print, status};
 use crate::admin::AdminRequest;
 use crate::admin::copies::{BoardCopy, copies};
 use crate::admin::judgement::{Need, judge};
@@ -29,7 +29,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
                     }
                     _ => format!("{}: {error}", path.display()),
                 })?,
-                None => say(&key.text()),
+                None => print(&key.text()),
             }
         }
         ClusterCommand::Status(arguments) => return boards(&arguments.data),
@@ -37,11 +37,11 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
             let node = status::of_running(&arguments.data)?.node;
             let boards = copies(&node);
             if !arguments.yes && boards.iter().all(|board| !board.serves) {
-                confirm(&danger(&boards, &node.cluster.unwrap_or_default().links))?;
+                confirm(&recover_warning(&boards, &node.cluster.unwrap_or_default().links))?;
             }
-            let lost = ask::count(&arguments.data, &AdminRequest::BeginAnew)?;
+            let lost = ask::count(&arguments.data, &AdminRequest::Recover)?;
             let status = with_data("fogfun cluster status", &arguments.data);
-            say(&format!(
+            print(&format!(
                 "This board continues from its own copy, without the other {lost}. Their last commits may be missing, and messages \
                  may be sent twice.\nNow start other boards with empty data directories: they get a copy. `{status}` shows their progress."
             ));
@@ -65,13 +65,14 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
     let status = status::of_running(data)?;
     let node = &status.node;
     let Some(cluster) = &node.cluster else {
-        say("This board is not part of a cluster.");
+        print("This board is not part of a cluster.");
         return Ok(if node.serving { Exit::Done } else { Exit::Failed });
     };
     let copies = copies(node);
     let version = copies.iter().find(|copy| copy.is_here).and_then(|copy| copy.version.as_deref());
-    let row =
-        |copy: &BoardCopy| [copy.name.clone(), told(copy, version)].into_iter().chain(copy.computes.clone());
+    let row = |copy: &BoardCopy| {
+        [copy.name.clone(), describe(copy, version)].into_iter().chain(copy.computes.clone())
+    };
     let mut rows: Vec<Vec<_>> = copies.iter().map(|copy| row(copy).collect()).collect();
     rows.extend(cluster.joining.iter().map(|name| vec![name.clone(), "joining, receives a copy".to_owned()]));
     let judgement = judge(&status, wall_ms());
@@ -81,10 +82,10 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
     if !rows.is_empty() {
         let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
         rows.iter_mut().for_each(|row| row.resize(columns, String::new()));
-        say(&ask::table(&["BOARD", "STATE", "COMPUTES"][..columns], &rows));
+        print(&ask::table(&["BOARD", "STATE", "COMPUTES"][..columns], &rows));
     }
     if let Some(words) = status::compared(&status) {
-        say(&format!("\nCompared: {words}"));
+        print(&format!("\nCompared: {words}"));
     }
     let is_missing =
         copies.iter().any(|copy| copy.away_ms.is_some()) || judgement.needs.iter().any(Need::is_of_board);
@@ -96,12 +97,12 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
 }
 
 /// The warning before `recover`.
-fn danger(boards: &[BoardCopy], links: &LinksStatus) -> String {
+fn recover_warning(boards: &[BoardCopy], links: &LinksStatus) -> String {
     let away = boards.iter().filter(|board| board.away_ms.is_some()).map(|board| &board.name);
     // A board that brings its own state knows no members yet.
     let away = away.chain(links.not_reached.keys().filter(|_| boards.is_empty()));
     let away = away.map(String::as_str).collect::<Vec<_>>().join(", ");
-    let starts = lost_of_late(boards).map(|board| {
+    let starts = recently_lost(boards).map(|board| {
         let away = duration(board.away_ms.unwrap_or(0));
         format!("{} may only be starting: it has been unreachable for {away}.\n", board.name)
     });
@@ -128,7 +129,7 @@ fn confirm(question: &str) -> Result<(), Failure> {
 
 /// While no board is active, returns a missing board that may still be booting: after a power cut, boards
 /// come back at different times.
-fn lost_of_late(boards: &[BoardCopy]) -> Option<&BoardCopy> {
+fn recently_lost(boards: &[BoardCopy]) -> Option<&BoardCopy> {
     let is_served = boards.iter().any(|board| board.serves);
     boards.iter().find(|board| !is_served && board.away_ms.is_some_and(|away| away < STARTS_MS_MAX))
 }
@@ -160,8 +161,8 @@ fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Optio
 }
 
 /// Describes a board. `version` is that of the board that was asked.
-fn told(copy: &BoardCopy, version: Option<&str>) -> String {
-    let told = match (copy.away_ms, copy.lacks) {
+fn describe(copy: &BoardCopy, version: Option<&str>) -> String {
+    let describe = match (copy.away_ms, copy.lacks) {
         (Some(away), _) if copy.heard_by.is_empty() => format!("unreachable for {}", duration(away)),
         (Some(away), _) => format!(
             "unreachable from here for {}, but reached by {}",
@@ -176,8 +177,8 @@ fn told(copy: &BoardCopy, version: Option<&str>) -> String {
         (None, lacks) => format!("standby, {} behind", count(lacks, "epoch")),
     };
     match &copy.version {
-        Some(other) if Some(&other[..]) != version => format!("{told}, has version {other}"),
-        _ => told,
+        Some(other) if Some(&other[..]) != version => format!("{describe}, has version {other}"),
+        _ => describe,
     }
 }
 
@@ -210,11 +211,11 @@ mod tests {
     fn a_board_that_may_only_be_starting_is_not_given_up() {
         let boards =
             |away_ms| [board("attic", Some(9_000_000)), board("cellar", away_ms), board("this board", None)];
-        assert_eq!(lost_of_late(&boards(Some(20_000))).unwrap().name, "cellar");
-        assert_eq!(lost_of_late(&boards(Some(400_000))), None);
+        assert_eq!(recently_lost(&boards(Some(20_000))).unwrap().name, "cellar");
+        assert_eq!(recently_lost(&boards(Some(400_000))), None);
         let served = BoardCopy { serves: true, ..board("shed", None) };
         assert_eq!(
-            lost_of_late(&[board("cellar", Some(1)), served]),
+            recently_lost(&[board("cellar", Some(1)), served]),
             None,
             "the node says that there is no need"
         );
@@ -224,12 +225,13 @@ mod tests {
     fn recover_warns_that_missing_boards_may_be_alive() {
         let boards =
             [board("attic", Some(9_000_000)), board("cellar", Some(20_000)), board("this board", None)];
-        let danger = danger(&boards, &LinksStatus::default());
+        let recover_warning = recover_warning(&boards, &LinksStatus::default());
         assert!(
-            danger.starts_with("cellar may only be starting: it has been unreachable for 20 seconds"),
-            "{danger}"
+            recover_warning
+                .starts_with("cellar may only be starting: it has been unreachable for 20 seconds"),
+            "{recover_warning}"
         );
-        assert!(danger.contains("broken for good: attic, cellar?"), "{danger}");
+        assert!(recover_warning.contains("broken for good: attic, cellar?"), "{recover_warning}");
     }
 
     #[test]
@@ -237,9 +239,9 @@ mod tests {
         let away = BoardCopy { away_ms: Some(60_000), version: Some("1".to_owned()), ..BoardCopy::default() };
         let heard = BoardCopy { heard_by: vec!["attic".to_owned()], ..away.clone() };
         let newer = BoardCopy { serves: true, version: Some("2".to_owned()), ..BoardCopy::default() };
-        let told = [away, heard, newer, BoardCopy::default()].map(|copy| told(&copy, Some("1")));
+        let describe = [away, heard, newer, BoardCopy::default()].map(|copy| describe(&copy, Some("1")));
         assert_eq!(
-            told,
+            describe,
             [
                 "unreachable for 1 minute",
                 "unreachable from here for 1 minute, but reached by attic",

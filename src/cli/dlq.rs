@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::arguments::DlqCommand;
-use super::{Exit, Failure, ask, decode, say};
+use super::{Exit, Failure, ask, decode, print};
 use crate::admin::wording::cause_first;
 use crate::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, Lacks};
 
@@ -24,13 +24,13 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
             let mut lacks = Lacks::default();
             let (letters, next) = listed(ask::part(&list.data, &question, &mut lacks)?)?;
             if list.json {
-                say(&ask::list(&AdminReply::DeadLetters { letters, next }));
+                print(&ask::list(&AdminReply::DeadLetters { letters, next }));
                 return ask::whole(&lacks, Exit::Done);
             }
             let rows: Vec<Vec<String>> = letters.iter().map(row).collect();
-            say(&ask::table(&["KEY", "FUNCTION TYPE", "ID", "TOPIC", "ATTEMPTS", "REASON"], &rows));
+            print(&ask::table(&["KEY", "FUNCTION TYPE", "ID", "TOPIC", "ATTEMPTS", "REASON"], &rows));
             if let Some(next) = next {
-                say(&format!("there are more: --after {next}"));
+                print(&format!("there are more: --after {next}"));
             }
             ask::whole(&lacks, Exit::Done)
         }
@@ -44,10 +44,10 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
                 return Err(Failure(Exit::NotFound, "not found".to_owned()));
             };
             if show.json {
-                say(&ask::list(&AdminReply::DeadLetters { letters, next }));
+                print(&ask::list(&AdminReply::DeadLetters { letters, next }));
                 return Ok(Exit::Done);
             }
-            say(&ask::table(
+            print(&ask::table(
                 &["FIELD", "VALUE"],
                 &[
                     ("key", letter.key.clone()),
@@ -76,7 +76,7 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
             // letter, so only the count ends the loop.
             let mut sent = 0;
             ask::repeat(&retry.data, &AdminRequest::DeadLetterRetry { letters }, count, &mut sent)?;
-            say(&format!("sent again: {sent}"));
+            print(&format!("sent again: {sent}"));
             Ok(Exit::Done)
         }
         DlqCommand::Drop(drop) => {
@@ -102,7 +102,7 @@ fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Resu
     }
     let is_named = letters.key.is_some();
     if !is_named && !yes {
-        say(&format!("dead letters: {count}; --yes to {what}"));
+        print(&format!("dead letters: {count}; --yes to {what}"));
     }
     Ok((is_named || yes).then_some(count))
 }

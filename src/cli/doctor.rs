@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::arguments::Doctor;
 use super::judge::{self, Finding, Verdict};
-use super::{Exit, Failure, accept, advice, load, say};
+use super::{Exit, Failure, accept, advice, load, print};
 use crate::Module;
 use crate::admin::wording::with_data;
 use crate::admin::{AdminRequest, Status};
@@ -22,7 +22,7 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
     let findings = examine(module, arguments)?;
     let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
     if arguments.json {
-        say(&serde_json::json!({ "worst": worst, "findings": findings }).to_string());
+        print(&serde_json::json!({ "worst": worst, "findings": findings }).to_string());
     } else {
         for Finding { check, verdict, text, advice, .. } in &findings {
             let verdict = match verdict {
@@ -30,9 +30,9 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
                 Verdict::Warn => "warn",
                 Verdict::Fail => "FAIL",
             };
-            say(&format!("{verdict}  {check}: {text}"));
+            print(&format!("{verdict}  {check}: {text}"));
             if let Some(advice) = advice {
-                say(&format!("      {advice}"));
+                print(&format!("      {advice}"));
             }
         }
     }

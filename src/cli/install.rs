@@ -9,7 +9,7 @@ use std::process::Command;
 use std::{fs, io};
 
 use super::arguments::{Install, Uninstall};
-use super::{Exit, Failure, say};
+use super::{Exit, Failure, print};
 use crate::host::storage::files::unless_missing;
 
 const UNIT: &str = include_str!("../../cross/systemd/fogfun.service");
@@ -36,7 +36,7 @@ pub(super) fn install(arguments: &Install) -> Result<Exit, Failure> {
     let root = Root::of(arguments.root.as_deref(), arguments.dry_run)?;
     root.install()?;
     if !arguments.dry_run {
-        say(NEXT_STEPS);
+        print(NEXT_STEPS);
     }
     Ok(Exit::Done)
 }
@@ -44,7 +44,7 @@ pub(super) fn install(arguments: &Install) -> Result<Exit, Failure> {
 pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
     let root = Root::of(arguments.root.as_deref(), arguments.dry_run)?;
     root.uninstall()?;
-    say(
+    print(
         "Kept: /var/lib/fogfun (the state of every function), /etc/fogfun, /etc/default/fogfun, the user fogfun",
     );
     Ok(Exit::Done)
@@ -69,23 +69,23 @@ impl Root {
     }
 
     fn install(&self) -> Result<(), String> {
-        self.doing("program", BINARY_PATH, copy_program)?;
+        self.step("program", BINARY_PATH, copy_program)?;
         if self.is_system && ids(USER).is_some() {
-            say(&format!("keep       user {USER}"));
+            print(&format!("keep       user {USER}"));
         } else {
             self.run(ADD_USER)?;
         }
-        self.doing("directory", DATA_PATH, |path| self.own_directory(path))?;
-        self.doing("directory", "etc/fogfun", |path| fs::create_dir_all(path))?;
-        self.doing("write", MODULE_EXAMPLE_PATH, |path| write(path, MODULE))?;
+        self.step("directory", DATA_PATH, |path| self.own_directory(path))?;
+        self.step("directory", "etc/fogfun", |path| fs::create_dir_all(path))?;
+        self.step("write", MODULE_EXAMPLE_PATH, |path| write(path, MODULE))?;
         let environment = self.path.join(ENVIRONMENT_PATH);
         if environment.exists() {
-            say(&format!("keep       {}", environment.display()));
+            print(&format!("keep       {}", environment.display()));
         } else {
-            self.doing("write", ENVIRONMENT_PATH, |path| write(path, ENVIRONMENT))?;
+            self.step("write", ENVIRONMENT_PATH, |path| write(path, ENVIRONMENT))?;
         }
         let unit = UNIT.replace("=/usr/bin/fogfun ", "=/usr/local/bin/fogfun ");
-        self.doing("write", UNIT_PATH, |path| write(path, &unit))?;
+        self.step("write", UNIT_PATH, |path| write(path, &unit))?;
         self.run("systemctl daemon-reload")
     }
 
@@ -99,17 +99,12 @@ impl Root {
     }
 
     fn remove(&self, name: &str) -> Result<(), String> {
-        self.doing("remove", name, |path| unless_missing(fs::remove_file(path)))
+        self.step("remove", name, |path| unless_missing(fs::remove_file(path)))
     }
 
-    fn doing(
-        &self,
-        word: &str,
-        name: &str,
-        work: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> Result<(), String> {
+    fn step(&self, word: &str, name: &str, work: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), String> {
         let path = self.path.join(name);
-        say(&format!("{word:<10} {}", path.display()));
+        print(&format!("{word:<10} {}", path.display()));
         if self.is_dry {
             return Ok(());
         }
@@ -121,7 +116,7 @@ impl Root {
 
     /// Runs `command`, which is split at whitespace.
     fn run(&self, command: &str) -> Result<(), String> {
-        say(&format!("run        {command}"));
+        print(&format!("run        {command}"));
         if self.is_dry || !self.is_system {
             return Ok(());
         }

@@ -11,8 +11,8 @@ use crate::admin::{Status, judgement};
 use crate::host::connections::mqtt_client::ClientError;
 use crate::host::operator::examine::{Broker, Storage};
 use crate::module::BoardProfile;
-use crate::mqtt::config::{Protocol, Qos, Role, SessionConfig};
-use crate::mqtt::reason::connack_says;
+use crate::mqtt::config::{Qos, Role, SessionConfig};
+use crate::mqtt::reason::describe_connack;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
@@ -148,8 +148,8 @@ pub(super) fn free_space(free: u64, board: &BoardProfile) -> Finding {
 pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Finding> {
     let node = &status.node;
     let not_serving = if node.cluster.is_some() { "standby" } else { not_serving };
-    let said = if node.serving { "active" } else { not_serving };
-    let mut found = vec![Finding::ok("node", said)];
+    let role = if node.serving { "active" } else { not_serving };
+    let mut found = vec![Finding::ok("node", role)];
     // `doctor` checks the brokers itself.
     let needs = judgement::judge(status, 0).needs.into_iter().filter(|need| need.kind != "disconnected");
     found.extend(needs.map(|need| {
@@ -244,7 +244,7 @@ pub(super) fn broker(session: &SessionConfig, read: &Result<Broker, ClientError>
     };
     let ack = &broker.ack;
     if ack.reason != 0 {
-        let text = format!("{place} refuses: {}", connack_says(session.broker.protocol, ack.reason));
+        let text = format!("{place} refuses: {}", describe_connack(session.broker.protocol, ack.reason));
         return vec![Finding::fail(
             &name,
             text,
@@ -313,6 +313,7 @@ mod tests {
     use super::*;
     use crate::host::connections::tls::TlsError;
     use crate::mqtt::codec::ConnAck;
+    use crate::mqtt::config::Protocol;
 
     #[test]
     fn a_disk_is_judged_by_its_syncs() {

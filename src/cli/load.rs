@@ -9,7 +9,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::arguments::{Check, Run};
-use super::{Exit, Failure, complain, say};
+use super::{Exit, Failure, print, print_error};
 use crate::Module;
 use crate::cluster::raft::TURN;
 use crate::host::cluster::key::ClusterKey;
@@ -17,13 +17,13 @@ use crate::host::cluster::replace::{end_process, replace_process};
 use crate::host::compute;
 use crate::host::connections::programs::is_under_dev;
 use crate::host::connections::tls;
-use crate::host::node::member::{self, Others};
+use crate::host::node::member::{self, ClusterOptions};
 use crate::host::node::snapshot::Kept;
 use crate::host::node::start::{self, Start};
 use crate::host::operator::page;
 use crate::host::process::signals::Reload;
 use crate::host::repair::needs_copy;
-use crate::host::snapshots::Keeper;
+use crate::host::snapshots::SnapshotTask;
 use crate::host::snapshots::place::Destination;
 use crate::host::storage::base::is_of_first_version;
 use crate::host::storage::files::{read_small, read_small_text};
@@ -81,14 +81,14 @@ fn keep_snapshots(arguments: &Run) -> Result<Kept, Failure> {
         };
         let every = parse_duration(&arguments.every).filter(|every| !every.is_zero()).ok_or_else(wrong)?;
         let (data, place) = (arguments.data.clone(), Destination::parse(place)?);
-        let keeper = Keeper { data, place, every, keep: arguments.keep };
-        keeper.spawn(kept.clone()).map_err(|error| format!("cannot start a thread: {error}"))?;
+        let task = SnapshotTask { data, place, every, keep: arguments.keep };
+        task.spawn(kept.clone()).map_err(|error| format!("cannot start a thread: {error}"))?;
     }
     Ok(kept)
 }
 
 /// Returns the cluster settings, or `None` for a single board.
-fn others(arguments: &Run, application: &Application, text: &str) -> Result<Option<Others>, Failure> {
+fn others(arguments: &Run, application: &Application, text: &str) -> Result<Option<ClusterOptions>, Failure> {
     let usage = |text: &str| Failure(Exit::Usage, text.to_owned());
     let Some(peers) = &arguments.peers else {
         let is_alone = arguments.boards.is_none() && arguments.cluster_key.is_none();
@@ -119,7 +119,17 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };
     let types = application.function_types().map(|name| xxh3_64(name.as_str().as_bytes()));
     let module = types.fold(xxh3_64(text.as_bytes()), |module, name| module ^ name);
-    Ok(Some(Others { key, peers, port, boards, module, replace_after, compare_every, replace, needs_copy }))
+    Ok(Some(ClusterOptions {
+        key,
+        peers,
+        port,
+        boards,
+        module,
+        replace_after,
+        compare_every,
+        replace,
+        needs_copy,
+    }))
 }
 
 fn seconds(option: &str, seconds: u64, least: u64) -> Result<Duration, Failure> {
@@ -143,7 +153,7 @@ pub(super) fn is_this_machine(place: &str) -> bool {
 pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> {
     if arguments.translate {
         let (name, text) = module_text(module.embedded(), arguments.module.as_deref())?;
-        say(&crate::module::translate(&name, &text).map_err(|errors| errors.to_string())?);
+        print(&crate::module::translate(&name, &text).map_err(|errors| errors.to_string())?);
         return Ok(Exit::Done);
     }
     let board = board(&arguments.board)?;
@@ -162,7 +172,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     for (name, files) in sessions.chain(metrics).chain(endpoints) {
         files.map(tls::config).transpose().map_err(|error| format!("{name}: {error}"))?;
     }
-    say(&format!(
+    print(&format!(
         "valid: {} MQTT sessions, {} HTTP ports, {} endpoints, {} function types bound by name",
         application.sessions.len(),
         application.http.len(),
@@ -170,7 +180,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         application.function_types().count()
     ));
     if !application.endpoints.is_empty() {
-        say("Remote functions were not started or called, so their names and code are not checked.");
+        print("Remote functions were not started or called, so their names and code are not checked.");
     }
     Ok(Exit::Done)
 }
@@ -226,7 +236,7 @@ fn reload(module: &Module, arguments: &Run, started: &BoardProfile) -> Reload {
 }
 
 fn print_warnings(application: &Application) {
-    application.warnings.iter().for_each(|warning| complain(&warning.to_string()));
+    application.warnings.iter().for_each(|warning| print_error(&warning.to_string()));
 }
 
 pub(super) fn link(

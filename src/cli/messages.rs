@@ -2,7 +2,7 @@
 //! them.
 
 use super::arguments::{MessagesCommand, MessagesDrop};
-use super::{Exit, Failure, ask, say};
+use super::{Exit, Failure, ask, print};
 use crate::admin::AdminRequest;
 
 pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
@@ -13,13 +13,13 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
         return Err(Failure(Exit::NotFound, format!("no such messages wait for {function_type}")));
     }
     if !yes {
-        say(&format!("waiting messages: {waiting}; --yes to drop them for good"));
+        print(&format!("waiting messages: {waiting}; --yes to drop them for good"));
         return Ok(Exit::Done);
     }
     let (question, mut dropped) = (AdminRequest::MessageDrop { function_type, id }, 0);
     // Each round drops what one epoch holds. New messages may keep arriving, so the count ends the loop.
     ask::repeat(&data, &question, waiting, &mut dropped)
         .map_err(|Failure(exit, text)| Failure(exit, format!("{text} (dropped before: {dropped})")))?;
-    say(&format!("dropped: {dropped}"));
+    print(&format!("dropped: {dropped}"));
     Ok(Exit::Done)
 }

@@ -88,17 +88,17 @@ fn main(module: Module, arguments: &[String]) -> Exit {
     }
     let name = std::path::Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or("fogfun");
     if let ["--version" | "-V"] = rest {
-        say(concat!("fogfun ", env!("CARGO_PKG_VERSION"), env!("FOGFUN_VERSION_SUFFIX")));
+        print(concat!("fogfun ", env!("CARGO_PKG_VERSION"), env!("FOGFUN_VERSION_SUFFIX")));
         return Exit::Done;
     }
     let top = match Program::from_args(&[name], rest) {
         Ok(top) => top,
         Err(argh::EarlyExit { output, status: Ok(()) }) => {
-            say(&output);
+            print(&output);
             return Exit::Done;
         }
         Err(argh::EarlyExit { output, status: Err(()) }) => {
-            complain(&output);
+            print_error(&output);
             return Exit::Usage;
         }
     };
@@ -135,19 +135,19 @@ fn main(module: Module, arguments: &[String]) -> Exit {
 
 fn ended(done: Result<Exit, Failure>) -> Exit {
     done.unwrap_or_else(|Failure(exit, text)| {
-        complain(&text);
+        print_error(&text);
         exit
     })
 }
 
 /// Prints a line to standard output, with control characters escaped.
-pub(crate) fn say(text: &str) {
+pub(crate) fn print(text: &str) {
     use std::io::Write;
     // A closed pipe, as after `| head`, is not an error.
     let _closed = writeln!(std::io::stdout(), "{}", printable(text.trim_end(), LAYOUT));
 }
 
-fn complain(text: &str) {
+fn print_error(text: &str) {
     use std::io::Write;
     let _closed = writeln!(std::io::stderr(), "{}", printable(text.trim_end(), LAYOUT));
 }

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use super::arguments::New;
-use super::{Exit, Failure, say};
+use super::{Exit, Failure, print};
 use crate::host::connections::programs::interpreter;
 
 const MODULE: &str = include_str!("templates/module.yaml");
@@ -61,7 +61,7 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
         fs::create_dir_all(path.parent().unwrap_or(directory))
             .and_then(|()| fs::write(&path, text.replace("example", name)))
             .map_err(|error| format!("{}: {error}", path.display()))?;
-        say(&format!("Created {}", path.display()));
+        print(&format!("Created {}", path.display()));
     }
     let program = std::env::args_os().next().unwrap_or_default();
     let program = match Path::new(&program) {
@@ -69,7 +69,10 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
         path if 1 < path.iter().count() => std::path::absolute(path).unwrap_or_default(),
         name => name.to_owned(),
     };
-    say(&format!("\nRun it:\n    cd {shown}\n{prepare}    {} dev\nTest it:\n    {test}", program.display()));
+    print(&format!(
+        "\nRun it:\n    cd {shown}\n{prepare}    {} dev\nTest it:\n    {test}",
+        program.display()
+    ));
     Ok(Exit::Done)
 }
 

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, IsTerminal};
 use std::process::{Command, Stdio};
 
 use super::arguments::Passwd;
-use super::{Exit, Failure, say};
+use super::{Exit, Failure, print};
 use crate::host::operator::page;
 
 pub(super) fn passwd(arguments: &Passwd) -> Result<Exit, Failure> {
@@ -13,11 +13,11 @@ pub(super) fn passwd(arguments: &Passwd) -> Result<Exit, Failure> {
         if !page::remove_user(data, name)? {
             return Err(Failure(Exit::NotFound, format!("there is no user `{name}`")));
         }
-        say(&format!("Removed the user {name}."));
+        print(&format!("Removed the user {name}."));
         return Ok(Exit::Done);
     }
     page::set_user(data, name, &password()?)?;
-    say(&format!("Set the password of {name}. A running node accepts it at once."));
+    print(&format!("Set the password of {name}. A running node accepts it at once."));
     Ok(Exit::Done)
 }
 
@@ -25,7 +25,7 @@ pub(super) fn passwd(arguments: &Passwd) -> Result<Exit, Failure> {
 fn password() -> Result<String, Failure> {
     let is_terminal = io::stdin().is_terminal();
     if is_terminal {
-        say("password:");
+        print("password:");
         echo(false);
     }
     let mut line = String::new();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::arguments::Sim;
-use super::{Exit, Failure, complain, say};
+use super::{Exit, Failure, print, print_error};
 use crate::cluster::members::MEMBERS_MAX;
 use crate::compute::Mode;
 use crate::host::operator::admin::to_line;
@@ -61,11 +61,11 @@ pub(super) fn sim(arguments: &Sim) -> Result<Exit, Failure> {
         sum.failure = Some(failed(case, reason));
     }
     if arguments.json {
-        say(&to_line(&sum));
+        print(&to_line(&sum));
     } else {
-        say(&line(&sum, found.is_some()));
+        print(&line(&sum, found.is_some()));
         if let Some(failure) = &sum.failure {
-            say(&report(failure));
+            print(&report(failure));
         }
     }
     // A seed in a bug report is useful only if it gives the same run on every machine.
@@ -143,7 +143,7 @@ impl Cases {
 /// Runs the cases in order, prints progress periodically, and returns the first case that fails.
 fn search(cases: &Cases, end: Option<Instant>, is_json: bool, sum: &mut Sum) -> Option<(Case, String)> {
     let begin = Instant::now();
-    let (is_terminal, mut said) = (std::io::stderr().is_terminal(), begin);
+    let (is_terminal, mut reported_at) = (std::io::stderr().is_terminal(), begin);
     let every = if is_terminal { Duration::from_secs(1) } else { Duration::from_secs(30) };
     let mut seed = cases.first;
     while cases.seeds.is_none_or(|seeds| seed - cases.first < seeds)
@@ -160,8 +160,8 @@ fn search(cases: &Cases, end: Option<Instant>, is_json: bool, sum: &mut Sum) -> 
         }
         seed += 1;
         sum.seeds += 1;
-        if every <= said.elapsed() && !is_json {
-            said = Instant::now();
+        if every <= reported_at.elapsed() && !is_json {
+            reported_at = Instant::now();
             progress(&line(sum, false), is_terminal);
         }
     }
@@ -209,7 +209,7 @@ fn progress(line: &str, is_terminal: bool) {
 
 /// Shrinks the failing case and collects the details for the report.
 fn failed(case: &Case, reason: &str) -> Failed {
-    complain(&format!("seed {} fails; shrinking the case", case.seed));
+    print_error(&format!("seed {} fails; shrinking the case", case.seed));
     let found = hunt::shrink(case).unwrap_or_else(|| Found {
         case: case.clone(),
         reason: "the failure did not repeat: the run is not deterministic".to_owned(),

@@ -3,7 +3,7 @@
 use super::arguments::SnapshotCommand;
 use super::ask::table;
 use super::words::{bytes, clock, count, grouped};
-use super::{Exit, Failure, say};
+use super::{Exit, Failure, print};
 use crate::admin::wording::with_data;
 use crate::host::node::snapshot::Incoming;
 use crate::host::process::clock::{LocalTime, wall_ms};
@@ -17,7 +17,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         SnapshotCommand::Create(arguments) => {
             let place = Destination::parse(&arguments.place)?;
             let saved = snapshots::create(&arguments.data, &place)?;
-            say(&place.show(&saved.name));
+            print(&place.show(&saved.name));
             if let Some(lacks) = saved.lacks {
                 let text = format!("the snapshot is not whole, so keep your older ones: {lacks}");
                 return Err(Failure(Exit::Degraded, text));
@@ -27,10 +27,10 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         SnapshotCommand::Inspect(arguments) => return inspect(&arguments.file),
         SnapshotCommand::Restore(arguments) => {
             let lacks = snapshots::restore(&arguments.file, &arguments.data)?;
-            say(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
+            print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
             if let Some(lacks) = lacks {
                 let accept = with_data("fogfun doctor --accept", &arguments.data);
-                say(&format!(
+                print(&format!(
                     "the snapshot is not whole: {lacks}\nthe node is degraded until you run `{accept}`"
                 ));
             }
@@ -54,7 +54,7 @@ fn list(place: &Destination) -> Result<(), Failure> {
         row.insert(0, name);
         rows.push(row);
     }
-    say(&table(&["FILE", "MADE", "INDEX", "SIZE", ""], &rows));
+    print(&table(&["FILE", "MADE", "INDEX", "SIZE", ""], &rows));
     Ok(())
 }
 
@@ -65,7 +65,7 @@ fn inspect(file: &str) -> Result<Exit, Failure> {
     let incoming = Incoming::open(&mut *input).map_err(|error| format!("{file}: {error}"))?;
     let (when, identity) = (made(incoming.head.made_ms), incoming.head.identity);
     let (entry, epoch) = (grouped(incoming.mark.entry), incoming.mark.epoch);
-    say(&format!("made   {when}\nnode   {identity:016x}\nindex  {entry}, epoch {epoch}"));
+    print(&format!("made   {when}\nnode   {identity:016x}\nindex  {entry}, epoch {epoch}"));
     let mut size = 0;
     let (mut functions, mut last) = (std::collections::BTreeMap::<String, u64>::new(), Vec::new());
     let lacks = incoming
@@ -85,10 +85,10 @@ fn inspect(file: &str) -> Result<Exit, Failure> {
         })
         .map_err(|error| format!("{file}: {error}"))?;
     for (function, ids) in functions {
-        say(&format!("state  {function}: {}", count(ids, "id")));
+        print(&format!("state  {function}: {}", count(ids, "id")));
     }
     let whole = lacks.as_ref().map_or_else(|| "yes".to_owned(), |lacks| format!("no: {lacks}"));
-    say(&format!("size   {}\nwhole  {whole}", bytes(size)));
+    print(&format!("size   {}\nwhole  {whole}", bytes(size)));
     Ok(if lacks.is_some() { Exit::Degraded } else { Exit::Done })
 }
 

@@ -1,7 +1,7 @@
 //! The command `state list|get|set|delete`.
 
 use super::arguments::{StateCommand, StateSet};
-use super::{Exit, Failure, ask, decode, say};
+use super::{Exit, Failure, ask, decode, print};
 use crate::admin::{AdminReply, AdminRequest, AdminValue, Lacks, StateEntry, StateFilter};
 
 /// The most entries that `get` shows for one address.
@@ -76,8 +76,8 @@ fn set(set: StateSet) -> Result<Exit, Failure> {
         &AdminRequest::StateSet { function_type, id, name, value, expected: None },
     )?)?;
     match before.first() {
-        Some(before) => say(&format!("set to {shown}; it was {}", decode::show(&before.value))),
-        None => say(&format!("set to {shown}; there was none")),
+        Some(before) => print(&format!("set to {shown}; it was {}", decode::show(&before.value))),
+        None => print(&format!("set to {shown}; there was none")),
     }
     Ok(Exit::Done)
 }
@@ -108,16 +108,16 @@ fn show(reply: AdminReply, json: bool, must_exist: bool) -> Result<Exit, Failure
     };
     let found = if must_exist && entries.is_empty() { Exit::NotFound } else { Exit::Done };
     if json {
-        say(&ask::list(&AdminReply::State { entries, next }));
+        print(&ask::list(&AdminReply::State { entries, next }));
         return Ok(found);
     }
     if found == Exit::NotFound {
         return Err(Failure(found, "not found".to_owned()));
     }
     let rows: Vec<Vec<String>> = entries.iter().map(row).collect();
-    say(&ask::table(&["FUNCTION TYPE", "ID", "NAME", "ENTRY", "VALUE", "TYPE", "EXPIRES IN"], &rows));
+    print(&ask::table(&["FUNCTION TYPE", "ID", "NAME", "ENTRY", "VALUE", "TYPE", "EXPIRES IN"], &rows));
     if let Some(next) = next {
-        say(&format!("there may be more: --after {next}"));
+        print(&format!("there may be more: --after {next}"));
     }
     Ok(found)
 }

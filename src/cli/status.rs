@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::terminal::{BOLD, Colour, FAINT, RED, paint, put, size, wrap};
 use super::words::{bytes, clock, count, duration, grouped};
-use super::{Exit, Failure, arguments, ask, say};
+use super::{Exit, Failure, arguments, ask, print};
 use crate::admin::copies::{BoardCopy, computes, copies};
 use crate::admin::judgement::{Judgement, Need, judge};
 use crate::admin::status::ClusterStatus;
@@ -30,7 +30,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         status.node.degraded.is_some() || has_obstacles || judgement.needs.iter().any(Need::is_of_board);
     let exit = if is_degraded || is_running && judgement.is_stalled() { Exit::Degraded } else { Exit::Done };
     if arguments.json {
-        say(&line);
+        print(&line);
         return Ok(exit);
     }
     if !is_running {
@@ -50,7 +50,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     }
     put(&format!("{}\n", lines.join("\n")));
     if arguments.all {
-        say_all(&serde_json::from_str(&line).unwrap_or_default());
+        print_all(&serde_json::from_str(&line).unwrap_or_default());
     }
     Ok(exit)
 }
@@ -67,8 +67,8 @@ pub(super) fn answer(
     let now = LocalTime::of(wall_ms());
     for need in judgement.needs.iter().take(needs_max) {
         let mark = paint("!", RED, colour);
-        let told = wrap(&told(need, now), width.saturating_sub(INDENT.len()));
-        lines.extend(told.iter().enumerate().map(|(at, line)| match at {
+        let describe = wrap(&describe(need, now), width.saturating_sub(INDENT.len()));
+        lines.extend(describe.iter().enumerate().map(|(at, line)| match at {
             0 => format!("{mark} {line}"),
             _ => format!("{INDENT}{line}"),
         }));
@@ -94,7 +94,7 @@ pub(super) fn answer(
     lines
 }
 
-fn told(need: &Need, now: LocalTime) -> String {
+fn describe(need: &Need, now: LocalTime) -> String {
     match need.since_ms {
         Some(since) => format!("{} (since {})", need.text, clock(LocalTime::of(since), now)),
         None => need.text.clone(),
@@ -125,7 +125,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         ("Running", format!("for {uptime}, {connected} of {sessions} connected")),
         (
             "Messages",
-            format!("{} came in, {} went out", grouped(status.came_in()), grouped(status.went_out())),
+            format!("{} came in, {} went out", grouped(status.records_in()), grouped(status.records_out())),
         ),
         ("Waiting", waiting),
         ("Memory", format!("{memory} of {}", bytes(status.sum(|worker| worker.memory_bytes_max)))),
@@ -154,11 +154,11 @@ fn boards(status: &Status) -> Option<(&'static str, String)> {
     let copies = copies(&status.node);
     let (away, here): (Vec<_>, Vec<_>) = copies.iter().partition(|copy| copy.away_ms.is_some());
     let behind = here.iter().filter(|copy| 0 < copy.lacks || copy.keeps_no_copy);
-    let told = |copy: &&BoardCopy| match copy.keeps_no_copy {
+    let describe = |copy: &&BoardCopy| match copy.keeps_no_copy {
         true => format!("{} keeps no copy", copy.name),
         false => format!("{} is {} behind", copy.name, count(copy.lacks, "epoch")),
     };
-    let mut words: Vec<String> = behind.map(told).collect();
+    let mut words: Vec<String> = behind.map(describe).collect();
     words.insert(0, format!("{} of {} are up to date", here.len() - words.len(), copies.len()));
     let names = &status.node.cluster.as_ref()?.away;
     words.extend((!away.is_empty()).then(|| format!("unreachable: {}", names.join(", "))));
@@ -177,17 +177,17 @@ pub(super) fn compared(status: &Status) -> Option<String> {
 }
 
 /// Prints every value of the status by its path, including those that only a newer node has.
-fn say_all(status: &Value) {
+fn print_all(status: &Value) {
     let mut rows = Vec::new();
     flatten("", &status["node"], &mut rows);
-    say("");
-    say(&ask::table(&["NODE", ""], &rows));
+    print("");
+    print(&ask::table(&["NODE", ""], &rows));
     for worker in status["workers"].as_array().into_iter().flatten() {
         let mut rows = Vec::new();
         flatten("", worker, &mut rows);
         rows.retain(|row| row.first().is_some_and(|name| name != "answer"));
-        say("");
-        say(&ask::table(&["WORKER", ""], &rows));
+        print("");
+        print(&ask::table(&["WORKER", ""], &rows));
     }
 }
 
@@ -205,8 +205,8 @@ fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
     {
         return Err(Failure(Exit::Failed, format!("`{}` hangs after every restart", hung.program)));
     }
-    say(&judgement.headline);
-    judgement.needs.iter().for_each(|need| say(&need.text));
+    print(&judgement.headline);
+    judgement.needs.iter().for_each(|need| print(&need.text));
     Ok(Exit::Done)
 }
 

@@ -2,7 +2,7 @@
 
 use super::arguments::Timers;
 use super::words::duration;
-use super::{Exit, Failure, ask, decode, say};
+use super::{Exit, Failure, ask, decode, print};
 use crate::admin::{AdminReply, AdminRequest, Lacks, TimerEntry};
 use crate::host::operator::admin::to_line;
 
@@ -26,17 +26,17 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         }
     };
     if json {
-        say(&to_line(&AdminReply::Timers { now_ms, timers, next }));
+        print(&to_line(&AdminReply::Timers { now_ms, timers, next }));
         return ask::whole(&lacks, Exit::Done);
     }
     if timers.is_empty() {
-        say(ask::whole(&lacks, "no timers are pending")?);
+        print(ask::whole(&lacks, "no timers are pending")?);
         return Ok(Exit::Done);
     }
     let rows: Vec<Vec<String>> = timers.iter().map(|timer| row(timer, now_ms)).collect();
-    say(&ask::table(&["DUE", "FUNCTION TYPE", "ID", "MESSAGE", "TOKEN", "FROM"], &rows));
+    print(&ask::table(&["DUE", "FUNCTION TYPE", "ID", "MESSAGE", "TOKEN", "FROM"], &rows));
     if let Some(next) = next {
-        say(&format!("there may be more: --after {next}"));
+        print(&format!("there may be more: --after {next}"));
     }
     ask::whole(&lacks, Exit::Done)
 }

@@ -53,7 +53,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     let status = Status::decode(&line)?;
     history.add(Moment::of(&status), status.node.uptime_ms);
     let mut lines = answer(&judge(&status, wall_ms()), data, NEEDS_MAX, width, colour);
-    for (name, at) in [("come in", Way::In), ("go out", Way::Out)] {
+    for (name, at) in [("come in", Series::In), ("go out", Series::Out)] {
         let line = format!("{:>9} a minute {name:<7}  {}", grouped(history.rate(&at)), history.line(&at));
         lines.push(fit(&line, width));
     }
@@ -64,7 +64,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
         format!("{:<names$} {:>9} {:>8} {:>8} {:>7}", "FUNCTION", "A MINUTE", "WAITING", "FAILING", "IDS");
     lines.push(paint(&fit(&head, width), FAINT, colour));
     for (name, function) in &now.functions {
-        let rate = grouped(history.rate(&Way::Into(name.clone())));
+        let rate = grouped(history.rate(&Series::Into(name.clone())));
         let FunctionStatus { num_backlog: waiting, ids_failing: failing, ids, .. } = function;
         let row = format!("{:<names$} {rate:>9} {waiting:>8} {failing:>8} {ids:>7}", fit(name, names));
         lines.push(if 0 < *failing { paint(&fit(&row, width), BOLD, colour) } else { fit(&row, width) });
@@ -83,13 +83,13 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
 #[derive(Clone, Default)]
 struct Moment {
     at: Option<Instant>,
-    came_in: u64,
-    went_out: u64,
+    records_in: u64,
+    records_out: u64,
     timers: u64,
     functions: BTreeMap<String, FunctionStatus>,
 }
 
-enum Way {
+enum Series {
     In,
     Out,
     Into(String),
@@ -105,16 +105,16 @@ impl Moment {
             sum.ids_failing += function.ids_failing;
             sum.ids += function.ids;
         }
-        let came_in = status.came_in();
+        let records_in = status.records_in();
         let timers = status.sum(|worker| worker.messages_delayed);
-        Self { at: Some(Instant::now()), came_in, went_out: status.went_out(), timers, functions }
+        Self { at: Some(Instant::now()), records_in, records_out: status.records_out(), timers, functions }
     }
 
-    fn total(&self, way: &Way) -> u64 {
-        match way {
-            Way::In => self.came_in,
-            Way::Out => self.went_out,
-            Way::Into(name) => self.functions.get(name).map_or(0, |function| function.r#in),
+    fn total(&self, series: &Series) -> u64 {
+        match series {
+            Series::In => self.records_in,
+            Series::Out => self.records_out,
+            Series::Into(name) => self.functions.get(name).map_or(0, |function| function.r#in),
         }
     }
 }
@@ -128,7 +128,10 @@ struct History {
 impl History {
     fn add(&mut self, now: Moment, uptime_ms: u64) {
         // A restarted node counts from zero.
-        if self.moments.back().is_some_and(|last| now.came_in < last.came_in || now.went_out < last.went_out)
+        if self
+            .moments
+            .back()
+            .is_some_and(|last| now.records_in < last.records_in || now.records_out < last.records_out)
         {
             self.moments.clear();
         }
@@ -143,18 +146,18 @@ impl History {
     }
 
     /// Messages per minute over the last minute, or since the node's start during the first minute of `top`.
-    fn rate(&self, way: &Way) -> u64 {
+    fn rate(&self, series: &Series) -> u64 {
         let (Some(first), Some(last)) = (self.moments.front(), self.moments.back()) else { return 0 };
-        a_minute(first, last, way)
+        a_minute(first, last, series)
     }
 
     /// A sparkline of the last minute: one character per second, scaled to the maximum.
-    fn line(&self, way: &Way) -> String {
+    fn line(&self, series: &Series) -> String {
         // The first moment is the node's start, which is not a second before the next.
         let seconds = self.moments.iter().skip(usize::from(self.moments.len() < MOMENTS_MAX));
         let seconds: Vec<&Moment> = seconds.collect();
         let counts: Vec<u64> =
-            seconds.windows(2).map(|pair| pair[1].total(way) - pair[0].total(way)).collect();
+            seconds.windows(2).map(|pair| pair[1].total(series) - pair[0].total(series)).collect();
         let most = counts.iter().copied().max().unwrap_or(0).max(1);
         let letter = |count: u64| {
             let height = usize::try_from((count * 8).div_ceil(most)).unwrap_or(8);
@@ -164,10 +167,10 @@ impl History {
     }
 }
 
-fn a_minute(first: &Moment, last: &Moment, way: &Way) -> u64 {
+fn a_minute(first: &Moment, last: &Moment, series: &Series) -> u64 {
     let (Some(begin), Some(end)) = (first.at, last.at) else { return 0 };
     let passed_ms = u64::try_from((end - begin).as_millis()).unwrap_or(u64::MAX).max(1);
-    (last.total(way) - first.total(way)).saturating_mul(60_000) / passed_ms
+    (last.total(series) - first.total(series)).saturating_mul(60_000) / passed_ms
 }
 
 /// Reads keys unbuffered and without echo. Dropping it restores the terminal.
@@ -237,16 +240,16 @@ mod tests {
     fn a_rate_is_that_of_the_last_minute_or_since_the_start() {
         let start = Instant::now();
         let mut history = History::default();
-        history.add(Moment { at: Some(start), came_in: 600, ..Moment::default() }, 600_000);
-        assert_eq!(history.rate(&Way::In), 60, "since the start");
+        history.add(Moment { at: Some(start), records_in: 600, ..Moment::default() }, 600_000);
+        assert_eq!(history.rate(&Series::In), 60, "since the start");
         for second in 1..=100 {
             let at = Some(start + Duration::from_secs(second));
-            history.add(Moment { at, came_in: 600 + 2 * second, ..Moment::default() }, 0);
+            history.add(Moment { at, records_in: 600 + 2 * second, ..Moment::default() }, 0);
         }
-        assert_eq!(history.rate(&Way::In), 120);
-        assert_eq!(history.line(&Way::In), "█".repeat(60));
-        assert_eq!(history.line(&Way::Out), " ".repeat(60));
+        assert_eq!(history.rate(&Series::In), 120);
+        assert_eq!(history.line(&Series::In), "█".repeat(60));
+        assert_eq!(history.line(&Series::Out), " ".repeat(60));
         history.add(Moment { at: Some(start + Duration::from_secs(101)), ..Moment::default() }, 0);
-        assert_eq!(history.rate(&Way::In), 0, "it was started anew");
+        assert_eq!(history.rate(&Series::In), 0, "it was started anew");
     }
 }

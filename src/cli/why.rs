@@ -3,7 +3,7 @@
 use super::arguments::Why;
 use super::terminal::{BOLD, Colour, FAINT, RED, fit, paint, put, size};
 use super::words::{count, duration, time_of_day};
-use super::{Exit, Failure, ask, decode, say};
+use super::{Exit, Failure, ask, decode, print};
 use crate::admin::{AdminReply, AdminRequest, AdminValue, CallEntry, IdCalls};
 use crate::host::operator::admin::to_line;
 use crate::host::process::clock::{LocalTime, wall_ms};
@@ -12,19 +12,19 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     let Why { address, max, data, json } = arguments;
     let (function_type, id) = named(&address)?;
     let question = AdminRequest::Why { function_type: function_type.clone(), id: id.clone() };
-    let AdminReply::Why(mut told) = ask::reply(&data, &question)? else {
+    let AdminReply::Why(mut history) = ask::reply(&data, &question)? else {
         return Err(ask::unexpected());
     };
-    told.calls.retain(|call| function_type.as_ref().is_none_or(|wanted| *wanted == call.function_type));
-    told.calls.truncate(max);
+    history.calls.retain(|call| function_type.as_ref().is_none_or(|wanted| *wanted == call.function_type));
+    history.calls.truncate(max);
     if json {
-        say(&to_line(&AdminReply::Why(told)));
+        print(&to_line(&AdminReply::Why(history)));
         return Ok(Exit::Done);
     }
     let screen =
-        Screen { width: size().0, colour: Colour::choose(), now_ms: told.now_ms, is_of_one: id.is_some() };
-    put(&format!("{}\n", screen.lines(&told).join("\n")));
-    Ok(if told.calls.is_empty() { Exit::NotFound } else { Exit::Done })
+        Screen { width: size().0, colour: Colour::choose(), now_ms: history.now_ms, is_of_one: id.is_some() };
+    put(&format!("{}\n", screen.lines(&history).join("\n")));
+    Ok(if history.calls.is_empty() { Exit::NotFound } else { Exit::Done })
 }
 
 /// Parses a function type and id, given as two arguments or as one address.
@@ -55,23 +55,23 @@ struct Screen {
 
 impl Screen {
     /// Lists the calls oldest first.
-    fn lines(&self, told: &IdCalls) -> Vec<String> {
-        let mut lines: Vec<String> = told.calls.iter().rev().flat_map(|call| self.call(call)).collect();
+    fn lines(&self, history: &IdCalls) -> Vec<String> {
+        let mut lines: Vec<String> = history.calls.iter().rev().flat_map(|call| self.call(call)).collect();
         if lines.is_empty() {
-            lines.push(match told.since_ms {
+            lines.push(match history.since_ms {
                 Some(since) => format!("No calls since {}.", self.time(since)),
                 None => "No node is running, and only a running node remembers calls.".to_owned(),
             });
         }
-        if 0 < told.waiting_count {
-            lines.push(format!("{} still to be handled; next:", count(told.waiting_count, "message")));
-            let next = told.waiting.iter().take(WAITING_SHOWN_MAX);
+        if 0 < history.waiting_count {
+            lines.push(format!("{} still to be handled; next:", count(history.waiting_count, "message")));
+            let next = history.waiting.iter().take(WAITING_SHOWN_MAX);
             lines.extend(next.map(|letter| {
                 let from = letter.topic.as_ref().or(letter.caller.as_ref());
                 self.line(from.map_or("from outside", |from| from), &shown(&letter.value))
             }));
         }
-        if let Some(trouble) = &told.trouble {
+        if let Some(trouble) = &history.trouble {
             lines.push(paint(&fit(&format!("Now: {trouble}."), self.width), RED, self.colour));
         }
         lines
@@ -105,8 +105,8 @@ impl Screen {
             lines.push(self.line("and", &format!("{} more", call.left_out)));
         }
         if let Some(reason) = &call.failed {
-            let told = format!("{INDENT}failed, attempt {}: {reason}", call.attempt);
-            lines.push(paint(&fit(&told, self.width), RED, self.colour));
+            let failure = format!("{INDENT}failed, attempt {}: {reason}", call.attempt);
+            lines.push(paint(&fit(&failure, self.width), RED, self.colour));
         }
         if 1 < call.times {
             let since = self.time(call.first_at_ms);

@@ -422,7 +422,7 @@ impl Member {
                 MembershipOutput::NotFounded { why } => MemberOutput::Failed { text: why },
                 MembershipOutput::LeftBehind { why } => MemberOutput::Restart(Restart::LeftBehind(why)),
                 MembershipOutput::GivesWay { why } => MemberOutput::Restart(Restart::GivesWay(why)),
-                MembershipOutput::LooksAgain => MemberOutput::Restart(Restart::LooksAgain),
+                MembershipOutput::Recheck => MemberOutput::Restart(Restart::Recheck),
             };
             self.emit(output);
         }

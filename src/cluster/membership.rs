@@ -62,7 +62,7 @@ pub enum MembershipOutput {
         why: String,
     },
     /// No connected peer has the state for which this board is [`Waiting`]. Restart, and check again.
-    LooksAgain,
+    Recheck,
     /// The operator recovered this board although the others never stopped serving. Set its data aside, then
     /// restart and join them as a new board.
     GivesWay {
@@ -227,7 +227,7 @@ impl Membership {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let member = self.member().and_then(ReplicatedStore::poll_timeout);
         let doubt = self.doubt.as_ref().map(|doubt| doubt.until);
-        let waiting = if let Stage::Waiting(waiting) = &self.stage { waiting.looks_at } else { None };
+        let waiting = if let Stage::Waiting(waiting) = &self.stage { waiting.recheck_at } else { None };
         [member, self.admit_at, self.member_list_at, doubt, waiting].into_iter().flatten().min()
     }
 
@@ -247,9 +247,9 @@ impl Membership {
             }
         }
         if let Stage::Waiting(waiting) = &mut self.stage
-            && waiting.looks_at.take_if(|due| *due <= now).is_some()
+            && waiting.recheck_at.take_if(|due| *due <= now).is_some()
         {
-            self.outputs.push_back(MembershipOutput::LooksAgain);
+            self.outputs.push_back(MembershipOutput::Recheck);
         }
         if let Some(Doubt { members, .. }) = self.doubt.take_if(|doubt| doubt.until <= now) {
             self.leave(&members);

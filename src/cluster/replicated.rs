@@ -114,8 +114,8 @@ impl MemberStart {
     /// The id of the cluster that this board last belonged to; 0 if none.
     pub fn cluster(&self) -> u64 {
         let entries = self.raft.entries.iter().rev().filter(|entry| entry.kind == Entry::MEMBERS);
-        let said = entries.filter_map(|entry| Members::decode(&entry.payload)).next();
-        said.map_or(self.raft.folded.members.cluster, |members| members.cluster)
+        let newest = entries.filter_map(|entry| Members::decode(&entry.payload)).next();
+        newest.map_or(self.raft.folded.members.cluster, |members| members.cluster)
     }
 }
 

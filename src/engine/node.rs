@@ -171,7 +171,7 @@ impl NodeMachine {
                 self.outputs.push_back(NodeOutput::Broadcast(Broadcast::Stop(deadline)));
             }
         }
-        self.go_on(now);
+        self.advance(now);
     }
 
     pub fn poll_output(&mut self) -> Option<NodeOutput> {
@@ -192,7 +192,7 @@ impl NodeMachine {
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.go_on(now);
+        self.advance(now);
     }
 
     /// When the node passed the append in flight to the store. No other append begins before its reply.
@@ -229,7 +229,7 @@ impl NodeMachine {
         }
     }
 
-    fn go_on(&mut self, now: Instant) {
+    fn advance(&mut self, now: Instant) {
         if matches!(self.phase, Phase::None) && self.cut_due().is_some_and(|due| due <= now) {
             self.begin_cut(now);
         }

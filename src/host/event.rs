@@ -48,7 +48,7 @@ pub enum Event {
     /// A server has finished with a client. Sent only while the node is stopping.
     Served,
     /// An event outside the state machines, which the shell counts and logs at a limited rate.
-    Happened {
+    Alarm {
         kind: &'static str,
         text: String,
     },
@@ -84,9 +84,9 @@ impl Paths {
     }
 
     /// Wakes every worker for one turn, even if its inbox is empty.
-    pub(super) fn rouse(&self) {
-        self.main.rouse();
-        self.workers.iter().for_each(|inbox| inbox.rouse());
+    pub(super) fn wake_up(&self) {
+        self.main.wake_up();
+        self.workers.iter().for_each(|inbox| inbox.wake_up());
     }
 
     /// Closes all inboxes, which ends the worker threads.

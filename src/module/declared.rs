@@ -30,9 +30,9 @@ impl<T> Declared<T> {
 
 impl<T: ?Sized> Declared<T> {
     /// Returns the value that the document sets explicitly at `path`, which is `key` or `key/key`.
-    pub(super) fn said(&self, path: &str) -> Option<&Yaml> {
-        let said = path.split('/').try_fold(&self.spec, |node, key| node.find(key))?;
-        (said.value != Value::Null).then_some(said)
+    pub(super) fn explicit(&self, path: &str) -> Option<&Yaml> {
+        let explicit = path.split('/').try_fold(&self.spec, |node, key| node.find(key))?;
+        (explicit.value != Value::Null).then_some(explicit)
     }
 
     /// The file with the password of a broker.
@@ -42,8 +42,8 @@ impl<T: ?Sized> Declared<T> {
 
     /// Returns the position of the first of `paths` that the document sets, or else of the document's start.
     pub(super) fn place(&self, paths: &[&str]) -> Span {
-        let said = paths.iter().find_map(|path| self.said(path));
-        said.map_or_else(|| self.spec.begin(), |node| node.place)
+        let explicit = paths.iter().find_map(|path| self.explicit(path));
+        explicit.map_or_else(|| self.spec.begin(), |node| node.place)
     }
 }
 
@@ -94,10 +94,10 @@ impl NamedFile {
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
         report: &mut Report,
     ) -> Option<Vec<u8>> {
-        let told = |error: io::Error| {
+        let add_error = |error: io::Error| {
             report.add(self.place, format!("cannot read `{}`: {error}", self.path.display()), None)
         };
-        read(&self.path).map_err(told).ok()
+        read(&self.path).map_err(add_error).ok()
     }
 
     pub(super) fn secret(&self, bytes: Vec<u8>, report: &mut Report) -> Option<String> {

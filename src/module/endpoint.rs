@@ -20,7 +20,7 @@ use crate::value::credentials::Secret;
 
 /// An explicitly configured number and its position.
 #[derive(Clone, Copy)]
-struct Asked {
+struct Configured {
     number: u64,
     place: Span,
 }
@@ -38,14 +38,14 @@ pub(super) fn fit(
     report: &mut Report,
 ) {
     let asked = |path| {
-        let node = endpoint.said(path)?;
-        Some(Asked { number: node.text()?.parse().ok()?, place: node.place })
+        let node = endpoint.explicit(path)?;
+        Some(Configured { number: node.text()?.parse().ok()?, place: node.place })
     };
     let (asked_payload, asked_pool) = (asked("transport/payload_max_bytes"), asked("transport/pool_size"));
     let asked_batch = asked("batch/bytes");
-    let says = |path| endpoint.said(path).is_some();
-    let (says_attempts, says_first, says_last) =
-        (says("retry/attempts"), says("retry/backoff"), says("retry/backoffMax"));
+    let is_set = |path| endpoint.explicit(path).is_some();
+    let (has_attempts, has_first, has_last) =
+        (is_set("retry/attempts"), is_set("retry/backoff"), is_set("retry/backoffMax"));
     let config = Arc::make_mut(&mut endpoint.config);
     let (payload, pool) = affordable(asked_payload, asked_pool, share);
     config.transport.payload_bytes_max = usize::try_from(payload).unwrap_or(usize::MAX);
@@ -63,12 +63,12 @@ pub(super) fn fit(
     let help = format!("a batch may use half of `payload_max_bytes`, which is {payload} on this board");
     warn_if_less("bytes", asked_batch, batch, &help, report);
     let retry = &mut config.retry;
-    if !says_attempts {
+    if !has_attempts {
         retry.attempts_max = board.attempts_max;
     }
     let first = Duration::from_millis(board.retry_first_ms);
     let last = Duration::from_millis(board.retry_max_ms);
-    match (says_first, says_last) {
+    match (has_first, has_last) {
         (true, true) => {}
         (true, false) => retry.backoff_max = last.max(retry.backoff_first),
         (false, true) => retry.backoff_first = first.min(retry.backoff_max),
@@ -77,7 +77,7 @@ pub(super) fn fit(
 }
 
 /// Returns the body size in bytes and the number of connections that fit into `share`.
-fn affordable(payload: Option<Asked>, pool: Option<Asked>, share: u64) -> (u64, u64) {
+fn affordable(payload: Option<Configured>, pool: Option<Configured>, share: u64) -> (u64, u64) {
     let (mut payload, mut pool) = match (payload, pool) {
         (Some(payload), None) => (payload.number, (share / payload.number.max(1)).clamp(1, POOL_SIZE)),
         (payload, pool) => (
@@ -146,7 +146,7 @@ pub(super) fn check_header_value(value: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn warn_if_less(name: &str, asked: Option<Asked>, used: u64, help: &str, report: &mut Report) {
+fn warn_if_less(name: &str, asked: Option<Configured>, used: u64, help: &str, report: &mut Report) {
     if let Some(asked) = asked.filter(|asked| used < asked.number) {
         let message = format!("`{name}` {} is too large for this board's memory; using {used}", asked.number);
         report.warn(asked.place, message, help.to_owned());

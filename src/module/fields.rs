@@ -172,7 +172,7 @@ pub(crate) fn type_name(node: &Yaml, report: &mut Report) -> Option<TypeName> {
     TypeName::parse(text).map_err(|error| report.add(node.place, error.to_string(), help())).ok()
 }
 
-pub(crate) fn truth(node: &Yaml, report: &mut Report) -> Option<bool> {
+pub(crate) fn boolean(node: &Yaml, report: &mut Report) -> Option<bool> {
     one_of(node, &[("true", true), ("false", false)], report)
 }
 

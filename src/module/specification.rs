@@ -75,10 +75,10 @@ impl Specification {
     pub fn with_board(mut self, board: &BoardProfile) -> Result<Self, LoadErrors> {
         let mut report = Report::new(Arc::clone(&self.source));
         for session in &mut self.sessions {
-            if session.said("receiveMaximum").is_none() {
+            if session.explicit("receiveMaximum").is_none() {
                 Arc::make_mut(&mut session.config).receive_maximum = board.session_receive_maximum();
             }
-            if session.said("packetBytesMax").is_none() {
+            if session.explicit("packetBytesMax").is_none() {
                 Arc::make_mut(&mut session.config).packet_bytes_max = board.packet_bytes_max;
             }
             check_keep_alive(session.keep_alive, session.place(&["keepAlive", "id"]), board, &mut report);
@@ -165,7 +165,7 @@ impl Specification {
     /// Rejects duplicate client ids: a broker disconnects a client when another connects with its id.
     fn check_client_ids(&self, report: &mut Report) {
         let address = |broker: &Broker| (broker.host.clone(), broker.port);
-        let mut told = |place, who: String, client_id: &str| {
+        let mut add_error = |place, who: String, client_id: &str| {
             let message = format!("{who} have the same client id `{client_id}` at the same broker");
             let help = "the broker would disconnect one for the other, again and again";
             report.add(place, message, help.to_owned());
@@ -177,7 +177,7 @@ impl Specification {
                     && address(&earlier.broker) == address(&session.broker)
                 {
                     let who = format!("`{}` and `{}`", earlier.name, session.name);
-                    told(session.place(&["clientId", "id"]), who, &session.client_id);
+                    add_error(session.place(&["clientId", "id"]), who, &session.client_id);
                 }
             }
             if let Some(metrics) = &self.metrics
@@ -185,7 +185,7 @@ impl Specification {
                 && address(&metrics.broker) == address(&session.broker)
             {
                 let who = format!("the metrics and `{}`", session.name);
-                told(metrics.place(&["clientId"]), who, &session.client_id);
+                add_error(metrics.place(&["clientId"]), who, &session.client_id);
             }
         }
     }

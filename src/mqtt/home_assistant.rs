@@ -33,18 +33,18 @@ pub fn announcement(config: &SessionConfig, caller: Option<&Address>, topic: &st
         None => config.name.namespace().into(),
     };
     let name = entity.name.clone().unwrap_or_else(|| config.name.name().replace(['-', '_'], " "));
-    let mut said = Map::new();
-    let mut say = |key: &str, value: Value| said.insert(key.to_owned(), value);
-    say("name", name.into());
-    say("unique_id", format!("fogfun/{topic}").into());
-    say("state_topic", topic.into());
-    say("qos", (*qos as u8).into());
+    let mut discovery = Map::new();
+    let mut set = |key: &str, value: Value| discovery.insert(key.to_owned(), value);
+    set("name", name.into());
+    set("unique_id", format!("fogfun/{topic}").into());
+    set("state_topic", topic.into());
+    set("qos", (*qos as u8).into());
     let identifiers = [format!("fogfun/{device}")];
-    say("device", json!({ "identifiers": identifiers, "name": device.as_str(), "manufacturer": "FogFun" }));
+    set("device", json!({ "identifiers": identifiers, "name": device.as_str(), "manufacturer": "FogFun" }));
     if entity.component == Component::BinarySensor {
         // The egress formats publish a bool as `true` or `false`.
-        say("payload_on", "true".into());
-        say("payload_off", "false".into());
+        set("payload_on", "true".into());
+        set("payload_off", "false".into());
     }
     let Entity { device_class, unit, state_class, value_template, availability_topic, .. } = entity.as_ref();
     for (key, text) in [
@@ -55,11 +55,11 @@ pub fn announcement(config: &SessionConfig, caller: Option<&Address>, topic: &st
         ("availability_topic", availability_topic),
     ] {
         if let Some(text) = text {
-            say(key, text.as_str().into());
+            set(key, text.as_str().into());
         }
     }
     let topic = format!("homeassistant/{}/fogfun/{}/config", entity.component.word(), object_id(topic));
-    Some(retained(topic.into(), Value::Object(said).to_string().into_bytes().into(), config))
+    Some(retained(topic.into(), Value::Object(discovery).to_string().into_bytes().into(), config))
 }
 
 /// Returns the record that withdraws an announcement.
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn two_lines_make_an_entity_of_a_device() {
-        let (topic, said) = announced("kitchen", "home/kitchen/average").unwrap();
+        let (topic, discovery) = announced("kitchen", "home/kitchen/average").unwrap();
         assert_eq!(topic, "homeassistant/sensor/fogfun/home_kitchen_average/config");
         let device =
             json!({ "identifiers": ["fogfun/kitchen"], "name": "kitchen", "manufacturer": "FogFun" });
@@ -142,7 +142,7 @@ mod tests {
             "name": "mean value", "unique_id": "fogfun/home/kitchen/average", "state_topic": "home/kitchen/average",
             "qos": 2, "device": device, "device_class": "temperature", "unit_of_measurement": "°C",
         });
-        assert_eq!(said, expected);
+        assert_eq!(discovery, expected);
     }
 
     #[test]

@@ -199,9 +199,9 @@ impl Inbound {
                 log_redelivery(publish, wire);
                 wire.send(&Packet::PubRec { id: publish.id, reason: 0 });
             }
-            Known::Accepted(number) => self.came_again(number, publish, wire),
+            Known::Accepted(number) => self.on_duplicate(number, publish, wire),
             Known::Released(number) => {
-                self.came_again(number, publish, wire);
+                self.on_duplicate(number, publish, wire);
                 self.duplicates_filtered += 1;
                 self.unproven.retain(|(unproven, _)| *unproven != number);
                 self.probed = None;
@@ -217,7 +217,7 @@ impl Inbound {
         Verdict::Repeat
     }
 
-    fn came_again(&mut self, number: u64, publish: &Publish, wire: &mut Wire) {
+    fn on_duplicate(&mut self, number: u64, publish: &Publish, wire: &mut Wire) {
         let is_committed = number < self.window.committed();
         let Some(entry) = self.window.entry_mut(number) else { return };
         if !publish.dup && entry.of.came_on != wire.connection {

@@ -73,7 +73,7 @@ impl RootChoice {
     /// The broker rejected a PUBLISH: with `reason`, or by closing the connection. Returns whether the root
     /// has changed.
     pub fn on_rejected(&mut self, reason: Option<u8>) -> bool {
-        self.closes += reason.map_or(1, closes_worth);
+        self.closes += reason.map_or(1, evidence_of);
         let is_refused = CLOSES_MAX <= self.closes;
         if is_refused {
             *self = Self::new(match self.root {
@@ -86,7 +86,7 @@ impl RootChoice {
 }
 
 /// Weighs a PUBACK or DISCONNECT reason as evidence against the topic, in silently closed connections.
-fn closes_worth(reason: u8) -> u8 {
+fn evidence_of(reason: u8) -> u8 {
     match reason {
         // Protocol error (HiveMQ), not authorized, invalid topic name.
         0x82 | 0x87 | 0x90 => CLOSES_MAX,

@@ -23,7 +23,7 @@ use super::config::Qos;
 use super::inbound::PACKET_ID_NOT_FOUND;
 use super::io::{OutboxRecord, SessionOutput};
 use super::progress::Mark;
-use super::reason::broker_says;
+use super::reason::describe_reason;
 use super::subscriptions::REQUEST_PACKET_ID;
 use super::values::{RecoveredSession, encode_outbox};
 use super::window::{RELEASED_BEFORE_START, State, Window};
@@ -204,7 +204,7 @@ impl Outbound {
             self.cursor += 1;
             self.continue_entry(now, number, peer, wire);
         }
-        if self.suspects.is_one_alone() {
+        if self.suspects.is_isolating() {
             return;
         }
         let ready = self.instant_ready();
@@ -276,7 +276,7 @@ impl Outbound {
                 if reason < 0x80 {
                     self.finish(now, number);
                 } else {
-                    self.refuse(number, broker_says(reason), wire);
+                    self.refuse(number, describe_reason(reason), wire);
                 }
             }
             _ => wire.event("unknown-puback", unexpected(id)),
@@ -296,7 +296,7 @@ impl Outbound {
                 self.window.release(now, number, now);
             }
             Some((number, State::Open, Some(Qos::ExactlyOnce))) => {
-                self.refuse(number, broker_says(reason), wire)
+                self.refuse(number, describe_reason(reason), wire)
             }
             Some((number, State::Released { record }, _)) => self.send_pubrel(number, record, wire),
             _ if reason < 0x80 => {

@@ -3,7 +3,7 @@
 use super::config::Protocol;
 
 /// Formats a reason code, for example `the broker says 0x87, not authorized`.
-pub(crate) fn broker_says(reason: u8) -> String {
+pub(crate) fn describe_reason(reason: u8) -> String {
     match meaning(reason) {
         "" => format!("the broker says 0x{reason:02X}"),
         meaning => format!("the broker says 0x{reason:02X}, {meaning}"),
@@ -11,13 +11,13 @@ pub(crate) fn broker_says(reason: u8) -> String {
 }
 
 /// Explains a CONNACK that refuses a CONNECT of this protocol version.
-pub(crate) fn connack_says(protocol: Protocol, reason: u8) -> String {
+pub(crate) fn describe_connack(protocol: Protocol, reason: u8) -> String {
     match (protocol, reason) {
         (Protocol::V5, 0x01 | 0x84) => {
             "this broker speaks only MQTT 3.1.1: write `protocol: 3.1.1`".to_owned()
         }
         (Protocol::V311, 0x01) => "this broker does not speak MQTT 3.1.1: leave out `protocol`".to_owned(),
-        _ => broker_says(reason),
+        _ => describe_reason(reason),
     }
 }
 

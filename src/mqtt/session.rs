@@ -32,7 +32,7 @@ pub use super::io::{
     SessionOutput, SessionStart,
 };
 use super::outbound::{Outbound, Peer};
-use super::reason::broker_says;
+use super::reason::describe_reason;
 use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
 use super::subscriptions::Subscriptions;
 pub use super::values::{Abandoned, RecoveredSession, outdated};
@@ -196,8 +196,8 @@ impl Session {
             SessionInput::Stop { deadline } => {
                 self.stopping = Some(deadline);
                 self.drop_held();
-                self.inbound.window.journal.hurry(now);
-                self.outbound.window.journal.hurry(now);
+                self.inbound.window.journal.make_due(now);
+                self.outbound.window.journal.make_due(now);
             }
         }
         self.settle(now);
@@ -371,7 +371,7 @@ impl Session {
             return;
         }
         if matches!(self.link, Link::Listening { .. }) {
-            self.on_overheard(now, &packet);
+            self.on_packet_while_listening(now, &packet);
             return;
         }
         match packet {
@@ -407,8 +407,8 @@ impl Session {
     fn on_committed(&mut self, now: Instant, epoch: Epoch) {
         self.inbound.on_committed(now, epoch, &mut self.wire);
         self.outbound.on_committed(now, epoch, &mut self.wire);
-        self.inbound.window.journal.ride(now);
-        self.outbound.window.journal.ride(now);
+        self.inbound.window.journal.join_commit(now);
+        self.outbound.window.journal.join_commit(now);
         self.identity.on_committed(now, self.config.name.as_str(), epoch, &mut self.wire);
     }
 

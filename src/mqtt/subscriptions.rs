@@ -23,7 +23,7 @@ use embassy_time::{Duration, Instant};
 
 use super::codec::{Filter, Packet, RetainHandling};
 use super::config::{self, Protocol, Qos, Role, SessionConfig, TopicPattern};
-use super::reason::broker_says;
+use super::reason::describe_reason;
 use super::values::Held;
 use super::wire::Wire;
 
@@ -188,7 +188,7 @@ impl Subscriptions {
             };
             if 0x80 <= reason {
                 self.held.retain(|held| held.filter != filter.filter);
-                let text = format!("{}: {}", filter.filter, broker_says(reason));
+                let text = format!("{}: {}", filter.filter, describe_reason(reason));
                 wire.error("subscription-refused", text);
                 self.refused.push((filter.filter, now + REFUSED_PAUSE));
                 wanted.is_repeated = false;

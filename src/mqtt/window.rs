@@ -201,7 +201,7 @@ impl Journal {
         self.want(now, sync_by);
     }
 
-    /// Records a finished handshake. This is not urgent: it is emitted [with a commit](Self::ride) or after
+    /// Records a finished handshake. It is not urgent, and leaves [with a commit](Self::join_commit) or after
     /// half a second, and synced within a second. `stored` means that the entry is in the store.
     pub(super) fn finish(&mut self, now: Instant, number: u64, stored: bool) {
         self.progress.advance(number, Mark::Done);
@@ -213,7 +213,7 @@ impl Journal {
 
     /// Emits pending progress early, so that it shares the next frame's sync, if enough handshakes have
     /// finished.
-    pub(super) fn ride(&mut self, now: Instant) {
+    pub(super) fn join_commit(&mut self, now: Instant) {
         if let Some(due) = &mut self.due
             && RIDE_FINISHED_MIN <= self.finished.len()
         {
@@ -222,7 +222,7 @@ impl Journal {
     }
 
     /// Makes all pending progress due now, for example at a stop.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(super) fn make_due(&mut self, now: Instant) {
         if self.due.is_some() {
             self.want(now, now);
         }

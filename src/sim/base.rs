@@ -157,8 +157,8 @@ impl SimBase {
         }
         let number = usize::try_from(self.transactions().0).unwrap_or_default();
         let rotten = copy.rot(number)?;
-        let is_told = copy.audit(usize::MAX).is_ok_and(|damage| !damage.is_empty());
-        (!is_told).then(|| format!("the audit misses that the key {} changed", rotten.escape_ascii()))
+        let is_found = copy.audit(usize::MAX).is_ok_and(|damage| !damage.is_empty());
+        (!is_found).then(|| format!("the audit misses that the key {} changed", rotten.escape_ascii()))
     }
 
     /// Checks a group, and records any damage. Returns the bytes of its entries.

@@ -192,7 +192,7 @@ impl Broker {
             return;
         };
         match packet {
-            Packet::Publish(publish) if !is_borne(&publish) => self.close(now, connection),
+            Packet::Publish(publish) if !is_acceptable(&publish) => self.close(now, connection),
             Packet::Publish(publish) => self.on_publish(connection, &client_id, publish),
             Packet::PubRel { id, .. } => {
                 let reason = match session.received.remove(&id) {
@@ -526,7 +526,7 @@ impl Stored {
 
 /// Whether the broker accepts this PUBLISH without closing the connection. It rejects control characters, and
 /// topics below `unbearable/`, which stand for reasons that a client cannot foresee.
-fn is_borne(publish: &Publish) -> bool {
+fn is_acceptable(publish: &Publish) -> bool {
     let topic = String::from_utf8_lossy(&publish.topic);
     let properties = publish.user_properties.iter().flat_map(|(name, value)| [name.as_str(), value]);
     let mut texts = properties.chain([&*topic]).chain(publish.response_topic.as_deref());

@@ -29,7 +29,8 @@ pub enum Command {
         then: Vec<Command>,
     },
     /// Sends a delayed message, and asks the other function type of the same id to cancel it at once.
-    InVain {
+    #[serde(rename = "InVain")]
+    SendAndCancel {
         token: u64,
         then: Vec<Command>,
     },
@@ -62,7 +63,7 @@ impl Expected {
                 Command::Emit => *self.emitted.entry(format!("tree/{id}")).or_default() += 1,
                 Command::Send { id, then } | Command::Later { id, then, .. } => self.add(*id, then),
                 Command::Operate { then } => self.add(id, then),
-                Command::InVain { .. } | Command::Cancel { .. } | Command::Table => {}
+                Command::SendAndCancel { .. } | Command::Cancel { .. } | Command::Table => {}
             }
         }
     }
@@ -87,7 +88,7 @@ pub fn draw(random: &mut fastrand::Rng, depth: u32, tokens: &mut u64) -> Vec<Com
             9 => Command::Operate { then: draw(random, depth - 1, tokens) },
             _ => {
                 *tokens += 1;
-                Command::InVain { token: *tokens, then: vec![Command::Count, Command::Emit] }
+                Command::SendAndCancel { token: *tokens, then: vec![Command::Count, Command::Emit] }
             }
         };
         commands.push(command);
@@ -128,7 +129,7 @@ fn invoke(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Functio
             Command::Later { milliseconds, id, then } => {
                 context.send_after(Duration::from_millis(milliseconds), node(id)?, text(&then))?;
             }
-            Command::InVain { token, then } => {
+            Command::SendAndCancel { token, then } => {
                 let target = Address::new(NODE, &own_id)?;
                 context.send_after_with_token(YEAR, target, text(&then), &format!("t{token}"))?;
                 let cancel = text(&[Command::Cancel { token }]);

@@ -190,15 +190,15 @@ impl Mirror {
 
 impl StatefulFunction for Mirror {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
-        let told: i64 = message.get()?;
-        if told != DELAYED {
+        let sent: i64 = message.get()?;
+        if sent != DELAYED {
             let last = self.last.get_or_default(context)?;
-            if told != last + 1 {
+            if sent != last + 1 {
                 return Err(FunctionError::new(format!(
-                    "{told} came after {last}: messages are not in order"
+                    "{sent} came after {last}: messages are not in order"
                 )));
             }
-            self.last.set(context, told)?;
+            self.last.set(context, sent)?;
         }
         let count = self.count.get_or_default(context)? + 1;
         self.count.set(context, count)?;

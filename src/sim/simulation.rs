@@ -1,6 +1,6 @@
 //! Runs boards with their disks and clocks, a broker and clients in one thread, from one seed.
 //!
-//! This is a second shell around the production code: `Worker`, `NodeMachine`, `Session`, and `Store` with its
+//! It is a second shell around the production code: `Worker`, `NodeMachine`, `Session`, and `Store` with its
 //! recovery. Every output passes through an event queue in virtual time, with its own delay. A board may
 //! crash at every output and during every write. The seed decides everything, so equal seeds give equal
 //! traces. Several boards form a cluster (`members`).
@@ -26,6 +26,7 @@ mod invocations;
 mod losses;
 mod members;
 mod mistaken;
+mod outages;
 mod plants;
 mod posts;
 mod programs;
@@ -35,7 +36,6 @@ mod routes;
 pub mod sabotage;
 mod sessions;
 mod trace;
-mod ways;
 mod wear;
 
 use std::collections::BTreeMap;
@@ -62,11 +62,11 @@ use cables::Cables;
 use copies::Copy;
 use event::{BoardEvent, BoardIndex};
 use helpers::Tampering;
-use losses::Anew;
+use losses::Recoveries;
+use outages::Outages;
 use posts::Posts;
 use sabotage::Sabotage;
 use trace::Trace;
-use ways::Ways;
 
 pub use faults::Faults;
 pub use invocations::NoNotes;
@@ -112,12 +112,12 @@ pub struct Simulation {
     pipes: BTreeMap<Pipe, Instant>,
     boards: Vec<SimBoard>,
     cables: Cables,
-    ways: Ways,
+    outages: Outages,
     tampering: Tampering,
     /// The cluster's identity, from which its MQTT client ids derive.
     cluster: u64,
     digests: copies::Digests,
-    anew: Anew,
+    recovery: Recoveries,
     /// The logs of lost disks. They count towards a majority while their boards are members.
     lost: Vec<(BoardId, Copy)>,
     /// The latest runtime time at which a board was confirmed as leader.
@@ -139,7 +139,7 @@ pub struct Simulation {
     pub memory_percent_max: usize,
     pub counts: Counts,
     /// The events that the boards have logged, by kind.
-    pub told: BTreeMap<&'static str, Vec<String>>,
+    pub logged: BTreeMap<&'static str, Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -231,11 +231,11 @@ impl Simulation {
             pipes: BTreeMap::new(),
             boards: std::iter::repeat_with(SimBoard::new).take(plan.boards).collect(),
             cables: Cables::default(),
-            ways: Ways::default(),
+            outages: Outages::default(),
             tampering: Tampering::default(),
             cluster: 0,
             digests: copies::Digests::default(),
-            anew: Anew::default(),
+            recovery: Recoveries::default(),
             lost: Vec::new(),
             shown_ms: 0,
             broker: Broker::new(plan.faults.broker.clone()),
@@ -252,7 +252,7 @@ impl Simulation {
             trace: Trace::default(),
             memory_percent_max: 0,
             counts: Counts::default(),
-            told: BTreeMap::new(),
+            logged: BTreeMap::new(),
             plan,
         };
         for client in clients {
@@ -317,8 +317,8 @@ impl Simulation {
     pub fn heal(&mut self) {
         self.trace.remark(self.now, "from here on nothing fails");
         self.is_healing = true;
-        self.mend_cables();
-        self.mend_ways();
+        self.restore_cables();
+        self.end_outages();
     }
 
     /// Processes all events that are due before `until`.
@@ -443,7 +443,7 @@ impl Simulation {
     }
 
     fn may_fail(&self) -> bool {
-        !self.is_healing && self.anew.returning.is_empty()
+        !self.is_healing && self.recovery.returning.is_empty()
     }
 
     fn chance(&mut self, one_in: u32) -> bool {

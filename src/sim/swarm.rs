@@ -209,9 +209,9 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
     plan.faults.hangs_one_in = [0, 0, 3][below(&mut random, 3)];
     plan.faults.disk_hangs_one_in = [0, 0, 100][below(&mut random, 3)];
     plan.faults.disks_lost_one_in = [0, 0, 5][below(&mut random, 3)];
-    plan.faults.ways_cut_one_in = [0, 0, 20][below(&mut random, 3)];
-    plan.faults.way_stays_cut = below(&mut random, 3) == 0;
-    plan.faults.endpoint_stays_cut = random.bool();
+    plan.faults.routes_lost_one_in = [0, 0, 20][below(&mut random, 3)];
+    plan.faults.route_stays_lost = below(&mut random, 3) == 0;
+    plan.faults.endpoint_stays_lost = random.bool();
     plan.faults.broker.trusts_dup = fastrand::Rng::with_seed(seed ^ 0xd0b1e).bool();
     for &trouble in without {
         leave_out(&mut plan, trouble);
@@ -268,7 +268,7 @@ fn leave_out(plan: &mut Plan, trouble: Trouble) {
         Trouble::BrokerRepeat => faults.broker.publishes_after_pubrel = false,
         Trouble::TrustedDup => faults.broker.trusts_dup = false,
         Trouble::SlowFunction => faults.slow_one_in = 0,
-        Trouble::EndpointFailure => (faults.endpoint_fails_one_in, faults.endpoint_stays_cut) = (0, false),
+        Trouble::EndpointFailure => (faults.endpoint_fails_one_in, faults.endpoint_stays_lost) = (0, false),
         Trouble::GarbledSector => faults.garbles_sectors = false,
         Trouble::TinyLimits => {
             plan.limits.memory_bytes = LARGE_BYTES;
@@ -283,7 +283,7 @@ fn leave_out(plan: &mut Plan, trouble: Trouble) {
         }
         Trouble::ManyWorkers => plan.workers = 1..=1,
         Trouble::Cable => faults.cables_fail_one_in = 0,
-        Trouble::NoBroker => (faults.ways_cut_one_in, faults.way_stays_cut) = (0, false),
+        Trouble::NoBroker => (faults.routes_lost_one_in, faults.route_stays_lost) = (0, false),
         Trouble::Freeze => faults.freezes_one_in = 0,
         Trouble::SlowCard => (faults.disk_time_max, faults.disk_hangs_one_in) = (Duration::MIN, 0),
         Trouble::HangingConnect => faults.hangs_one_in = 0,

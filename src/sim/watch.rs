@@ -82,9 +82,9 @@ impl Watch {
     }
 
     pub(super) fn section(&mut self, epoch: Epoch, workers: usize, is_empty: bool) {
-        let told = self.sections.entry(epoch).or_default();
-        *told = (told.0 + 1, told.1 || !is_empty);
-        if *told == (workers, false) {
+        let reported = self.sections.entry(epoch).or_default();
+        *reported = (reported.0 + 1, reported.1 || !is_empty);
+        if *reported == (workers, false) {
             self.covered = self.covered.max(epoch);
         }
     }

@@ -90,7 +90,7 @@ impl<B: Base> Copy<B> {
 }
 
 /// Truncates uncommitted local entries that contradict a copied base. Must run before the log is read.
-pub fn cut_contradicted<D: Disk, B: Base>(store: &mut Store<D, B>) -> Result<(), String> {
+pub fn truncate_contradicted<D: Disk, B: Base>(store: &mut Store<D, B>) -> Result<(), String> {
     let log = store.shared_log();
     if log.entries.first().is_none_or(|entry| log.mark.term <= entry.term) {
         return Ok(());

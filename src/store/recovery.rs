@@ -158,7 +158,7 @@ impl Walk {
         let name = log_name(header.number);
         self.superseded(header);
         self.prove(header.follows);
-        self.go_on_with(header.follows + 1, || format!("entries before {name} are missing"));
+        self.continue_with(header.follows + 1, || format!("entries before {name} are missing"));
         let mut offset = SEGMENT_HEADER_BYTES;
         let mut expected = header.follows + 1;
         while expected <= limit {
@@ -205,12 +205,12 @@ impl Walk {
     fn pass_to(&mut self, number: u64, reason: impl FnOnce() -> String) {
         let first_not_in_base = self.next.max(self.mark.entry + 1);
         self.scan.damaged += number.min(first_not_in_base).saturating_sub(self.next);
-        self.go_on_with(number, reason);
+        self.continue_with(number, reason);
     }
 
     /// Skips missing entries up to `number`. Entries that the base holds may be missing without harm: their
     /// segments were released, and a power cut may persist renames in any order.
-    fn go_on_with(&mut self, number: u64, reason: impl FnOnce() -> String) {
+    fn continue_with(&mut self, number: u64, reason: impl FnOnce() -> String) {
         if number <= self.next {
             return;
         }

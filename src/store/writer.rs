@@ -320,7 +320,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         };
         match written {
             Ok(()) => {
-                self.cut_off(follows);
+                self.truncate(follows);
                 for entry in std::mem::take(&mut self.kept.entries) {
                     self.take_synced(entry);
                 }
@@ -337,7 +337,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     /// Forgets the entries after `last`.
-    fn cut_off(&mut self, last: u64) {
+    fn truncate(&mut self, last: u64) {
         let Unfolded::Shared(entries) = &mut self.unfolded else { return };
         while let Some((_, entry)) = entries.pop_back_if(|(mark, _)| last < mark.entry) {
             self.unfolded_bytes -= entry.size();

@@ -8,8 +8,8 @@ use super::value::{key, shown, text_of};
 use crate::admin::copies::{BoardCopy, computes, copies};
 use crate::admin::wording::cause_first;
 use crate::admin::{
-    AdminReply, AdminRequest, AdminValue, CallEntry, DeadLetterEntry, DeadLetterGroup, IdCalls, IdEntry,
-    StateEntry, Status, TimerEntry,
+    AdminReply, AdminRequest, CallEntry, DeadLetterEntry, DeadLetterGroup, IdCalls, IdEntry, StateEntry,
+    Status, TimerEntry,
 };
 use crate::connector::REPLY_TYPE;
 use crate::http::server::request::Refusal;
@@ -119,11 +119,11 @@ fn states(entries: &[StateEntry], clock: Clock) -> Vec<Value> {
 
 fn id_entry(entry: &IdEntry, clock: Clock) -> Value {
     let states = entry.states.iter().map(|state| {
-        let mut told = json!({ "name": state.name, "value": shown(&state.value) });
+        let mut entry_json = json!({ "name": state.name, "value": shown(&state.value) });
         if let Some(entries) = state.entries {
-            told["entries"] = entries.into();
+            entry_json["entries"] = entries.into();
         }
-        told
+        entry_json
     });
     json!({
         "type": entry.function_type,
@@ -254,6 +254,7 @@ fn hint(kind: &str, reason: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::AdminValue;
     use crate::value::Value as _;
 
     const CLOCK: Clock = Clock { runtime_ms: 5_000, wall_ms: 1_700_000_000_000 };
@@ -273,9 +274,9 @@ mod tests {
     #[test]
     fn states_of_one_name_are_one_table() {
         let entries = [entry("count", "", 1), entry("votes", "no", 2), entry("votes", "yes", 3)];
-        let told = states(&entries, CLOCK);
-        assert_eq!((told.len(), &told[0]["value"]["json"]), (2, &json!(1)));
-        assert_eq!(told[1]["entries"][1]["key"]["text"], "yes");
+        let entry_json = states(&entries, CLOCK);
+        assert_eq!((entry_json.len(), &entry_json[0]["value"]["json"]), (2, &json!(1)));
+        assert_eq!(entry_json[1]["entries"][1]["key"]["text"], "yes");
         let get = AdminRequest::StateGet { function_type: "a/b".into(), id: "1".into(), name: "x".into() };
         let missing = answer(&get, AdminReply::State { entries: Vec::new(), next: None }, CLOCK);
         assert_eq!(missing.map_err(|refusal| refusal.status.as_u16()), Err(404));

@@ -15,7 +15,7 @@ const ENTRIES: u32 = 50;
 /// The most entries that a request may ask for.
 pub(crate) const ENTRIES_MAX: u32 = 500;
 
-pub(crate) enum Asked {
+pub(crate) enum Route {
     File(&'static PageFile),
     Now,
     /// Server-sent events, with the states of one id if one is named: function type and id.
@@ -52,12 +52,12 @@ pub(crate) struct StateChange {
     pub(crate) was: Option<String>,
 }
 
-impl Asked {
+impl Route {
     /// Every GET only reads; the access check requires a token for changes. `body` may be empty.
     pub(crate) fn read(method: &Method, uri: &Uri, body: &[u8]) -> Result<Self, Refusal> {
         let path = uri.path();
         let Some(rest) = path.strip_prefix("/v1/") else {
-            let file = files::find(path).ok_or_else(|| nowhere(path))?;
+            let file = files::find(path).ok_or_else(|| not_found(path))?;
             return if *method == Method::GET { Ok(Self::File(file)) } else { Err(wrong_method(method)) };
         };
         let undecodable = || bad(format!("`{path}` is not percent-encoded UTF-8"));
@@ -119,7 +119,7 @@ impl Asked {
             ("POST", ["dead-letters", "drop"]) => {
                 Self::Question(AdminRequest::DeadLetterDrop { letters: letters(body)? })
             }
-            ("GET", _) => return Err(nowhere(path)),
+            ("GET", _) => return Err(not_found(path)),
             _ => return Err(wrong_method(method)),
         };
         Ok(asked)
@@ -200,7 +200,7 @@ fn bad(text: String) -> Refusal {
     Refusal::new(StatusCode::BAD_REQUEST, text)
 }
 
-fn nowhere(path: &str) -> Refusal {
+fn not_found(path: &str) -> Refusal {
     Refusal::new(
         StatusCode::NOT_FOUND,
         format!("nothing is at `{path}`: docs/operating/page-api.md lists the routes"),
@@ -215,9 +215,9 @@ fn wrong_method(method: &Method) -> Refusal {
 mod tests {
     use super::*;
 
-    fn asked(method: &str, uri: &str, body: &str) -> Result<Asked, u16> {
+    fn asked(method: &str, uri: &str, body: &str) -> Result<Route, u16> {
         let method = Method::from_bytes(method.as_bytes()).unwrap();
-        Asked::read(&method, &uri.parse().unwrap(), body.as_bytes())
+        Route::read(&method, &uri.parse().unwrap(), body.as_bytes())
             .map_err(|refusal| refusal.status.as_u16())
     }
 
@@ -226,7 +226,7 @@ mod tests {
         for (part, id) in [("a%2Fb", "a/b"), ("%00", "\0"), ("", ""), ("gr%C3%B6%C3%9Fe%20%3F", "größe ?")]
         {
             match asked("GET", &format!("/v1/state/a/b/{part}"), "") {
-                Ok(Asked::Id { function_type, id: found }) => {
+                Ok(Route::Id { function_type, id: found }) => {
                     assert_eq!((&function_type[..], &found[..]), ("a/b", id))
                 }
                 _ => panic!("{part}"),
@@ -240,7 +240,7 @@ mod tests {
     fn lists_are_bounded_whatever_is_asked() {
         for (query, expected) in [("", 50), ("?max=7", 7), ("?max=4000000000", 500), ("?max=0", 1)] {
             match asked("GET", &format!("/v1/ids{query}"), "") {
-                Ok(Asked::Question(AdminRequest::IdList { entries_max, .. })) => {
+                Ok(Route::Question(AdminRequest::IdList { entries_max, .. })) => {
                     assert_eq!(entries_max, expected)
                 }
                 _ => panic!("{query}"),
@@ -254,9 +254,9 @@ mod tests {
         assert!(matches!(asked("POST", "/v1/dead-letters/drop", "{}"), Err(400)));
         assert!(matches!(asked("POST", "/v1/dead-letters/drop", ""), Err(400)));
         assert!(asked("POST", "/v1/dead-letters/drop", "{\"group\": \"0f\"}").is_ok());
-        assert!(matches!(asked("DELETE", "/v1/state/a/b/c/d", ""), Ok(Asked::DeleteState(_))));
+        assert!(matches!(asked("DELETE", "/v1/state/a/b/c/d", ""), Ok(Route::DeleteState(_))));
         assert!(
-            matches!(asked("GET", "/v1/state/a/b/c/d", ""), Ok(Asked::Question(asked)) if asked.only_reads())
+            matches!(asked("GET", "/v1/state/a/b/c/d", ""), Ok(Route::Question(asked)) if asked.only_reads())
         );
         assert!(matches!(asked("PUT", "/v1/state/a/b/c/d", "{\"was\": \"1\"}"), Err(400)));
         assert!(matches!(asked("PATCH", "/v1/state/a/b/c/d", ""), Err(405)));

@@ -66,7 +66,7 @@ impl History {
 }
 
 /// What the shell knows besides the status.
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct HostFacts<'a> {
     pub(crate) board: &'a str,
     /// The data directory, as an absolute path.
     pub(crate) data: &'a Path,
@@ -79,8 +79,8 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) first_message: Option<&'a str>,
 }
 
-pub(crate) fn now(status: &Status, history: &History, around: &Surroundings<'_>) -> Value {
-    let Surroundings { board, data, clock, uptime_ms, storage_bytes, places, first_message } = around;
+pub(crate) fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value {
+    let HostFacts { board, data, clock, uptime_ms, storage_bytes, places, first_message } = around;
     let written = status.node.store.as_ref().map_or(0, |store| store.bytes_written);
     let latency = status.node.control.as_ref().map(|control| control.commit_latency).unwrap_or_default();
     let a_day =
@@ -176,8 +176,8 @@ mod tests {
         json!({ "node": { "version": "1" }, "workers": [worker, worker] }).into()
     }
 
-    fn told(status: &Status, history: &History) -> Value {
-        let around = Surroundings {
+    fn now_json(status: &Status, history: &History) -> Value {
+        let around = HostFacts {
             board: "attic",
             data: Path::new("/srv/fog"),
             clock: Clock { runtime_ms: 0, wall_ms: 1_000_000 },
@@ -197,7 +197,7 @@ mod tests {
         }
         // The last two intervals: an idle one, and one that has not ended.
         history.catch_up(201 * SAMPLE_MS + 1);
-        let now = told(&status(2_000), &history);
+        let now = now_json(&status(2_000), &history);
         let came = now["rates"]["in"].as_array().unwrap();
         assert_eq!((came.len(), &came[0], &came[119]), (120, &json!(20), &json!(0)));
         let wire = &now["flow"]["wires"][0];
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn commands_name_the_data_directory() {
-        let now = told(&json!({ "node": { "degraded": "lost" } }).into(), &History::default());
+        let now = now_json(&json!({ "node": { "degraded": "lost" } }).into(), &History::default());
         assert_eq!(now["data"], "/srv/fog");
         assert_eq!(now["needs"][0]["command"], "fogfun doctor --accept --data /srv/fog");
     }

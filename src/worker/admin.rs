@@ -113,7 +113,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::AcceptDegraded | AdminRequest::Snapshot => {
                 Err("the store answers this, not a worker".to_owned())
             }
-            AdminRequest::BeginAnew | AdminRequest::AddBoards | AdminRequest::RemoveBoards { .. } => {
+            AdminRequest::Recover | AdminRequest::AddBoards | AdminRequest::RemoveBoards { .. } => {
                 Err("this board has no others beside it".to_owned())
             }
         }

@@ -8,7 +8,7 @@
 
 use embassy_time::{Duration, Instant};
 
-use crate::admin::judgement::intake::CLOSED_TOLD_AFTER_MS;
+use crate::admin::judgement::intake::CLOSED_GRACE_MS;
 use crate::connector::io::Intake;
 
 /// What a worker does as its memory fills, in percent of the account.
@@ -189,7 +189,7 @@ impl Account {
             (None, false) => None,
             (None, true) => {
                 self.intake_closed_since = Some(now);
-                self.log_closure_at = Some(now + Duration::from_millis(CLOSED_TOLD_AFTER_MS));
+                self.log_closure_at = Some(now + Duration::from_millis(CLOSED_GRACE_MS));
                 Some(IntakeChange::Closed)
             }
             (Some(_), true) => {

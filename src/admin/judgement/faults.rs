@@ -15,7 +15,7 @@ pub const DEGRADED: &str = "degraded";
 pub(super) fn of_faults(cluster: &ClusterStatus) -> Vec<Need> {
     let ClusterStatus { boards, majority, .. } = cluster;
     let copies = boards.iter().filter(|board| board.away_ms.is_none() && !keeps_no_copy(board)).count();
-    let told = boards.iter().flat_map(|board| board.faults.iter().map(move |fault| (board, fault)));
+    let faults = boards.iter().flat_map(|board| board.faults.iter().map(move |fault| (board, fault)));
     let need = |(board, fault): (&BoardStatus, &FaultStatus)| {
         if fault.kind != DEGRADED || !is_damaged(board) {
             return of_fault(&board.name, fault, copies.checked_sub(*majority));
@@ -26,7 +26,7 @@ pub(super) fn of_faults(cluster: &ClusterStatus) -> Vec<Need> {
         };
         Need::new(DEGRADED, because(format!("The storage of {} {what}", board.name), &fault.text), advice)
     };
-    told.map(need).collect()
+    faults.map(need).collect()
 }
 
 /// Whether `board` is damaged, and a sound board is there to repair it.

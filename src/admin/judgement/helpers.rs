@@ -31,7 +31,7 @@ mod tests {
         let boards = [board("this board", &failing), board("attic", &failing), board("cellar", &well)];
         let status = Status::from(json!({ "node": { "compute": failing, "cluster": { "boards": boards } } }));
         let texts: Vec<_> = of_helpers(&status.node).into_iter().map(|need| need.text).collect();
-        let told = |name| format!("Helper processes do not start on {name}: exit status: 2");
-        assert_eq!(texts, [told("this board"), told("attic")]);
+        let failure_text = |name| format!("Helper processes do not start on {name}: exit status: 2");
+        assert_eq!(texts, [failure_text("this board"), failure_text("attic")]);
     }
 }

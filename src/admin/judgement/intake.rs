@@ -3,7 +3,7 @@
 use super::{Clock, Need, Status};
 
 /// How long the intake may stay closed unreported. Under full load it closes and opens all the time.
-pub const CLOSED_TOLD_AFTER_MS: u64 = 5_000;
+pub const CLOSED_GRACE_MS: u64 = 5_000;
 
 /// Returns the text, without a full stop, and the advice for an [`IntakeClosed`](crate::admin::IntakeClosed).
 #[must_use]
@@ -48,7 +48,7 @@ pub(super) fn of_intake(status: &Status, clock: &Clock) -> Option<Need> {
     let (text, advice) = words(&first.why);
     let need = Need::new("nothing-comes-in", text.to_owned(), advice).halting().with_command("fogfun top");
     let since_ms = clock.wall(first.since_ms);
-    (CLOSED_TOLD_AFTER_MS <= clock.age_ms(first.since_ms)).then_some(Need { since_ms, ..need })
+    (CLOSED_GRACE_MS <= clock.age_ms(first.since_ms)).then_some(Need { since_ms, ..need })
 }
 
 #[cfg(test)]

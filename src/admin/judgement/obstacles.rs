@@ -29,17 +29,17 @@ pub fn seen(status: &Status) -> Vec<FaultStatus> {
     needs.into_iter().filter_map(obstacle).collect()
 }
 
-/// Returns one need per obstacle, however many boards have it. `told` are the needs found so far, which may
+/// Returns one need per obstacle, however many boards have it. `reported` are the earlier needs, which may
 /// describe this board's obstacles already. Damage is reported with the storage faults.
-pub(super) fn of_obstacles(cluster: &ClusterStatus, told: &[Need]) -> Vec<Need> {
-    let is_told = |board: &BoardStatus, kind: &str| {
+pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Need]) -> Vec<Need> {
+    let is_reported = |board: &BoardStatus, kind: &str| {
         let needs: &[&str] = if kind == NO_BROKER { &["disconnected"] } else { &["program-", "endpoint-"] };
         let describes = |need: &Need| needs.iter().any(|begin| need.kind.starts_with(begin));
-        kind == DAMAGED || board.name == THIS_BOARD && told.iter().any(describes)
+        kind == DAMAGED || board.name == THIS_BOARD && reported.iter().any(describes)
     };
     let mut boards = BTreeMap::<(&str, &str), Vec<&str>>::new();
     for board in &cluster.boards {
-        for obstacle in board.obstacles.iter().filter(|obstacle| !is_told(board, &obstacle.kind)) {
+        for obstacle in board.obstacles.iter().filter(|obstacle| !is_reported(board, &obstacle.kind)) {
             boards.entry((&obstacle.kind, &obstacle.text)).or_default().push(&board.name);
         }
     }
@@ -60,10 +60,11 @@ fn of_obstacle(kind: &str, text: &str, names: &str) -> Need {
 /// Reports the boards that run another binary or program than this one.
 pub(super) fn of_other_code(cluster: &ClusterStatus) -> Option<Need> {
     let others = cluster.boards.iter().filter(|board| !board.other_code.is_empty());
-    let told = |board: &BoardStatus| format!("{} runs another {}", board.name, board.other_code.join(", "));
-    let told: Vec<String> = others.map(told).collect();
+    let reported =
+        |board: &BoardStatus| format!("{} runs another {}", board.name, board.other_code.join(", "));
+    let reported: Vec<String> = others.map(reported).collect();
     let advice = "Your functions may behave differently after a failover. Put the same files on every board, and restart each.";
-    (!told.is_empty()).then(|| Need::new("two-programs", told.join("; "), advice))
+    (!reported.is_empty()).then(|| Need::new("two-programs", reported.join("; "), advice))
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ impl NodeProcesses {
         self.boards.iter().filter(|board| board.child.is_some()).count()
     }
 
-    pub(super) fn last_words(&self) -> String {
+    pub(super) fn last_output(&self) -> String {
         let text = fs::read_to_string(self.log_path()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         let start = lines.len().saturating_sub(LOG_LINES);

@@ -68,7 +68,7 @@ impl Screen {
     }
 
     /// Prints an event in the style `Lines`. A table shows the event at its next redraw.
-    pub(super) fn tell(&self, news: &str) {
+    pub(super) fn add_news(&self, news: &str) {
         if self.style == Style::Lines {
             put(&format!("{news}\n"));
         }
@@ -77,11 +77,11 @@ impl Screen {
     pub(super) fn finish(&self, words: &str, json: &serde_json::Value) {
         match self.style {
             Style::Json => put(&format!("{json}\n")),
-            Style::Table(_) | Style::Lines => self.say(words),
+            Style::Table(_) | Style::Lines => self.print(words),
         }
     }
 
-    pub(super) fn say(&self, words: &str) {
+    pub(super) fn print(&self, words: &str) {
         put(&format!("\n{words}\n"));
     }
 }

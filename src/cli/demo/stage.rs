@@ -57,7 +57,7 @@ pub(super) fn play(plan: &Plan) -> Result<Exit, DemoError> {
         Err(DemoError::Interrupted) => return Ok(Exit::Interrupted),
         Err(error) => return Err(error),
     }
-    let exit = stage.show_the_books();
+    let exit = stage.show_result();
     // A node that failed to stop cleanly is not restarted for the live page.
     if !plan.stays || stage.stopped_with.is_some() {
         return Ok(exit);
@@ -82,7 +82,7 @@ struct Stage<'a> {
     begin: Instant,
     kills: u64,
     /// Set from a restart (in a cluster: from a kill) until the node's next record.
-    coming_back: Option<ComingBack>,
+    restarting: Option<Restarting>,
     restarts: Vec<Duration>,
     /// The time of the next restart, while a killed node is down.
     start_at: Option<Instant>,
@@ -93,7 +93,7 @@ struct Stage<'a> {
 }
 
 /// A node that has been started and has not yet sent a record.
-struct ComingBack {
+struct Restarting {
     since: Instant,
     /// Whether the new process has connected. Earlier records came from the killed process.
     is_connected: bool,
@@ -118,7 +118,7 @@ impl<'a> Stage<'a> {
             news: Vec::new(),
             begin: Instant::now(),
             kills: 0,
-            coming_back: None,
+            restarting: None,
             restarts: Vec::new(),
             start_at: None,
             kill_at: VecDeque::new(),
@@ -133,19 +133,19 @@ impl<'a> Stage<'a> {
         self.page = self.node.page();
         self.begin = Instant::now();
         if let Some(page) = &self.page {
-            self.tell(format!("the live page is at {page}"));
+            self.add_news(format!("the live page is at {page}"));
         }
         self.kill_at = kill_times(self.begin, self.plan.time, self.plan.kills);
-        self.publish_for_the_time()?;
-        self.count_the_rest()?;
-        self.stop_the_node()
+        self.publish_until_end()?;
+        self.await_counts()?;
+        self.stop_node()
     }
 
     fn wait_subscribed(&mut self) -> Result<(), DemoError> {
         let deadline = Instant::now() + PATIENCE;
         while !self.network.is_subscribed() {
             if deadline < Instant::now() {
-                let words = self.node.last_words();
+                let words = self.node.last_output();
                 return Err(DemoError::Silent { words });
             }
             self.turn(Instant::now() + READING_PERIOD)?;
@@ -153,7 +153,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    fn publish_for_the_time(&mut self) -> Result<(), DemoError> {
+    fn publish_until_end(&mut self) -> Result<(), DemoError> {
         let end = self.begin + self.plan.time;
         let mut next = self.begin;
         while next < end {
@@ -165,7 +165,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Waits until all events are counted, then listens for duplicates.
-    fn count_the_rest(&mut self) -> Result<(), DemoError> {
+    fn await_counts(&mut self) -> Result<(), DemoError> {
         let mut counted = self.books.totals.counted;
         let mut deadline = Instant::now() + PATIENCE;
         let is_idle = |stage: &Self| stage.start_at.is_none() && stage.kill_at.is_empty();
@@ -179,7 +179,7 @@ impl<'a> Stage<'a> {
         self.live_until(Instant::now() + LISTEN_ON)
     }
 
-    fn stop_the_node(&mut self) -> Result<(), DemoError> {
+    fn stop_node(&mut self) -> Result<(), DemoError> {
         self.node.stop().map_err(DemoError::Kill)?;
         let deadline = Instant::now() + END_PATIENCE;
         while Instant::now() < deadline {
@@ -240,15 +240,15 @@ impl<'a> Stage<'a> {
 
     fn check_alive(&mut self) -> Result<(), DemoError> {
         let Some(status) = self.node.ended() else { return Ok(()) };
-        let (status, words) = (status.to_string(), self.node.last_words());
+        let (status, words) = (status.to_string(), self.node.last_output());
         Err(DemoError::Ended { status, words })
     }
 
     fn take_events(&mut self, until: Instant) -> Result<(), DemoError> {
         while let Some(event) = network::next_event(&self.events, until) {
-            match (&event, &mut self.coming_back) {
+            match (&event, &mut self.restarting) {
                 (Event::Interrupted, _) => return Err(DemoError::Interrupted),
-                (Event::Accepted(..), Some(coming_back)) => coming_back.is_connected = true,
+                (Event::Accepted(..), Some(restarting)) => restarting.is_connected = true,
                 _ => {}
             }
             self.network.handle(event);
@@ -263,12 +263,12 @@ impl<'a> Stage<'a> {
     fn take_records(&mut self) {
         let records = self.network.take_received();
         if !records.is_empty()
-            && let Some(back) = self.coming_back.take_if(|coming_back| coming_back.is_connected)
+            && let Some(back) = self.restarting.take_if(|restarting| restarting.is_connected)
         {
             let time = back.since.elapsed();
             self.restarts.push(time);
             let what = if self.plan.boards == 1 { "the node recovered" } else { "another board took over" };
-            self.tell(format!("{what} after {} ms", time.as_millis()));
+            self.add_news(format!("{what} after {} ms", time.as_millis()));
         }
         for record in records {
             let message_id = message_id_of(&record).filter(|_| self.plan.qos != Qos::ExactlyOnce);
@@ -289,9 +289,9 @@ impl<'a> Stage<'a> {
             return Ok(());
         };
         self.kills += 1;
-        self.coming_back = (1 < self.plan.boards).then_some(ComingBack { since, is_connected: false });
+        self.restarting = (1 < self.plan.boards).then_some(Restarting { since, is_connected: false });
         let what = if self.plan.boards == 1 { "the node" } else { "the active board" };
-        self.tell(format!("kill -9 {process}: {what} is dead"));
+        self.add_news(format!("kill -9 {process}: {what} is dead"));
         // If the next kill is imminent, the node restarts without delay.
         let is_next_soon =
             (self.kill_at.front()).is_some_and(|next| *next <= Instant::now() + DEATH + SHORT_LIFE);
@@ -304,14 +304,14 @@ impl<'a> Stage<'a> {
         let since = Instant::now();
         self.node.start().map_err(DemoError::Start)?;
         if self.plan.boards == 1 {
-            self.coming_back = Some(ComingBack { since, is_connected: false });
+            self.restarting = Some(Restarting { since, is_connected: false });
         }
         Ok(())
     }
 
-    fn tell(&mut self, what: String) {
+    fn add_news(&mut self, what: String) {
         let news = format!("{:>5.1} s  {what}", self.begin.elapsed().as_secs_f64());
-        self.screen.tell(&news);
+        self.screen.add_news(&news);
         self.news.push(news);
         if NEWS_MAX < self.news.len() {
             self.news.remove(0);
@@ -354,21 +354,21 @@ impl<'a> Stage<'a> {
     /// Keeps the fridges and the node running until Ctrl-C, so that the user can explore the live page.
     fn stay(&mut self) -> Result<(), DemoError> {
         self.start()?;
-        let mut is_told = false;
+        let mut is_announced = false;
         loop {
             self.publish_readings();
             self.take_events(Instant::now() + READING_PERIOD)?;
             self.check_alive()?;
-            if !is_told && self.coming_back.is_none() {
-                is_told = true;
+            if !is_announced && self.restarting.is_none() {
+                is_announced = true;
                 if let Some(page) = self.node.page() {
-                    self.screen.say(&format!("The node keeps running at {page} until you press Ctrl-C."));
+                    self.screen.print(&format!("The node keeps running at {page} until you press Ctrl-C."));
                 }
             }
         }
     }
 
-    fn show_the_books(&mut self) -> Exit {
+    fn show_result(&mut self) -> Exit {
         self.show();
         let totals = &self.books.totals;
         let is_balanced = totals.is_balanced() && self.stopped_with.is_none();

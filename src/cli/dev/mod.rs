@@ -28,7 +28,7 @@ use self::files::Files;
 use self::node::NodeProcess;
 use self::records::Records;
 use super::arguments::Dev;
-use super::{Exit, Failure, complain, load, say};
+use super::{Exit, Failure, load, print, print_error};
 use crate::module::{BoardProfile, Module, Specification};
 
 /// The interval at which files, the node and signals are polled.
@@ -55,7 +55,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     }
     records.connect(&specification)?;
     if records.has_built_in_broker() && arguments.data.exists() {
-        say("The functions keep their state from the last run. A `session-lost` warning is harmless now.");
+        print("The functions keep their state from the last run. A `session-lost` warning is harmless now.");
     }
     node.start()?;
     while smol::block_on(smol::future::poll_once(signals.next())).is_none() {
@@ -65,11 +65,11 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         }
         std::thread::sleep(tick.saturating_duration_since(Instant::now()));
         let Some(changed) = files.poll_change() else { continue };
-        say(&format!("{} changed: reloading", changed.display()));
+        print(&format!("{} changed: reloading", changed.display()));
         match read() {
-            Err(Failure(_, errors)) => complain(&format!("{errors}\n{NOT_RELOADED}")),
+            Err(Failure(_, errors)) => print_error(&format!("{errors}\n{NOT_RELOADED}")),
             Ok((text, _)) if text == running && node.reload_programs() => {}
-            Ok(_) if !node.build()? => complain(NOT_RELOADED),
+            Ok(_) if !node.build()? => print_error(NOT_RELOADED),
             Ok((text, specification)) => {
                 node.stop();
                 if text != running {

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::admin::status::Status;
 use crate::admin::{AdminRequest, SessionStatus};
 use crate::cli::arguments::Dev;
-use crate::cli::complain;
+use crate::cli::print_error;
 use crate::host::connections::programs::DEV_VARIABLE;
 use crate::host::operator::admin;
 
@@ -67,7 +67,7 @@ impl<'a> NodeProcess<'a> {
             if !self.has_run {
                 return Err(format!("The node did not start ({status})."));
             }
-            complain(&format!("The node exited ({status}). It restarts when you save a file."));
+            print_error(&format!("The node exited ({status}). It restarts when you save a file."));
         }
         if self.connected.is_none()
             && let Some(status) = self.status()

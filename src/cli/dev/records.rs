@@ -9,7 +9,7 @@ use smol::channel::Sender;
 
 use crate::cli::broker::BuiltInBroker;
 use crate::cli::load::is_this_machine;
-use crate::cli::{complain, say};
+use crate::cli::{print, print_error};
 use crate::host::operator::console::Console;
 use crate::module::{Declared, Specification};
 use crate::mqtt::codec::Publish;
@@ -67,9 +67,9 @@ impl Records {
     /// Publishes the lines that are typed until `end`. Returns early at the end of input.
     pub(super) fn publish_until(&mut self, end: Instant) {
         if std::mem::take(&mut self.is_prompt_due) {
-            say("\nSave a file to reload it. Press Ctrl-C to stop.");
+            print("\nSave a file to reload it. Press Ctrl-C to stop.");
             if let Some(example) = self.subscriptions().next().map(example) {
-                say(&format!("To send a record, type a topic and a payload, for example:\n    {example}"));
+                print(&format!("To send a record, type a topic and a payload, for example:\n    {example}"));
             }
         }
         while !self.connections.iter().any(|connection| connection.records.is_full())
@@ -79,7 +79,7 @@ impl Records {
             if !line.trim().is_empty()
                 && let Err(error) = self.publish(line.trim())
             {
-                complain(&format!("Not sent: {error}."));
+                print_error(&format!("Not sent: {error}."));
             }
         }
     }
@@ -133,7 +133,7 @@ impl Records {
                 .iter()
                 .find(|(pattern, _)| matches(pattern, &topic))
                 .map_or("mqtt", |(_, label)| label);
-            say(&format!(
+            print(&format!(
                 "{label:<4} {topic} {}",
                 String::from_utf8_lossy(&record.payload).replace('\n', " ")
             ));
@@ -154,7 +154,7 @@ impl Records {
             let (address, place) = (host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), broker.place());
             let started = TcpListener::bind((address, *port)).and_then(BuiltInBroker::spawn);
             started.map_err(|error| format!("cannot start the built-in broker at {place}: {error}"))?;
-            say(&format!(
+            print(&format!(
                 "No broker runs at {place}, so FogFun started its own.\n\
                  It is for development only, and forgets everything when you stop."
             ));

@@ -102,7 +102,7 @@ pub enum Restart {
     GivesWay(String),
     /// The next start may use this board's state, unless another board is running with it.
     #[error("no other board has this board's state any more")]
-    LooksAgain,
+    Recheck,
 }
 
 /// What the operator should know. The shell adds the boards' names.

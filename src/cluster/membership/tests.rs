@@ -32,8 +32,8 @@ struct Board {
     served: Vec<(u64, u64)>,
     /// The identity at the brokers of a state that is not replicated yet.
     brings: Option<u64>,
-    /// The board has output `LooksAgain`.
-    looks_again: bool,
+    /// The board has output `Recheck`.
+    rechecks: bool,
 }
 
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
@@ -196,7 +196,7 @@ impl Cluster {
                 self.say(id, to.0, MembershipInput::Join { from });
             }
             MembershipOutput::NotFounded { why } => panic!("{why}"),
-            MembershipOutput::LooksAgain => board.looks_again = true,
+            MembershipOutput::Recheck => board.rechecks = true,
             MembershipOutput::LeftBehind { why } => (board.left_behind, board.leads) = (Some(why), false),
             MembershipOutput::GivesWay { why } => (board.gave_way, board.leads) = (Some(why), false),
         }
@@ -539,15 +539,15 @@ fn a_board_with_a_restored_state_waits_until_no_peer_has_it() {
     [1, 2, 3].iter().for_each(|id| drop(cluster.stop(*id)));
     cluster.start(5, Board::default());
     cluster.pass(Duration::from_secs(100));
-    assert!(!cluster.boards[&4].looks_again, "the third may have it");
+    assert!(!cluster.boards[&4].rechecks, "the third may have it");
     cluster.start(6, Board::default());
     cluster.pass(Duration::from_secs(2));
-    assert!(cluster.boards[&4].looks_again);
+    assert!(cluster.boards[&4].rechecks);
 
     // Alternatively the operator gives the absent board up.
-    cluster.boards.get_mut(&4).unwrap().looks_again = false;
+    cluster.boards.get_mut(&4).unwrap().rechecks = false;
     cluster.stop(6);
     assert!(cluster.recover(4));
     cluster.pass(Duration::from_secs(2));
-    assert!(cluster.boards[&4].looks_again);
+    assert!(cluster.boards[&4].rechecks);
 }

@@ -17,12 +17,12 @@ pub struct Waiting {
     /// For each connected board, whether it has the state.
     here: BTreeMap<BoardId, bool>,
     /// When to restart and check the peers again.
-    pub(super) looks_at: Option<Instant>,
+    pub(super) recheck_at: Option<Instant>,
 }
 
 impl Waiting {
     pub(super) fn new(why: String, cluster: u64) -> Self {
-        Self { why, cluster, here: BTreeMap::new(), looks_at: None }
+        Self { why, cluster, here: BTreeMap::new(), recheck_at: None }
     }
 
     pub(super) fn handle_opened(&mut self, now: Instant, board: BoardId, boards: usize) {
@@ -52,14 +52,14 @@ impl Waiting {
     pub(super) fn give_up_absent(&mut self, now: Instant) -> bool {
         let is_free = !self.here.values().any(|has_it| *has_it);
         if is_free {
-            self.looks_at = Some(now + ANSWER_TIME);
+            self.recheck_at = Some(now + ANSWER_TIME);
         }
         is_free
     }
 
     fn judge(&mut self, now: Instant, boards: usize) {
         let is_free = boards <= self.here.len() + 1 && !self.here.values().any(|has_it| *has_it);
-        self.looks_at = is_free.then(|| now + MEMBER_LIST_TIME);
+        self.recheck_at = is_free.then(|| now + MEMBER_LIST_TIME);
     }
 }
 

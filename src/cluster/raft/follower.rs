@@ -58,7 +58,7 @@ impl Raft {
                 follower.heard = now;
                 self.reset_election_timeout(now, board);
             }
-            Role::Leader(lead) => lead.hear(now, board),
+            Role::Leader(lead) => lead.note_contact(now, board),
             Role::Follower(_) | Role::Candidate(_) => {}
         }
     }

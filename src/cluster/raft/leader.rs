@@ -61,7 +61,7 @@ impl Lead {
         self.successor.as_ref().map_or(self.heartbeat_at, |successor| successor.until.min(self.heartbeat_at))
     }
 
-    pub(super) fn hear(&mut self, now: Instant, board: BoardId) {
+    pub(super) fn note_contact(&mut self, now: Instant, board: BoardId) {
         if let Some(peer) = self.peers.get_mut(&board) {
             peer.heard = now;
         }

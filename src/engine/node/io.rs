@@ -29,7 +29,7 @@ pub enum NodeInput {
     FoldWanted { worker: WorkerIndex },
     /// A worker has finished its shutdown. A new message wakes it again.
     Stopped { worker: WorkerIndex },
-    /// Begins shutdown: the node commits without pauses until [`is_stopped`](super::Node::is_stopped).
+    /// Begins shutdown: the node commits without pauses until [`is_stopped`](super::NodeMachine::is_stopped).
     /// Workers wait for brokers until `deadline`.
     Stop { deadline: Instant },
 }

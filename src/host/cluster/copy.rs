@@ -70,7 +70,7 @@ enum CopyMessage {
 }
 
 /// A copy that is being received.
-struct Filling {
+struct Download {
     from: u64,
     /// `None` between a failed attempt and the next one.
     copy: Option<Copy<LmdbBase>>,
@@ -87,32 +87,34 @@ impl Copier {
     }
 
     fn run(self, jobs: &Receiver<CopyJob>) {
-        let mut filling: Option<Filling> = None;
+        let mut download: Option<Download> = None;
         loop {
-            let job = match &filling {
+            let job = match &download {
                 None => jobs.recv().map_err(|_| RecvTimeoutError::Disconnected),
-                Some(Filling { due, .. }) => jobs.recv_timeout(due.saturating_duration_since(Instant::now())),
+                Some(Download { due, .. }) => {
+                    jobs.recv_timeout(due.saturating_duration_since(Instant::now()))
+                }
             };
             let done = match job {
                 // This closes an unfinished copy first: a base must not be opened twice.
                 Ok(CopyJob::Begin { from }) => {
-                    self.ask(filling.insert(Filling { from, copy: None, due: Instant::now() }))
+                    self.ask(download.insert(Download { from, copy: None, due: Instant::now() }))
                 }
-                Ok(CopyJob::Frame { from, frame }) => self.handle(from, &frame, &mut filling),
+                Ok(CopyJob::Frame { from, frame }) => self.handle(from, &frame, &mut download),
                 // A part was lost, or the last attempt failed.
                 Err(RecvTimeoutError::Timeout) => {
-                    filling.as_mut().map_or(Ok(()), |filling| self.ask(filling))
+                    download.as_mut().map_or(Ok(()), |download| self.ask(download))
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             };
             if let Err(error) = done {
-                self.give_up(filling.as_mut());
+                self.give_up(download.as_mut());
                 (self.emit)(CopyOutput::Failed { text: error.to_string() });
             }
         }
     }
 
-    fn handle(&self, from: u64, frame: &[u8], filling: &mut Option<Filling>) -> Result<(), BaseError> {
+    fn handle(&self, from: u64, frame: &[u8], download: &mut Option<Download>) -> Result<(), BaseError> {
         match postcard::from_bytes(frame) {
             Ok(CopyMessage::Ask { from_key }) => {
                 if let Err(error) = self.answer(from, from_key) {
@@ -120,7 +122,7 @@ impl Copier {
                 }
             }
             Ok(CopyMessage::Part { from_key, mark, part }) => {
-                let now = filling.as_mut().filter(|filling| filling.from == from);
+                let now = download.as_mut().filter(|download| download.from == from);
                 let Some(now) = now else { return Ok(()) };
                 let (Some(copy), Some(part)) = (&mut now.copy, Part::decode(&part)) else { return Ok(()) };
                 let is_first = copy.wanted().is_some_and(<[u8]>::is_empty);
@@ -137,7 +139,7 @@ impl Copier {
                 // Close the base before renaming it.
                 now.copy = None;
                 self.finish().map_err(failed)?;
-                *filling = None;
+                *download = None;
             }
             // Ignore a message of a newer version.
             Err(_) => {}
@@ -162,24 +164,24 @@ impl Copier {
     }
 
     /// Requests the next part. After a failed attempt, the copy starts from the beginning.
-    fn ask(&self, filling: &mut Filling) -> Result<(), BaseError> {
-        filling.due = Instant::now() + ANSWER_TIME_MAX;
-        if filling.copy.is_none() {
+    fn ask(&self, download: &mut Download) -> Result<(), BaseError> {
+        download.due = Instant::now() + ANSWER_TIME_MAX;
+        if download.copy.is_none() {
             let directory = self.data.join(PART);
             remove(&directory).map_err(failed)?;
             let (base, _) = LmdbBase::open(&directory, self.map_bytes)?;
-            filling.copy = Some(Copy::into_empty(base));
+            download.copy = Some(Copy::into_empty(base));
         }
-        if let Some(from_key) = filling.copy.as_ref().and_then(Copy::wanted) {
-            self.send(filling.from, &CopyMessage::Ask { from_key: from_key.to_vec() });
+        if let Some(from_key) = download.copy.as_ref().and_then(Copy::wanted) {
+            self.send(download.from, &CopyMessage::Ask { from_key: from_key.to_vec() });
         }
         Ok(())
     }
 
     /// Deletes the partial copy, since this board's log may need the space.
-    fn give_up(&self, filling: Option<&mut Filling>) {
-        if let Some(filling) = filling {
-            (filling.copy, filling.due) = (None, Instant::now() + PAUSE);
+    fn give_up(&self, download: Option<&mut Download>) {
+        if let Some(download) = download {
+            (download.copy, download.due) = (None, Instant::now() + PAUSE);
         }
         let _tried_again = remove(&self.data.join(PART));
     }

@@ -69,7 +69,7 @@ pub struct Links {
     /// Counts incoming connections that did not have the key.
     foreign_peers: u64,
     /// Set during the startup check for duplicates of this board's state.
-    look: Option<look::Look>,
+    rival_check: Option<rivals::RivalCheck>,
     buffer: Vec<u8>,
 }
 
@@ -150,7 +150,7 @@ impl Links {
         let bell = Bell::new().map_err(|error| format!("links: {error}"))?;
         let now = Instant::now();
         Ok(Self {
-            own: Greeting { board, start, port, host: sensors::host_name(), looks: false, cluster: 0 },
+            own: Greeting { board, start, port, host: sensors::host_name(), checks: false, cluster: 0 },
             client,
             server,
             listener,
@@ -165,7 +165,7 @@ impl Links {
             met: BTreeMap::new(),
             events: VecDeque::new(),
             foreign_peers: 0,
-            look: None,
+            rival_check: None,
             buffer: vec![0; READ_BYTES],
         })
     }
@@ -257,7 +257,7 @@ impl Links {
         }
         // Check timeouts after reading, so that a suspension of this thread does not count against peers.
         self.give_up_late(now);
-        self.look_for_peers(now);
+        self.dial_peers(now);
         self.write();
     }
 
@@ -369,7 +369,7 @@ impl Links {
     }
 
     /// Resolves the peers that are due, and dials every address without a link.
-    fn look_for_peers(&mut self, now: Instant) {
+    fn dial_peers(&mut self, now: Instant) {
         for (index, peer) in self.peers.iter_mut().enumerate() {
             if peer.poll_timeout().is_some_and(|due| due <= now) {
                 peer.resolve(index, &self.resolved);
@@ -386,7 +386,7 @@ impl Links {
             let lost: Vec<SocketAddr> =
                 lost.filter(|address| !new.contains(address) && is_new(address)).collect();
             if let Some(peer) = self.peers.get_mut(index) {
-                peer.put_off(now, addresses.is_ok() && new.is_empty() && lost.is_empty());
+                peer.schedule_next(now, addresses.is_ok() && new.is_empty() && lost.is_empty());
                 peer.addresses = addresses.iter().flatten().copied().collect();
                 peer.is_found |= addresses.is_ok();
                 peer.trouble = addresses.err().or(peer.trouble.take().filter(|_| !new.is_empty()));
@@ -455,7 +455,7 @@ impl Links {
             Origin::Dialled(_) => address,
             Origin::Accepted => SocketAddr::new(address.ip(), other.port),
         };
-        if self.on_look(reached_at, &other) {
+        if self.on_rival_check(reached_at, &other) {
             return self.forget(number);
         }
         self.known.retain(|_, (_, until)| now < *until);
@@ -535,7 +535,7 @@ impl Links {
             (Stage::Linked(board), _) => {
                 self.links.remove(&board);
                 self.events.push_back(LinkEvent::Closed { board });
-                self.peers.iter_mut().for_each(|peer| peer.hurry(now));
+                self.peers.iter_mut().for_each(|peer| peer.reset_backoff(now));
             }
             (Stage::AwaitsDialBack(_), _) => {}
             (Stage::Greeting(_), Origin::Dialled(peer)) => {
@@ -594,6 +594,6 @@ const KNOWN_TIME: Duration = Duration::from_secs(300);
 /// The number of remembered addresses. Further addresses are dialled repeatedly.
 const KNOWN_MAX: usize = 64;
 
-mod look;
+mod rivals;
 #[cfg(test)]
 mod tests;

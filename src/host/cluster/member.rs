@@ -68,7 +68,7 @@ pub enum Report {
     Copy(CopyJob),
     Compute(ComputeInput),
     /// An event to log for the operator.
-    Happened {
+    Alarm {
         kind: &'static str,
         text: String,
     },
@@ -141,7 +141,7 @@ impl MemberThread {
 
     fn on_link(&mut self, event: LinkEvent) {
         match event {
-            LinkEvent::Trouble { kind, text } => self.emit(Report::Happened { kind, text }),
+            LinkEvent::Trouble { kind, text } => self.emit(Report::Alarm { kind, text }),
             LinkEvent::Opened { board } => {
                 self.summarise_soon();
                 self.handle(RaftInput::Opened { board: BoardId(board) });
@@ -188,7 +188,7 @@ impl MemberThread {
             }
             Order::Copier(CopyOutput::Complete) => self.handle(MemberInput::Copied { wall_ms: wall_ms() }),
             Order::Copier(CopyOutput::Failed { text }) => {
-                self.emit(Report::Happened { kind: "copy-failed", text })
+                self.emit(Report::Alarm { kind: "copy-failed", text })
             }
             Order::Compute(messages) => {
                 for (to, message) in messages {
@@ -264,7 +264,7 @@ impl MemberThread {
         let name = |board| self.view().name_of(board);
         match notice {
             Notice::Malformed { from, why } => {
-                self.emit(Report::Happened {
+                self.emit(Report::Alarm {
                     kind: "message-malformed",
                     text: format!("{}: {why}", name(from)),
                 });
@@ -274,14 +274,14 @@ impl MemberThread {
                 let advice =
                     if is_again { ". This is not the first repair today: replace the disk" } else { "" };
                 let text = format!("{damage}; copying the state from {}{advice}", name(from));
-                self.emit(Report::Happened { kind: "copies-differ", text });
+                self.emit(Report::Alarm { kind: "copies-differ", text });
             }
             Notice::Contradicted { by } => {
                 let text = format!(
                     "{} contradicts data committed here: restart this board with an empty data directory",
                     name(by)
                 );
-                self.emit(Report::Happened { kind: "copy-needed", text });
+                self.emit(Report::Alarm { kind: "copy-needed", text });
             }
             Notice::WaitsToStop { seconds } => {
                 log::info!("waiting up to {seconds} s until the other boards can continue without this one");

@@ -102,18 +102,18 @@ impl Peer {
     }
 
     /// Ends an attempt and schedules the next: with backoff, or rarely if all addresses were already linked.
-    pub(super) fn put_off(&mut self, now: Instant, is_everybody_reached: bool) {
+    pub(super) fn schedule_next(&mut self, now: Instant, is_everybody_reached: bool) {
         self.is_resolving = false;
         self.failures = if is_everybody_reached { 0 } else { self.failures.saturating_add(1) };
-        let wait = if is_everybody_reached { LOOK_INTERVAL } else { REDIAL.nth(self.failures).into() };
+        let wait = if is_everybody_reached { POLL_INTERVAL } else { REDIAL.nth(self.failures).into() };
         // Jitter keeps boards that lost each other from reconnecting at the same instant.
         self.due = now + wait.mul_f64(0.5 + fastrand::f64() / 2.0);
     }
 
     /// Resets the backoff, for example after a link has closed.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(super) fn reset_backoff(&mut self, now: Instant) {
         self.failures = 0;
-        self.due = self.due.min(now + HURRY_MAX.mul_f64(fastrand::f64()));
+        self.due = self.due.min(now + RESET_DELAY_MAX.mul_f64(fastrand::f64()));
     }
 }
 
@@ -138,10 +138,10 @@ fn split(text: &str) -> Option<(String, u16)> {
 /// waste packets on one that is off.
 const REDIAL: Backoff = Backoff::millis(50, 1_000);
 /// The longest wait for the first attempt after a link has closed.
-const HURRY_MAX: Duration = Duration::from_millis(25);
+const RESET_DELAY_MAX: Duration = Duration::from_millis(25);
 /// Interval between DNS queries while all boards are linked. One name may stand for all healthy boards, so
 /// this bounds the time to find a new one.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -180,13 +180,13 @@ mod tests {
         let now = Instant::now();
         let mut peer = Peer::parse("kitchen", now).unwrap();
         for _ in 0..10 {
-            peer.put_off(now, false);
+            peer.schedule_next(now, false);
         }
         let longest = Duration::from(REDIAL.max);
         assert!(now + longest / 2 <= peer.due && peer.due <= now + longest);
-        peer.put_off(now, true);
-        assert!(now + LOOK_INTERVAL / 2 <= peer.due);
-        peer.hurry(now);
-        assert!(peer.due <= now + HURRY_MAX);
+        peer.schedule_next(now, true);
+        assert!(now + POLL_INTERVAL / 2 <= peer.due);
+        peer.reset_backoff(now);
+        assert!(peer.due <= now + RESET_DELAY_MAX);
     }
 }

@@ -81,7 +81,7 @@ impl Farewells {
                         let text = format!(
                             "{broker} still has the MQTT session of `{name}`, which module.yaml no longer names; the next start of the node tries again to end it"
                         );
-                        inbox.push(Event::Happened { kind: "session-not-ended", text });
+                        inbox.push(Event::Alarm { kind: "session-not-ended", text });
                         return;
                     }
                 }

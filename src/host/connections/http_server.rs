@@ -261,17 +261,17 @@ struct Timers;
 
 impl hyper::rt::Timer for Timers {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
-        Box::pin(Sleeping(Timer::after(duration)))
+        Box::pin(TimerSleep(Timer::after(duration)))
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        Box::pin(Sleeping(Timer::at(deadline)))
+        Box::pin(TimerSleep(Timer::at(deadline)))
     }
 }
 
-struct Sleeping(Timer);
+struct TimerSleep(Timer);
 
-impl Future for Sleeping {
+impl Future for TimerSleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -279,4 +279,4 @@ impl Future for Sleeping {
     }
 }
 
-impl Sleep for Sleeping {}
+impl Sleep for TimerSleep {}

@@ -22,7 +22,7 @@ use super::tls::TlsError;
 use crate::module::Declared;
 use crate::mqtt::codec::{self, CodecError, ConnAck, Connect, Packet, Will};
 use crate::mqtt::config::{Broker, Protocol, SessionConfig};
-use crate::mqtt::reason::{broker_says, connack_says};
+use crate::mqtt::reason::{describe_connack, describe_reason};
 
 /// The largest packet that is read, unless CONNECT announces another maximum.
 const PACKET_BYTES_MAX: u32 = 64 * 1024;
@@ -42,10 +42,10 @@ pub enum ClientError {
     #[error("the broker does not answer")]
     Silent,
     /// CONNACK refuses the login.
-    #[error("{}", connack_says(*.0, .1.reason))]
+    #[error("{}", describe_connack(*.0, .1.reason))]
     Refused(Protocol, ConnAck),
     /// A DISCONNECT, or an acknowledgement that refuses, has this reason code.
-    #[error("{}", broker_says(*.0))]
+    #[error("{}", describe_reason(*.0))]
     Reason(u8),
     #[error("expected CONNACK, got {0}")]
     Unexpected(&'static str),

@@ -20,7 +20,7 @@ use smol::LocalExecutor;
 
 use super::shell::{Joined, common_status, open_signals_and_admin};
 use super::snapshot::{self, Source};
-use super::start::{self, Ground, Start, entropy, no_thread};
+use super::start::{self, Services, Start, entropy, no_thread};
 use super::threads::{self, StoreJob, StorePath};
 use super::watchdog::Watchdog;
 use super::{readiness, trial};
@@ -57,13 +57,13 @@ use crate::host::storage::clock_file;
 use crate::host::storage::files::FileDisk;
 use crate::module::Application;
 use crate::mqtt::config::ticks;
-use crate::store::part::cut_contradicted;
+use crate::store::part::truncate_contradicted;
 use crate::store::{self, Recovered, Store};
 use crate::value::key_group::Placement;
 use crate::worker::Suspect;
 
 /// The cluster options of this board.
-pub struct Others {
+pub struct ClusterOptions {
     pub key: ClusterKey,
     /// Names or addresses of the boards, possibly including this one.
     pub peers: Vec<String>,
@@ -84,7 +84,7 @@ pub struct Others {
 }
 
 /// Runs a node until it is asked to stop.
-pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
+pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
     // All threads inherit the signal mask. Only the member thread lifts it.
     replace::hold_signals();
     let supervisor = Supervisor::from_environment();
@@ -92,9 +92,9 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     last_addresses::keep_in(&start.data);
     let (mut store, recovered, reader) = open(&start, &others, &supervisor)?;
     copy::end_alarm(&start.data, &mut store).map_err(|error| format!("{}: {error}", start.data.display()))?;
-    let (links, left_behind) = meet(&mut store, &recovered, &others, &start.data)?;
+    let (links, left_behind) = open_links(&mut store, &recovered, &others, &start.data)?;
     let brings = (!recovered.is_shared).then_some(recovered.identity);
-    cut_contradicted(&mut store)?;
+    truncate_contradicted(&mut store)?;
     let mut found = MemberStart::new(&recovered, store.shared_log(), entropy()?).ok_or(NEWER)?;
     found.checkpoint_every = ticks(others.compare_every);
     let (data, placement) = (start.data.clone(), Placement::new(usize::from(start.board.workers)));
@@ -104,38 +104,38 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let snapshots = Source::new(path.clone(), reader.clone(), recovered.identity, kept);
     let metrics = start.metrics.take();
     let application = Arc::clone(&start.application);
-    let mut ground = Ground::new(start, true, supervisor.clone())?;
+    let mut services = Services::new(start, true, supervisor.clone())?;
     replace::reap_children();
     let executor = Rc::new(LocalExecutor::new());
     if let Some(address) = metrics {
-        metrics::listen(address, &executor, &ground.paths.main)?;
+        metrics::listen(address, &executor, &services.paths.main)?;
     }
-    let programs = Programs::start(&application, &data, &executor, &ground.paths.main);
+    let programs = Programs::start(&application, &data, &executor, &services.paths.main);
     let orders = Arc::<Inbox<Order>>::default();
-    readiness::watch(&application, &executor, &ground.paths.main, &orders);
+    readiness::watch(&application, &executor, &services.paths.main, &orders);
     let reported = Arc::clone(&orders);
-    ground.start_compute(Some(BoardId(links.board())), move |report| match report {
+    services.start_compute(Some(BoardId(links.board())), move |report| match report {
         compute::Report::Send(messages) => reported.push(Order::Compute(messages)),
         compute::Report::Load(load) => reported.input(MemberInput::Load(load)),
     })?;
-    let compute = ground.compute.clone();
+    let compute = services.compute.clone();
     let (leaving, notified) = (Arc::clone(&orders), supervisor.clone());
     let stop = move || {
         notified.extend();
         leaving.input(MemberInput::Leave);
     };
-    open_signals_and_admin(&data, &executor, &ground.paths, stop, &supervisor, reload.as_ref())?;
-    let (main, answered) = (Arc::clone(&ground.paths.main), Arc::clone(&orders));
+    open_signals_and_admin(&data, &executor, &services.paths, stop, &supervisor, reload.as_ref())?;
+    let (main, answered) = (Arc::clone(&services.paths.main), Arc::clone(&orders));
     let answer = move |event| answered.input(ReplicatedInput::Store(event));
     threads::spawn_store(store, Some(&reader), path.clone(), Arc::clone(&main), answer).map_err(no_thread)?;
-    let (jobs, notes) = (Arc::clone(&path.jobs), Arc::clone(&ground.notes));
+    let (jobs, notes) = (Arc::clone(&path.jobs), Arc::clone(&services.notes));
     let notified = supervisor.clone();
     let copied = Arc::clone(&orders);
     let emit = Box::new(move |output| copied.push(Order::Copier(output)));
     let copies = Copier { data: data.clone(), map_bytes, reader: reader.clone(), emit };
     let copies = copies.spawn().map_err(no_thread)?;
     let directory = data.clone();
-    let suspects = ground.notes.suspects().into_iter();
+    let suspects = services.notes.suspects().into_iter();
     let repairs = copy::repairs(&data);
     let settings = MemberSettings {
         sessions: application.sessions.len(),
@@ -161,7 +161,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
             ..PeerInfo::default()
         },
     };
-    let cleared = Arc::clone(&ground.notes);
+    let cleared = Arc::clone(&services.notes);
     let (probed, prober) = (Arc::clone(&orders), trial::Prober::new(&application));
     let followed = clock_file::Follower::new(&data);
     let emit = move |report| match report {
@@ -186,7 +186,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
         // The copier lives as long as this sender.
         Report::Copy(job) => drop(copies.send(job)),
         Report::Compute(input) => compute.as_ref().map_or((), |compute| compute.push(input)),
-        Report::Happened { kind, text } => main.push(Event::Happened { kind, text }),
+        Report::Alarm { kind, text } => main.push(Event::Alarm { kind, text }),
         Report::Summary(text) => {
             log::info!("{text}");
             notified.status(&text);
@@ -212,8 +212,8 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
     let member = std::thread::Builder::new().name("member".to_owned()).spawn(body).map_err(no_thread)?;
 
     supervisor.ready();
-    let (paths, watchdog) = (ground.paths.clone(), Arc::clone(&ground.watchdog));
-    let compute = ground.compute.clone();
+    let (paths, watchdog) = (services.paths.clone(), Arc::clone(&services.watchdog));
+    let compute = services.compute.clone();
     let follower = Follower {
         paths,
         watchdog,
@@ -231,7 +231,7 @@ pub fn serve(mut start: Start, others: Others) -> Result<(), String> {
             let clock = lead.handoff.runtime.read(now()).map(Clock::start);
             let joined =
                 Joined { executor, programs, orders: Arc::clone(&orders), clock, suspects, is_takeover };
-            lead.serve(ground, &path, placement, &reader, joined)
+            lead.serve(services, &path, placement, &reader, joined)
         }
         Ok(None) => Ok(()),
         Err(text) => Err(text),
@@ -255,14 +255,14 @@ fn note_restart(data: &Path, restart: Restart) {
         }
         Restart::LeftBehind(why) => outside::note(&data.join(LEFT_BEHIND), &why),
         Restart::GivesWay(why) => outside::note(&data.join(GIVES_WAY), &why),
-        Restart::LooksAgain => drop(std::fs::remove_file(data.join(LEFT_BEHIND))),
+        Restart::Recheck => drop(std::fs::remove_file(data.join(LEFT_BEHIND))),
     }
 }
 
 /// Opens the data directory. If its base is too damaged for that, fetches another board's first.
 fn open(
     start: &Start,
-    others: &Others,
+    others: &ClusterOptions,
     supervisor: &Supervisor,
 ) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), String> {
     let open = || start::open_shared(&start.board, &start.data);
@@ -287,10 +287,10 @@ fn open(
 
 /// Opens the links and checks for duplicates of this board's state. Also returns why the board must not
 /// serve, if so. Converts the store of a board that ran alone into a shared one.
-fn meet(
+fn open_links(
     store: &mut Store<FileDisk, LmdbBase>,
     recovered: &Recovered,
-    others: &Others,
+    others: &ClusterOptions,
     data: &Path,
 ) -> Result<(Links, Option<String>), String> {
     let open = |board| Links::open(&others.key, board, entropy()?, others.port, &others.peers);
@@ -299,11 +299,11 @@ fn meet(
     let mut left_behind = std::fs::read_to_string(&behind).ok();
     if left_behind.is_none() {
         let (brings, wait_max) = match recovered.is_shared {
-            true => (None, LOOK_TIME_MAX),
-            false => (Some(recovered.identity), FIRST_LOOK_TIME_MAX),
+            true => (None, RIVAL_CHECK_TIME_MAX),
+            false => (Some(recovered.identity), FIRST_RIVAL_CHECK_TIME_MAX),
         };
         links.join(MemberStart::new(recovered, store.shared_log(), 0).ok_or(NEWER)?.cluster());
-        left_behind = links.look(brings, wait_max);
+        left_behind = links.check_rivals(brings, wait_max);
         left_behind.iter().for_each(|why| outside::note(&behind, why));
     }
     if left_behind.is_some() {
@@ -334,9 +334,9 @@ fn seconds(recovered: &Recovered) -> u32 {
 
 const NEWER: &str = "a newer version of FogFun wrote the member list: upgrade this board";
 /// How long the startup check waits for silent boards. A live board answers within milliseconds.
-const LOOK_TIME_MAX: Duration = Duration::from_millis(500);
+const RIVAL_CHECK_TIME_MAX: Duration = Duration::from_millis(500);
 /// How long the startup check waits when a board first brings its own state into a cluster.
-const FIRST_LOOK_TIME_MAX: Duration = Duration::from_secs(3);
+const FIRST_RIVAL_CHECK_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Thread 0 of a follower, which answers admin requests until this board is elected.
 struct Follower {
@@ -378,7 +378,7 @@ impl Follower {
                         return Ok(Some(Lead { up_to, handoff, suspects, is_takeover }));
                     }
                     Event::Member(MemberOutput::Failed { text }) => return Err(text),
-                    Event::Happened { kind, text } if alarms.happened(Instant::now(), kind, &text) => {
+                    Event::Alarm { kind, text } if alarms.count_event(Instant::now(), kind, &text) => {
                         log::warn!("{kind}: {text}");
                     }
                     Event::Admin { question, answer } => self.answer(question, answer),
@@ -392,14 +392,15 @@ impl Follower {
                 }
             }
             let inbox = &self.paths.main;
-            let came = poll_fn(
-                |context| if inbox.is_ready(context.waker()) { Poll::Ready(()) } else { Poll::Pending },
-            );
+            let arrived =
+                poll_fn(
+                    |context| if inbox.is_ready(context.waker()) { Poll::Ready(()) } else { Poll::Pending },
+                );
             match alarms.poll_timeout() {
                 Some(at) => {
-                    timeout(at.saturating_duration_since(Instant::now()).into(), came).await.unwrap_or(())
+                    timeout(at.saturating_duration_since(Instant::now()).into(), arrived).await.unwrap_or(())
                 }
-                None => came.await,
+                None => arrived.await,
             }
         }
     }
@@ -417,7 +418,7 @@ impl Follower {
     }
 
     fn answer(&self, question: AdminRequest, answer: smol::channel::Sender<AdminAnswer>) {
-        if question == AdminRequest::BeginAnew {
+        if question == AdminRequest::Recover {
             return self.recover(answer);
         }
         if question == AdminRequest::AcceptDegraded {
@@ -465,7 +466,7 @@ impl Follower {
         let (orders, application) = (Arc::clone(&self.orders), Arc::clone(&self.application));
         let asked = move |cluster: ClusterStatus| {
             let number = cluster.number.filter(|_| cluster.serves.is_none());
-            let look = move || {
+            let check = move || {
                 let answer = admin::replier(answer);
                 match number.and_then(|number| rivals::find(&application, number)) {
                     Some(client_id) => answer(AdminReply::Error {
@@ -473,11 +474,11 @@ impl Follower {
                             "another board is active: it uses the client id `{client_id}` at the broker. Repair the network between the boards"
                         ),
                     }),
-                    None => orders.push(Order::Boards { question: AdminRequest::BeginAnew, answer }),
+                    None => orders.push(Order::Boards { question: AdminRequest::Recover, answer }),
                 }
             };
             // If the thread cannot start, the client sees that its request went unanswered.
-            let _no_thread = std::thread::Builder::new().name("rivals".to_owned()).spawn(look);
+            let _no_thread = std::thread::Builder::new().name("rivals".to_owned()).spawn(check);
         };
         self.orders.push(Order::Status(Box::new(asked)));
     }
@@ -490,7 +491,7 @@ impl Lead {
     /// Continues where the last leader stopped, as after a crash.
     fn serve(
         self,
-        ground: Ground,
+        services: Services,
         store: &StorePath,
         placement: Placement,
         reader: &LmdbReader,
@@ -505,7 +506,7 @@ impl Lead {
             log::error!("degraded: the last records that other boards confirmed may be missing");
         }
         let orders = Arc::clone(&joined.orders);
-        let shell = ground.build(&mut recovered, replayed, reader, store.clone(), Some(joined))?;
+        let shell = services.build(&mut recovered, replayed, reader, store.clone(), Some(joined))?;
         orders.input(ReplicatedInput::Built);
         orders.input(RaftInput::Runtime { runtime_ms: Instant::now().as_millis() });
         log::info!("this board takes over after log entry {}", self.up_to);

@@ -48,7 +48,7 @@ pub(super) fn watch(
                     report_code(&binary).await;
                 }
             }
-            Timer::after(LOOK_EVERY).await;
+            Timer::after(POLL_INTERVAL).await;
         }
     };
     executor.spawn(task).detach();
@@ -118,7 +118,7 @@ fn head(path: &Path) -> Vec<u8> {
 }
 
 /// Interval between looks at the board's own status, which visits every address in memory.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Fingerprints in a board's gossip, and files in one fingerprint.
 const FILES_MAX: usize = 32;
 const CHUNK_BYTES: u64 = 64 * 1024;

@@ -307,7 +307,7 @@ impl Shell {
             let work = if self.invoke(now) { Work::Runnable } else { Work::Done };
             self.drain(now);
             self.network.flush();
-            self.say_ready();
+            self.report_ready();
             if self.failure.is_some() || self.is_stopped() {
                 return;
             }
@@ -326,7 +326,7 @@ impl Shell {
             self.drain(now);
         }
         if self.alarms.poll_timeout().is_some_and(|at| at <= now) {
-            self.alarms.handle_timeout(now).iter().for_each(|alarm| self.tell(alarm));
+            self.alarms.handle_timeout(now).iter().for_each(|alarm| self.log_alarm(alarm));
         }
         if self.clock_proof_due <= now {
             self.prove_clock(now);
@@ -372,7 +372,7 @@ impl Shell {
             }
             // Only wakes the loop, which checks after every turn whether the node may stop.
             Event::Served => {}
-            Event::Happened { kind, text } => self.on_counted(now, kind, &text),
+            Event::Alarm { kind, text } => self.on_counted(now, kind, &text),
             Event::Admin { question, answer } => self.on_question(now, question, answer, None),
             Event::Status { cluster, answer } => {
                 self.on_question(now, AdminRequest::Status, answer, Some(*cluster));
@@ -422,7 +422,7 @@ impl Shell {
             _ => None,
         };
         if let Some(attempt) = self.attempts.as_mut().and_then(|attempts| attempts.get_mut(session.0)) {
-            attempt.hear(&input);
+            attempt.on_input(&input);
         }
         if let SessionInput::Disconnected { connection, .. } = input {
             self.network.forget(session, connection);
@@ -553,12 +553,12 @@ impl Shell {
     }
 
     fn on_counted(&mut self, now: Instant, kind: &'static str, text: &str) {
-        if self.alarms.happened(now, kind, text) {
-            self.tell(&format!("{kind}: {text}"));
+        if self.alarms.count_event(now, kind, text) {
+            self.log_alarm(&format!("{kind}: {text}"));
         }
     }
 
-    fn tell(&self, alarm: &str) {
+    fn log_alarm(&self, alarm: &str) {
         log::warn!("{alarm}");
         self.config.supervisor.status(&format!("serving; last alarm: {alarm}"));
     }
@@ -599,7 +599,7 @@ impl Shell {
         is_board_stopped && self.network.outgoing_bytes() == 0 && !is_serving
     }
 
-    fn say_ready(&mut self) {
+    fn report_ready(&mut self) {
         let is_over =
             |attempts: &mut Vec<Attempt>| attempts.iter().all(|attempt| *attempt != Attempt::UnderWay);
         if self.config.data.is_some()

@@ -99,10 +99,10 @@ impl Sums {
 
 /// The status of periodic snapshots; empty if they are off.
 #[derive(Clone, Default, Debug)]
-pub struct Kept(Arc<Mutex<Option<Keeping>>>);
+pub struct Kept(Arc<Mutex<Option<Schedule>>>);
 
 #[derive(Debug)]
-struct Keeping {
+struct Schedule {
     every: Duration,
     /// The last time at which all state was in a snapshot.
     well: Instant,
@@ -112,14 +112,14 @@ struct Keeping {
 impl Kept {
     pub fn begin(&self, every: Duration) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Keeping { every, well: Instant::now(), error: None });
+            Some(Schedule { every, well: Instant::now(), error: None });
     }
 
     pub fn note(&self, done: Result<(), String>) {
-        if let Some(keeping) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            keeping.error = done.err();
-            if keeping.error.is_none() {
-                keeping.well = Instant::now();
+        if let Some(schedule) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            schedule.error = done.err();
+            if schedule.error.is_none() {
+                schedule.well = Instant::now();
             }
         }
     }
@@ -127,8 +127,8 @@ impl Kept {
     /// Returns the snapshots' part of `status`.
     pub fn status(&self) -> Option<SnapshotsStatus> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let keeping = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        keeping.as_ref().map(|Keeping { every, well, error }| SnapshotsStatus {
+        let schedule = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        schedule.as_ref().map(|Schedule { every, well, error }| SnapshotsStatus {
             every_ms: millis(*every),
             age_ms: millis(well.elapsed()),
             error: error.clone(),

@@ -172,12 +172,12 @@ pub(in crate::host) fn assemble(
         log::error!("degraded: {lost}; check your data, then run `fogfun doctor --accept`");
     }
     let is_embedded = start.embedded.is_some();
-    let mut ground = Ground::new(start, is_served, supervisor)?;
-    ground.start_compute(None, drop)?;
-    ground.compute.iter().for_each(|compute| compute.push(ComputeInput::Lead { term: 0 }));
+    let mut services = Services::new(start, is_served, supervisor)?;
+    services.start_compute(None, drop)?;
+    services.compute.iter().for_each(|compute| compute.push(ComputeInput::Lead { term: 0 }));
     let (main, path) =
-        (Arc::clone(&ground.paths.main), StorePath { pause, is_embedded, ..StorePath::default() });
-    let shell = ground.build(&mut recovered, replayed, &reader, path.clone(), None)?;
+        (Arc::clone(&services.paths.main), StorePath { pause, is_embedded, ..StorePath::default() });
+    let shell = services.build(&mut recovered, replayed, &reader, path.clone(), None)?;
     let answered = Arc::clone(&main);
     let answer = move |event| answered.push(Event::Deliver(Delivery::Node(NodeInput::Store(event))));
     Ok((
@@ -187,7 +187,7 @@ pub(in crate::host) fn assemble(
 }
 
 /// The parts of a node that exist before its state is read.
-pub(in crate::host) struct Ground {
+pub(in crate::host) struct Services {
     start: Start,
     is_served: bool,
     pub(in crate::host) supervisor: Supervisor,
@@ -197,7 +197,7 @@ pub(in crate::host) struct Ground {
     pub(in crate::host) compute: Option<Compute>,
 }
 
-impl Ground {
+impl Services {
     pub(in crate::host) fn new(
         start: Start,
         is_served: bool,
@@ -212,10 +212,10 @@ impl Ground {
         };
         let workers = usize::from(start.board.workers);
         let paths = Paths::new(workers);
-        let (own, watched, roused) = (Arc::clone(&notes), supervisor.clone(), paths.clone());
+        let (own, watched, woken) = (Arc::clone(&notes), supervisor.clone(), paths.clone());
         let bound = start.board.invocation_max();
         let (watchdog, thread) =
-            Watchdog::start(own, workers, bound, watched, move || roused.rouse()).map_err(no_thread)?;
+            Watchdog::start(own, workers, bound, watched, move || woken.wake_up()).map_err(no_thread)?;
         if let Some(teardown) = &start.embedded {
             let watchdog = Arc::clone(&watchdog);
             teardown.defer(move || watchdog.end(thread));

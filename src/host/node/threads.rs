@@ -213,14 +213,15 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
     let (mut damaged, events) = (store.status().damaged, Arc::clone(&main));
     let mut publish = move |now: StoreStatus| {
         if let Some(text) = now.damaged.as_ref().filter(|_| now.damaged != damaged) {
-            events.push(Event::Happened { kind: "base-damaged", text: text.clone() });
+            events.push(Event::Alarm { kind: "base-damaged", text: text.clone() });
         }
         damaged.clone_from(&now.damaged);
         *summary.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     };
     publish(store.status());
-    let told = Arc::clone(&path.jobs);
-    let patrol = audited.map(|reader| reader.patrol(move || told.push(StoreJob::Damaged))).transpose()?;
+    let patrol_jobs = Arc::clone(&path.jobs);
+    let patrol =
+        audited.map(|reader| reader.patrol(move || patrol_jobs.push(StoreJob::Damaged))).transpose()?;
     let body = move || {
         let (_guard, _patrol) = (AbortOnPanic, patrol);
         let (mut jobs, mut holds) = (VecDeque::new(), VecDeque::new());

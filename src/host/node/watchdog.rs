@@ -35,18 +35,18 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the thread. `rouse` makes every worker turn once, even if there is nothing to do.
+    /// Starts the thread. `wake_up` makes every worker turn once, even if there is nothing to do.
     pub fn start(
         notes: Arc<NotesFile>,
         workers: usize,
         invocation_max: Duration,
         supervisor: Supervisor,
-        rouse: impl Fn() + Send + 'static,
+        wake_up: impl Fn() + Send + 'static,
     ) -> std::io::Result<(Arc<Self>, JoinHandle<()>)> {
         let watchdog = Arc::new(Self::of(workers));
         let own = Arc::clone(&watchdog);
         let feeder = Feeder::new(supervisor, workers);
-        let body = move || own.watch(&notes, invocation_max, feeder, &rouse);
+        let body = move || own.watch(&notes, invocation_max, feeder, &wake_up);
         Ok((watchdog, std::thread::Builder::new().name("watchdog".into()).spawn(body)?))
     }
 
@@ -88,13 +88,13 @@ impl Watchdog {
         notes: &NotesFile,
         invocation_max: Duration,
         mut feeder: Option<Feeder>,
-        rouse: &dyn Fn(),
+        wake_up: &dyn Fn(),
     ) {
         let mut since: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
         let bound = u64::try_from(invocation_max.as_micros()).unwrap_or(u64::MAX);
-        let mut watched = Watched { passed: 0, looked: monotonic_micros(), gap_max: bound / 2 };
+        let mut watched = Watched { passed: 0, checked_at: monotonic_micros(), gap_max: bound / 2 };
         while !self.is_ending.load(Ordering::SeqCst) {
-            let now = watched.look(monotonic_micros());
+            let now = watched.check(monotonic_micros());
             for worker in 0..self.turns.len() {
                 let Some((sequence, address)) = notes.running(worker) else {
                     since.remove(&worker);
@@ -117,13 +117,13 @@ impl Watchdog {
                     turns: self.turns.get(worker).map_or(0, |turns| turns.load(Ordering::Relaxed)),
                     is_invoking: notes.running(worker).is_some(),
                 };
-                feeder.turn(monotonic_micros(), feed, rouse)
+                feeder.turn(monotonic_micros(), feed, wake_up)
             });
             if since.is_empty() {
                 self.sleep_while_idle(next);
             }
-            let look = invocation_max / 4;
-            std::thread::park_timeout(next.map_or(look, |next| look.min(next)));
+            let check = invocation_max / 4;
+            std::thread::park_timeout(next.map_or(check, |next| check.min(next)));
         }
     }
 
@@ -140,16 +140,16 @@ impl Watchdog {
 /// The time during which the watchdog was able to run, in microseconds.
 struct Watched {
     passed: u64,
-    looked: u64,
+    checked_at: u64,
     /// The most time that counts between two checks: twice their normal interval.
     gap_max: u64,
 }
 
 impl Watched {
     /// Records a check at `now`, and returns the total watched time.
-    fn look(&mut self, now: u64) -> u64 {
-        self.passed += now.saturating_sub(self.looked).min(self.gap_max);
-        self.looked = now;
+    fn check(&mut self, now: u64) -> u64 {
+        self.passed += now.saturating_sub(self.checked_at).min(self.gap_max);
+        self.checked_at = now;
         self.passed
     }
 }
@@ -186,7 +186,7 @@ impl Feeder {
     }
 
     /// Sends the notification if it is due and all workers are alive. Returns the time until the next one.
-    fn turn(&mut self, now: u64, mark: impl Fn(usize) -> Mark, rouse: &dyn Fn()) -> Duration {
+    fn turn(&mut self, now: u64, mark: impl Fn(usize) -> Mark, wake_up: &dyn Fn()) -> Duration {
         if now < self.due {
             return Duration::from_micros(self.due - now);
         }
@@ -194,7 +194,7 @@ impl Feeder {
         if self.is_every_worker_alive(mark) {
             self.supervisor.alive();
         }
-        rouse();
+        wake_up();
         self.interval
     }
 
@@ -246,19 +246,19 @@ mod tests {
         let notes = NotesFile::open(directory.path()).unwrap();
         let (socket, supervisor) = listen_in(directory.path());
         let supervisor = supervisor.with_watchdog(Duration::from_millis(60));
-        let roused = Arc::new(AtomicU64::new(0));
-        let own = Arc::clone(&roused);
-        let rouse = move || {
+        let woken = Arc::new(AtomicU64::new(0));
+        let own = Arc::clone(&woken);
+        let wake_up = move || {
             own.fetch_add(1, Ordering::Relaxed);
         };
         let bound = Duration::from_secs(600);
-        let (watchdog, _) = Watchdog::start(notes, 1, bound, supervisor, rouse).unwrap();
+        let (watchdog, _) = Watchdog::start(notes, 1, bound, supervisor, wake_up).unwrap();
         drop(watchdog.busy(0));
         for _ in 0..3 {
             assert_eq!(heard(&socket), "WATCHDOG=1");
             drop(watchdog.busy(0));
         }
-        assert!(2 <= roused.load(Ordering::Relaxed));
+        assert!(2 <= woken.load(Ordering::Relaxed));
         socket.set_nonblocking(true).unwrap();
         while socket.recv(&mut [0; 64]).is_ok() {}
         std::thread::sleep(Duration::from_millis(100));
@@ -269,9 +269,9 @@ mod tests {
 
     #[test]
     fn a_process_that_was_stopped_has_not_worked_meanwhile() {
-        let mut watched = Watched { passed: 0, looked: 1_000_000, gap_max: 500 };
-        assert_eq!(watched.look(1_000_250), 250);
-        assert_eq!(watched.look(9_000_000), 750, "stopped");
-        assert_eq!(watched.look(9_000_250), 1_000, "an endless loop is found all the same");
+        let mut watched = Watched { passed: 0, checked_at: 1_000_000, gap_max: 500 };
+        assert_eq!(watched.check(1_000_250), 250);
+        assert_eq!(watched.check(9_000_000), 750, "stopped");
+        assert_eq!(watched.check(9_000_250), 1_000, "an endless loop is found all the same");
     }
 }

@@ -12,14 +12,14 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Debug, Default)]
 pub(in crate::host) struct Alarms {
     counts: BTreeMap<&'static str, u64>,
-    told: Vec<Told>,
+    logged: Vec<Logged>,
     /// Set from a takeover until a broker fails. The last leader's unfinished releases are then expected, and
     /// a broker that stayed up has their records.
     expects_releases: bool,
 }
 
 #[derive(Debug)]
-struct Told {
+struct Logged {
     kind: &'static str,
     trouble: Trouble,
     text: String,
@@ -43,7 +43,7 @@ impl Alarms {
     }
 
     /// Counts an event. Returns whether to log it now.
-    pub(in crate::host) fn happened(&mut self, now: Instant, kind: &'static str, text: &str) -> bool {
+    pub(in crate::host) fn count_event(&mut self, now: Instant, kind: &'static str, text: &str) -> bool {
         *self.counts.entry(kind).or_default() += 1;
         self.expects_releases &= !OF_FAILED_BROKER.contains(&kind);
         if self.expects_releases && kind == "release-unproven" {
@@ -52,12 +52,12 @@ impl Alarms {
         }
         let trouble = Trouble::of(text);
         let (mut of_kind, mut of_subject, mut nearest) = (0, 0, None);
-        for (at, told) in self.told.iter_mut().enumerate().filter(|(_, told)| told.kind == kind) {
-            if told.trouble == trouble {
-                told.repeats += 1;
+        for (at, logged) in self.logged.iter_mut().enumerate().filter(|(_, logged)| logged.kind == kind) {
+            if logged.trouble == trouble {
+                logged.repeats += 1;
                 return false;
             }
-            let is_of_subject = told.trouble.subject == trouble.subject;
+            let is_of_subject = logged.trouble.subject == trouble.subject;
             of_kind += 1;
             of_subject += usize::from(is_of_subject);
             if is_of_subject || nearest.is_none() {
@@ -65,11 +65,11 @@ impl Alarms {
             }
         }
         let is_full = TROUBLES_MAX <= of_kind || REASONS_MAX <= of_subject;
-        if let Some(nearest) = nearest.filter(|_| is_full).and_then(|at| self.told.get_mut(at)) {
+        if let Some(nearest) = nearest.filter(|_| is_full).and_then(|at| self.logged.get_mut(at)) {
             nearest.repeats += 1;
             return false;
         }
-        self.told.push(Told { kind, trouble, text: text.to_owned(), repeats: 0, due: now + INTERVAL });
+        self.logged.push(Logged { kind, trouble, text: text.to_owned(), repeats: 0, due: now + INTERVAL });
         true
     }
 
@@ -78,17 +78,17 @@ impl Alarms {
     }
 
     pub(in crate::host) fn poll_timeout(&self) -> Option<Instant> {
-        self.told.iter().map(|told| told.due).min()
+        self.logged.iter().map(|logged| logged.due).min()
     }
 
     /// Returns a line for each problem that repeated in the last minute, and forgets the others.
     pub(in crate::host) fn handle_timeout(&mut self, now: Instant) -> Vec<String> {
-        self.told.retain(|told| now < told.due || 0 < told.repeats);
-        let due = self.told.iter_mut().filter(|told| told.due <= now);
-        due.map(|told| {
-            let Told { kind, text, .. } = told;
-            told.due = now + INTERVAL;
-            let repeats = std::mem::take(&mut told.repeats);
+        self.logged.retain(|logged| now < logged.due || 0 < logged.repeats);
+        let due = self.logged.iter_mut().filter(|logged| logged.due <= now);
+        due.map(|logged| {
+            let Logged { kind, text, .. } = logged;
+            logged.due = now + INTERVAL;
+            let repeats = std::mem::take(&mut logged.repeats);
             format!("{repeats} more in the last {} s: {kind}: {text}", INTERVAL.as_secs())
         })
         .collect()
@@ -142,34 +142,34 @@ mod tests {
     #[test]
     fn another_function_session_or_reason_is_told_at_once() {
         let mut alarms = Alarms::default();
-        let mut is_told = |kind, text: &str| alarms.happened(at(1), kind, text);
-        assert!(is_told(FAILED, "a/oven/7: attempt 1: not a number; again in 93 ms"));
-        assert!(!is_told(FAILED, "a/oven/8: attempt 2: not a number; again in 181 ms"));
-        assert!(is_told(FAILED, "a/fridge/7: attempt 1: not a number; again in 93 ms"));
-        assert!(is_told(FAILED, "a/oven/7: attempt 1: no such room; again in 93 ms"));
-        assert!(is_told("disconnected", "a/in: the broker closed the connection"));
-        assert!(is_told("disconnected", "a/out: the broker closed the connection"));
-        assert!(is_told("dead-letter", "fogfun/session/a/in: not JSON"));
-        assert!(is_told("dead-letter", "fogfun/session/b/in: not JSON"));
-        assert!(!is_told("dead-letter", "fogfun/session/b/in: not JSON"));
+        let mut is_logged = |kind, text: &str| alarms.count_event(at(1), kind, text);
+        assert!(is_logged(FAILED, "a/oven/7: attempt 1: not a number; again in 93 ms"));
+        assert!(!is_logged(FAILED, "a/oven/8: attempt 2: not a number; again in 181 ms"));
+        assert!(is_logged(FAILED, "a/fridge/7: attempt 1: not a number; again in 93 ms"));
+        assert!(is_logged(FAILED, "a/oven/7: attempt 1: no such room; again in 93 ms"));
+        assert!(is_logged("disconnected", "a/in: the broker closed the connection"));
+        assert!(is_logged("disconnected", "a/out: the broker closed the connection"));
+        assert!(is_logged("dead-letter", "fogfun/session/a/in: not JSON"));
+        assert!(is_logged("dead-letter", "fogfun/session/b/in: not JSON"));
+        assert!(!is_logged("dead-letter", "fogfun/session/b/in: not JSON"));
         assert_eq!(alarms.counts()[FAILED], 4);
     }
 
     #[test]
     fn what_repeats_is_told_once_a_minute_with_how_often() {
         let mut alarms = Alarms::default();
-        assert!(alarms.happened(at(1), FAILED, "a/oven/7: as asked"));
-        assert!(alarms.happened(at(2), FAILED, "a/fridge/7: as asked"));
+        assert!(alarms.count_event(at(1), FAILED, "a/oven/7: as asked"));
+        assert!(alarms.count_event(at(2), FAILED, "a/fridge/7: as asked"));
         for second in 0..12 {
-            assert!(!alarms.happened(at(3 + second), FAILED, "a/oven/8: as asked"));
+            assert!(!alarms.count_event(at(3 + second), FAILED, "a/oven/8: as asked"));
         }
         assert_eq!(alarms.poll_timeout(), Some(at(61)));
         assert_eq!(alarms.handle_timeout(at(60)), [""; 0]);
         let again = ["12 more in the last 60 s: invocation-failed: a/oven/7: as asked"];
         assert_eq!(alarms.handle_timeout(at(61)), again);
-        assert!(!alarms.happened(at(62), FAILED, "a/oven/7: as asked"), "the next minute has begun");
+        assert!(!alarms.count_event(at(62), FAILED, "a/oven/7: as asked"), "the next minute has begun");
         assert_eq!(alarms.handle_timeout(at(62)), [""; 0]);
-        assert!(alarms.happened(at(62), FAILED, "a/fridge/7: as asked"), "a minute has passed without it");
+        assert!(alarms.count_event(at(62), FAILED, "a/fridge/7: as asked"), "a minute has passed without it");
         assert_eq!(alarms.handle_timeout(at(121)).len(), 1);
         alarms.handle_timeout(at(181));
         assert_eq!((alarms.handle_timeout(at(300)).len(), alarms.poll_timeout()), (0, None));
@@ -179,24 +179,24 @@ mod tests {
     fn one_function_with_a_thousand_reasons_hides_no_other_and_fills_no_log() {
         let mut alarms = Alarms::default();
         let reasons = (0..1_000).map(|number| format!("a/oven/7: `{}` is no number", "y".repeat(number)));
-        let told = reasons.filter(|text| alarms.happened(at(1), FAILED, text)).count();
-        assert!((2..=10).contains(&told), "{told}");
-        assert!(alarms.happened(at(1), FAILED, "a/fridge/7: as asked"));
+        let logged = reasons.filter(|text| alarms.count_event(at(1), FAILED, text)).count();
+        assert!((2..=10).contains(&logged), "{logged}");
+        assert!(alarms.count_event(at(1), FAILED, "a/fridge/7: as asked"));
         let functions = (0..1_000).map(|number| format!("a/{}/7: as asked", "z".repeat(1 + number)));
-        let told = functions.filter(|text| alarms.happened(at(1), FAILED, text)).count();
-        assert!((2..=100).contains(&told), "{told}");
+        let logged = functions.filter(|text| alarms.count_event(at(1), FAILED, text)).count();
+        assert!((2..=100).contains(&logged), "{logged}");
         assert_eq!(alarms.counts()[FAILED], 2_001);
-        let more: u64 = alarms.told.iter().map(|told| 1 + told.repeats).sum();
+        let more: u64 = alarms.logged.iter().map(|logged| 1 + logged.repeats).sum();
         assert_eq!(more, 2_001, "each is told or among the repeats");
     }
 
     #[test]
     fn a_takeover_warns_of_releases_only_after_a_broker_has_failed() {
-        let warns = |alarms: &mut Alarms| alarms.happened(Instant::MIN, "release-unproven", "a/out: t: m");
+        let warns = |alarms: &mut Alarms| alarms.count_event(Instant::MIN, "release-unproven", "a/out: t: m");
         assert!(warns(&mut Alarms::default()));
         let mut alarms = Alarms::after_takeover();
         assert!(!warns(&mut alarms) && alarms.poll_timeout().is_none());
-        assert!(alarms.happened(Instant::MIN, "disconnected", "a/out: refused"));
+        assert!(alarms.count_event(Instant::MIN, "disconnected", "a/out: refused"));
         assert!(warns(&mut alarms));
         assert_eq!(alarms.counts()["release-unproven"], 2);
     }

@@ -14,7 +14,7 @@ pub(in crate::host) enum Attempt {
 }
 
 impl Attempt {
-    pub(in crate::host) fn hear(&mut self, input: &SessionInput) {
+    pub(in crate::host) fn on_input(&mut self, input: &SessionInput) {
         match input {
             SessionInput::Connected { .. } => *self = Self::Reached,
             SessionInput::Disconnected { .. } => *self = Self::Failed,

@@ -20,7 +20,7 @@ pub const BATCHES_WAITING_MAX: usize = 256;
 pub struct Inbox<T> {
     inner: Mutex<Inner<T>>,
     /// Signals the consumer's thread that an item arrived.
-    came: Condvar,
+    filled: Condvar,
     /// Signals blocked producers that there is room.
     room: Condvar,
 }
@@ -32,11 +32,11 @@ impl<T> Default for Inbox<T> {
                 items: VecDeque::new(),
                 consumer: None,
                 consumer_sleeps: false,
-                is_roused: false,
+                is_woken: false,
                 producers_waiting: 0,
                 closed: false,
             }),
-            came: Condvar::new(),
+            filled: Condvar::new(),
             room: Condvar::new(),
         }
     }
@@ -65,9 +65,9 @@ impl<T> Inbox<T> {
     }
 
     /// Wakes the consumer without adding an item.
-    pub fn rouse(&self) {
+    pub fn wake_up(&self) {
         let mut inner = self.lock();
-        inner.is_roused = true;
+        inner.is_woken = true;
         self.wake_consumer(inner);
     }
 
@@ -80,12 +80,12 @@ impl<T> Inbox<T> {
     /// Moves all items to `items`. If there are none, first waits up to `wait_max` (`None`: without limit).
     pub fn take_waiting(&self, items: &mut VecDeque<T>, wait_max: Option<Duration>) {
         let mut inner = self.lock();
-        if inner.items.is_empty() && !inner.closed && !inner.is_roused {
+        if inner.items.is_empty() && !inner.closed && !inner.is_woken {
             inner.consumer_sleeps = true;
             inner = match wait_max {
-                None => self.came.wait(inner).unwrap_or_else(PoisonError::into_inner),
+                None => self.filled.wait(inner).unwrap_or_else(PoisonError::into_inner),
                 Some(wait_max) => {
-                    self.came.wait_timeout(inner, wait_max).unwrap_or_else(PoisonError::into_inner).0
+                    self.filled.wait_timeout(inner, wait_max).unwrap_or_else(PoisonError::into_inner).0
                 }
             };
             inner.consumer_sleeps = false;
@@ -96,7 +96,7 @@ impl<T> Inbox<T> {
     /// Returns whether the consumer has work. If not, the next item wakes `waker`.
     pub fn is_ready(&self, waker: &Waker) -> bool {
         let mut inner = self.lock();
-        let is_ready = inner.is_roused || !inner.items.is_empty();
+        let is_ready = inner.is_woken || !inner.items.is_empty();
         if !is_ready {
             inner.consumer = Some(waker.clone());
         }
@@ -107,7 +107,7 @@ impl<T> Inbox<T> {
     pub fn close(&self) {
         self.lock().closed = true;
         self.room.notify_all();
-        self.came.notify_all();
+        self.filled.notify_all();
     }
 
     pub fn is_closed(&self) -> bool {
@@ -115,7 +115,7 @@ impl<T> Inbox<T> {
     }
 
     fn take_all(&self, inner: &mut Inner<T>, items: &mut VecDeque<T>) {
-        inner.is_roused = false;
+        inner.is_woken = false;
         if items.is_empty() {
             std::mem::swap(items, &mut inner.items);
         } else {
@@ -131,7 +131,7 @@ impl<T> Inbox<T> {
         let (sleeps, waker) = (std::mem::take(&mut inner.consumer_sleeps), inner.consumer.take());
         drop(inner);
         if sleeps {
-            self.came.notify_one();
+            self.filled.notify_one();
         }
         if let Some(waker) = waker {
             waker.wake();
@@ -148,7 +148,7 @@ struct Inner<T> {
     items: VecDeque<T>,
     /// The consumer's task, while it waits.
     consumer: Option<Waker>,
-    is_roused: bool,
+    is_woken: bool,
     consumer_sleeps: bool,
     producers_waiting: usize,
     closed: bool,

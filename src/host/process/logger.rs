@@ -42,7 +42,7 @@ impl Log for Logger {
 /// So an id cannot control a terminal, imitate another id, or forge a line in the journal.
 pub(crate) fn printable<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     let is_unprintable =
-        |character: char| !kept.contains(&character) && (character.is_control() || deceives(character));
+        |character: char| !kept.contains(&character) && (character.is_control() || is_deceptive(character));
     if !text.contains(is_unprintable) {
         return Cow::Borrowed(text);
     }
@@ -61,7 +61,7 @@ pub(crate) fn printable<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
 
 /// Whether a character is invisible, reorders text or breaks a line. Excludes the two zero-width joiners,
 /// which some scripts and emoji need.
-fn deceives(character: char) -> bool {
+fn is_deceptive(character: char) -> bool {
     matches!(character, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
         || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{fff9}'..='\u{fffb}')
         || matches!(character, '\u{e0000}'..='\u{e007f}')

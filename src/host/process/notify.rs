@@ -44,35 +44,35 @@ impl Supervisor {
     }
 
     pub fn ready(&self) {
-        self.say("READY=1");
+        self.notify("READY=1");
     }
 
     /// A line for `systemctl status`.
     pub fn status(&self, line: &str) {
         let line = printable(line.split('\n').next().unwrap_or_default(), &[]);
         let end = line.floor_char_boundary(STATUS_BYTES_MAX);
-        self.say(&format!("STATUS={}", line.get(..end).unwrap_or_default()));
+        self.notify(&format!("STATUS={}", line.get(..end).unwrap_or_default()));
     }
 
     /// Reports that every worker is responsive.
     pub fn alive(&self) {
-        self.say("WATCHDOG=1");
+        self.notify("WATCHDOG=1");
     }
 
     /// Reports that the node rereads its files; [`ready`](Self::ready) must follow.
     pub fn reloading(&self) {
-        self.say(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic_micros()));
+        self.notify(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic_micros()));
     }
 
     pub fn stopping(&self) {
-        self.say("STOPPING=1\nSTATUS=stopping: committing the accepted records");
+        self.notify("STOPPING=1\nSTATUS=stopping: committing the accepted records");
     }
 
     pub fn extend(&self) {
-        self.say(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
+        self.notify(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
     }
 
-    fn say(&self, words: &str) {
+    fn notify(&self, words: &str) {
         if let Some(socket) = &self.socket {
             // Best effort: the node does not depend on the service manager.
             let _lost = socket.0.send_to_addr(words.as_bytes(), &socket.1);
@@ -85,29 +85,29 @@ impl Supervisor {
 pub(in crate::host) struct StartProgress {
     supervisor: Supervisor,
     steps: u32,
-    said: u64,
+    notified_at: u64,
 }
 
 impl StartProgress {
     pub(in crate::host) fn new(supervisor: &Supervisor) -> Self {
         supervisor.status("recovering: reading the log");
-        Self { supervisor: supervisor.clone(), steps: 0, said: monotonic_micros() }
+        Self { supervisor: supervisor.clone(), steps: 0, notified_at: monotonic_micros() }
     }
 
     /// One more entry of the log was read.
     pub(in crate::host) fn step(&mut self) {
         self.steps = self.steps.wrapping_add(1);
-        if self.steps.is_multiple_of(STEPS_PER_LOOK) {
+        if self.steps.is_multiple_of(STEPS_PER_CHECK) {
             let now = monotonic_micros();
-            if self.said + EXTENSION_INTERVAL_US <= now {
-                self.said = now;
+            if self.notified_at + EXTENSION_INTERVAL_US <= now {
+                self.notified_at = now;
                 self.supervisor.extend();
             }
         }
     }
 }
 
-const STEPS_PER_LOOK: u32 = 1024;
+const STEPS_PER_CHECK: u32 = 1024;
 const EXTENSION_INTERVAL_US: u64 = 10_000_000;
 
 /// A path, or `@` and the name of an abstract socket. Others (`vsock:`) are for virtual machines.

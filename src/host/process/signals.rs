@@ -33,7 +33,7 @@ pub(in crate::host) fn watch(
             match signal {
                 Err(_) => {}
                 Ok(Signal::Hup) if stopping => {}
-                Ok(Signal::Hup) => look_again(&supervisor, reload.clone()).await,
+                Ok(Signal::Hup) => check_files(&supervisor, reload.clone()).await,
                 Ok(_) if stopping => std::process::exit(1),
                 Ok(_) => {
                     stopping = true;
@@ -49,7 +49,7 @@ pub(in crate::host) fn watch(
     Ok(())
 }
 
-async fn look_again(supervisor: &Supervisor, reload: Option<Reload>) {
+async fn check_files(supervisor: &Supervisor, reload: Option<Reload>) {
     supervisor.reloading();
     // The files may be on a disk that stalls.
     let words = smol::unblock(move || reload.map(|reload| reload()).unwrap_or_default()).await;

@@ -180,8 +180,8 @@ impl Bucket {
         let scope = format!("{day}/{region}/s3/aws4_request");
         let canonical = HEXLOWER.encode(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
         let mut key = format!("AWS4{}", self.secret.0).into_bytes();
-        let said = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{canonical}");
-        for part in scope.split('/').chain([&said[..]]) {
+        let to_sign = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{canonical}");
+        for part in scope.split('/').chain([&to_sign[..]]) {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
         }
         let signature = HEXLOWER.encode(&key);
@@ -297,13 +297,13 @@ impl Drop for Upload<'_> {
 /// Describes why the store refused a request, with a remedy if one is known.
 fn refusal(answer: &Response<Bytes>) -> String {
     let text = String::from_utf8_lossy(answer.body());
-    let said = format!("{}: {}", answer.status(), element(&text, "Message"));
+    let message = format!("{}: {}", answer.status(), element(&text, "Message"));
     match (region_in(answer), element(&text, "Endpoint")) {
-        (None, "") => said,
-        (None, endpoint) => format!("{said} Set AWS_ENDPOINT_URL to https://{endpoint}"),
-        (Some(region), "") => format!("{said} Set AWS_REGION to {region}"),
+        (None, "") => message,
+        (None, endpoint) => format!("{message} Set AWS_ENDPOINT_URL to https://{endpoint}"),
+        (Some(region), "") => format!("{message} Set AWS_REGION to {region}"),
         (Some(region), endpoint) => {
-            format!("{said} Set AWS_REGION to {region}, and AWS_ENDPOINT_URL to https://{endpoint}")
+            format!("{message} Set AWS_REGION to {region}, and AWS_ENDPOINT_URL to https://{endpoint}")
         }
     }
 }

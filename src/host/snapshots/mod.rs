@@ -61,7 +61,7 @@ fn ask_at_rest(data: &Path) -> Result<UnixStream, String> {
 }
 
 /// Makes periodic snapshots, through the admin socket like any other client.
-pub struct Keeper {
+pub struct SnapshotTask {
     pub data: PathBuf,
     pub place: Destination,
     pub every: Duration,
@@ -69,7 +69,7 @@ pub struct Keeper {
     pub keep: usize,
 }
 
-impl Keeper {
+impl SnapshotTask {
     /// Runs on its own thread until the process ends, so that a destination that hangs cannot block the node.
     pub fn spawn(self, kept: Kept) -> std::io::Result<()> {
         kept.begin(self.every);

@@ -61,7 +61,7 @@ impl Destination {
                 .map_err(|error| error.to_string()),
             Self::Bucket(bucket) => bucket.list(),
         };
-        let mut names = self.told("", listed)?;
+        let mut names = self.with_path("", listed)?;
         names.retain(|(name, _)| name.ends_with(EXTENSION));
         names.sort_unstable();
         Ok(names)
@@ -71,7 +71,7 @@ impl Destination {
         match self {
             Self::Directory(directory) => {
                 let opened = File::open(directory.join(name)).map_err(|error| error.to_string());
-                Ok(Box::new(self.told(name, opened)?))
+                Ok(Box::new(self.with_path(name, opened)?))
             }
             Self::Bucket(bucket) => Ok(Box::new(bucket.open(name))),
         }
@@ -84,7 +84,7 @@ impl Destination {
             }
             Self::Bucket(bucket) => bucket.remove(name),
         };
-        self.told(name, removed)
+        self.with_path(name, removed)
     }
 
     /// Returns what a snapshot lacks. Reads all of it, unless its head already names a loss.
@@ -111,11 +111,11 @@ impl Destination {
                 lacks.and_then(|lacks| upload.finish().map(|()| lacks))
             }
         };
-        self.told("", saved).map(|lacks| Saved { name, lacks })
+        self.with_path("", saved).map(|lacks| Saved { name, lacks })
     }
 
     /// Prefixes an error with the path or URL.
-    fn told<T>(&self, name: &str, done: Result<T, String>) -> Result<T, String> {
+    fn with_path<T>(&self, name: &str, done: Result<T, String>) -> Result<T, String> {
         done.map_err(|error| match self {
             Self::Directory(directory) if directory.try_exists().is_ok_and(|exists| !exists) => {
                 format!("{}: no such directory; create it, or mount its disk", directory.display())

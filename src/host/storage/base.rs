@@ -68,7 +68,7 @@ pub struct LmdbBase {
 }
 
 /// A progress callback: takes the number of entries done, and the total.
-type Tell<'t> = dyn FnMut(u64, u64) + 't;
+type OnProgress<'t> = dyn FnMut(u64, u64) + 't;
 
 /// A reader; each worker has a clone. Each call is a short transaction of its own.
 #[derive(Clone, Debug)]
@@ -115,14 +115,14 @@ impl LmdbBase {
     /// board.
     pub fn open(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
         let mut progress = Progress::of(directory);
-        Self::open_telling(directory, map_bytes, &mut |done, all| progress.step(done, all))
+        Self::open_reporting(directory, map_bytes, &mut |done, all| progress.step(done, all))
     }
 
-    /// Like [`open`](Self::open), and reports the progress of an upgrade to `tell` after each entry.
-    fn open_telling(
+    /// Like [`open`](Self::open), and reports the progress of an upgrade to `report` after each entry.
+    fn open_reporting(
         directory: &Path,
         map_bytes: usize,
-        tell: &mut Tell<'_>,
+        report: &mut OnProgress<'_>,
     ) -> Result<(Self, LmdbReader), BaseError> {
         let _guard = Guard::enter();
         let failed = |error: io::Error| BaseError::Failed(error.to_string());
@@ -140,7 +140,7 @@ impl LmdbBase {
         let (length, full_length) = lengths(&env)?;
         if full_length <= length {
             let (mut base, reader) = Self::new(env)?;
-            base.upgrade(tell)?;
+            base.upgrade(report)?;
             return Ok((base, reader));
         }
         // LMDB may not have written its last pages, if a transaction allocated and freed them. Extend the
@@ -150,11 +150,11 @@ impl LmdbBase {
         if let Ok((mut base, reader)) = Self::new(env)
             && base.audit(usize::MAX).is_ok_and(|damage| damage.is_empty())
         {
-            base.upgrade(tell)?;
+            base.upgrade(report)?;
             return Ok((base, reader));
         }
         file.set_len(length).map_err(failed)?;
-        Err(cut_off(length, full_length))
+        Err(truncated(length, full_length))
     }
 
     /// Opens the environment in `directory` read-only. The caller must exclude writers.
@@ -174,7 +174,7 @@ impl LmdbBase {
         let flags = EnvFlags::NO_READ_AHEAD | EnvFlags::READ_ONLY | EnvFlags::NO_LOCK;
         let env = environment(directory, map_bytes, flags)?;
         let (length, full_length) = lengths(&env)?;
-        if length < full_length { Err(cut_off(length, full_length)) } else { Self::new(env) }
+        if length < full_length { Err(truncated(length, full_length)) } else { Self::new(env) }
     }
 
     fn new(env: Env<WithoutTls>) -> Result<(Self, LmdbReader), BaseError> {
@@ -183,7 +183,7 @@ impl LmdbBase {
         let (held, is_frozen, passes) = Default::default();
         let shared =
             Arc::new(Shared { env, values, meta, held, pages, checks: Checks::new(), is_frozen, passes });
-        if shared.look_for_frozen(&*shared.env.read_txn().map_err(base_error)?).map_err(base_error)? {
+        if shared.note_diverted(&*shared.env.read_txn().map_err(base_error)?).map_err(base_error)? {
             shared.checks.note_structure("it has not been repaired since damage was found".to_owned());
         }
         let audit = stored_sums(&shared, &*shared.env.read_txn().map_err(base_error)?)?;
@@ -206,12 +206,12 @@ impl LmdbBase {
 
     /// Upgrades format 1 to format 2 by adding the sums in one transaction. After a crash the base has either
     /// format, and the next start repeats the upgrade if needed.
-    fn upgrade(&mut self, tell: &mut Tell<'_>) -> Result<(), BaseError> {
+    fn upgrade(&mut self, report: &mut OnProgress<'_>) -> Result<(), BaseError> {
         let stored = stored_sums(&self.shared, &*self.shared.env.read_txn().map_err(base_error)?)?;
         if stored.is_some() {
             return Ok(());
         }
-        self.add_up(tell)?;
+        self.add_up(report)?;
         match self.transact(&mut std::iter::empty(), None) {
             // The next transaction that fits writes the sums.
             Err(BaseError::Full(_)) => Ok(()),
@@ -225,9 +225,9 @@ impl LmdbBase {
         groups.for_each(|group| self.audit.change(&group.number().to_be_bytes(), None, Some(&[])));
     }
 
-    fn add_up(&mut self, tell: &mut Tell<'_>) -> Result<(), BaseError> {
+    fn add_up(&mut self, report: &mut OnProgress<'_>) -> Result<(), BaseError> {
         if !self.has_sums {
-            self.audit = add_up(&self.shared, &*self.shared.env.read_txn().map_err(base_error)?, tell)?;
+            self.audit = add_up(&self.shared, &*self.shared.env.read_txn().map_err(base_error)?, report)?;
             self.has_sums = true;
         }
         Ok(())
@@ -349,13 +349,13 @@ fn stored_sums(shared: &Shared, transaction: &RoTxn<'_>) -> Result<Option<Audit>
     }
 }
 
-fn add_up(shared: &Shared, transaction: &RoTxn<'_>, tell: &mut Tell<'_>) -> Result<Audit, BaseError> {
+fn add_up(shared: &Shared, transaction: &RoTxn<'_>, report: &mut OnProgress<'_>) -> Result<Audit, BaseError> {
     let mut audit = Audit::default();
     let count = shared.values.len(transaction).map_err(base_error)?;
     for (done, entry) in (1..).zip(shared.values.iter(transaction).map_err(base_error)?) {
         let (key, stored) = entry.map_err(base_error)?;
         audit.change(key, None, Some(stored));
-        tell(done, count);
+        report(done, count);
     }
     Ok(audit)
 }
@@ -383,7 +383,7 @@ fn lengths(env: &Env<WithoutTls>) -> Result<(u64, u64), BaseError> {
     Ok((length, pages * u64::from(env.unnamed_database_stat().page_size)))
 }
 
-fn cut_off(length: u64, full_length: u64) -> BaseError {
+fn truncated(length: u64, full_length: u64) -> BaseError {
     BaseError::Failed(format!(
         "{DATA} was cut off: it has {length} bytes instead of {full_length}; restore a snapshot, or keep what \
          is left with `fogfun doctor --accept`"

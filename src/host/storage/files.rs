@@ -151,7 +151,7 @@ pub(in crate::host) fn allocate(file: &File, bytes: usize) -> io::Result<()> {
 fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), DirectoryError> {
     let mut begin = Instant::now();
     let mut extended = begin;
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         match lock.try_lock() {
             Ok(()) => return Ok(()),
@@ -163,7 +163,7 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
         if wait_max <= begin.elapsed() {
             return Err(in_use(path, lock));
         }
-        if !std::mem::replace(&mut is_told, true) {
+        if !std::mem::replace(&mut is_logged, true) {
             let limit = wait_max.as_secs();
             log::info!("{}: waiting for it, {limit} s at most if it is a node", in_use(path, lock));
         }

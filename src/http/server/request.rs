@@ -35,7 +35,7 @@ pub(crate) trait Functions {
 
 /// The interpreted head of a request.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Asked {
+pub(crate) struct RequestHead {
     pub(crate) target: Address,
     pub(crate) body: BodyType,
     pub(crate) headers: Option<Headers>,
@@ -73,7 +73,7 @@ pub(crate) fn read(
     method: &Method,
     uri: &Uri,
     headers: &HeaderMap,
-) -> Result<Asked, Refusal> {
+) -> Result<RequestHead, Refusal> {
     refuse_pages(&ingress.origins, headers)?;
     let target = target(ingress, functions, uri)?;
     if headers.contains_key(CONTENT_ENCODING) {
@@ -82,7 +82,7 @@ pub(crate) fn read(
     }
     if ingress.dialect == Dialect::Playground {
         let body = playground_type(headers);
-        return Ok(Asked { target, body, headers: None, idempotency: None, wait: None });
+        return Ok(RequestHead { target, body, headers: None, idempotency: None, wait: None });
     }
     if *method != Method::POST {
         let text = format!("`{method}` is not allowed here: use `POST`");
@@ -94,7 +94,7 @@ pub(crate) fn read(
     }
     let body = body_type(headers)?;
     let idempotency = idempotency(ingress, headers)?;
-    Ok(Asked { target, body, headers: passed_on(headers), idempotency, wait: wait(ingress, headers) })
+    Ok(RequestHead { target, body, headers: passed_on(headers), idempotency, wait: wait(ingress, headers) })
 }
 
 /// Refuses requests from web pages outside `origins`, to prevent cross-site request forgery.

@@ -116,10 +116,10 @@ fn url(node: &Yaml, functions: Option<&Served>, report: &mut Report) -> Option<U
     let text = fields::text(node, report)?;
     let help =
         "for example `http://functions:8000/statefun`; `{function.name}` stands for the function's name";
-    let told = |message| {
+    let add_error = |message| {
         report.add(node.place, format!("`{text}` is not a valid endpoint URL: {message}"), help.to_owned())
     };
-    let template = UrlTemplate::parse(text).map_err(told).ok()?;
+    let template = UrlTemplate::parse(text).map_err(add_error).ok()?;
     if let Some(Served::Function(function_type)) = functions
         && template.url(function_type).is_none()
     {
@@ -215,8 +215,8 @@ fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report)
         let (value_node, file_node) = (fields.optional("value"), fields.optional("valueFile"));
         let value = value_node.and_then(|node| {
             let text = fields::text(node, report)?;
-            let told = |what| report.add(node.place, format!("this text {what}"), None);
-            check_header_value(text).map_err(told).ok()?;
+            let add_error = |what| report.add(node.place, format!("this text {what}"), None);
+            check_header_value(text).map_err(add_error).ok()?;
             Some(text.to_owned())
         });
         if value_node.is_some() == file_node.is_some() && !fields.has_others() {

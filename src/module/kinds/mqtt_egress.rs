@@ -12,7 +12,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
     let topic_node = fields.optional("topic");
     let topic = topic_node.and_then(|node| mqtt::template(node, report));
     let qos = mqtt::qos(&mut fields, report);
-    let retain = fields.optional("retain").and_then(|node| fields::truth(node, report));
+    let retain = fields.optional("retain").and_then(|node| fields::boolean(node, report));
     // Records that name their own topic also have a finished payload, and need no format.
     let format_node = match topic_node {
         Some(_) => fields.required("format", "number"),

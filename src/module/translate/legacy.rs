@@ -52,7 +52,7 @@ pub(super) fn documents(document: &Yaml, version: Version, report: &mut Report) 
     }
     for (list, item) in [("ingresses", "ingress"), ("egresses", "egress")] {
         for part in parts(spec.optional(list), item, report) {
-            documents.extend(gress(&part, item, version, report));
+            documents.extend(ingress_or_egress(&part, item, version, report));
         }
     }
     spec.finish(report);
@@ -114,7 +114,7 @@ fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Yaml> {
     Some(document(part.place, kind?.place, ENDPOINT_V1, part.spec.clone()))
 }
 
-fn gress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> Option<Yaml> {
+fn ingress_or_egress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> Option<Yaml> {
     let mut meta = Fields::of(part.meta, "`meta` of an ingress or egress", report)?;
     let kind_node = meta.required("type", "io.statefun.kafka/ingress");
     let id = meta.required("id", "example/orders");

@@ -47,7 +47,7 @@ impl Suspects {
     }
 
     /// Returns whether a suspect is in flight, so that nothing else may be published.
-    pub(super) fn is_one_alone(&self) -> bool {
+    pub(super) fn is_isolating(&self) -> bool {
         self.alone.is_some()
     }
 

@@ -2,7 +2,7 @@
 
 use super::identity::Cause;
 use super::*;
-use crate::mqtt::reason::{CONNECT_UNANSWERED, connack_says};
+use crate::mqtt::reason::{CONNECT_UNANSWERED, describe_connack};
 
 impl Session {
     pub(super) fn connection(&self) -> Option<ConnectionNumber> {
@@ -41,7 +41,7 @@ impl Session {
 
     pub(super) fn on_connack(&mut self, now: Instant, connection: ConnectionNumber, ack: &ConnAck) {
         if ack.reason != 0 {
-            self.wire.error("connect-refused", connack_says(self.config.broker.protocol, ack.reason));
+            self.wire.error("connect-refused", describe_connack(self.config.broker.protocol, ack.reason));
             self.close(now);
             return;
         }
@@ -100,9 +100,9 @@ impl Session {
         let old = self.identity.incarnation();
         // Finished entries must stay finished until the frame that renumbers the others is committed.
         let id = self.config.name.as_str();
-        self.inbound.window.journal.hurry(now);
+        self.inbound.window.journal.make_due(now);
         self.inbound.window.emit(now, id, old, &mut self.wire);
-        self.outbound.window.journal.hurry(now);
+        self.outbound.window.journal.make_due(now);
         self.outbound.window.emit(now, id, old, &mut self.wire);
         self.inbound.start_over(old);
         let again = self.outbound.start_over(old);
@@ -115,7 +115,7 @@ impl Session {
     }
 
     pub(super) fn on_disconnect(&mut self, now: Instant, reason: u8) {
-        self.wire.error("broker-disconnects", broker_says(reason));
+        self.wire.error("broker-disconnects", describe_reason(reason));
         if let Some(connection) = self.connection() {
             self.wire.outputs.push_back(SessionOutput::Close { connection });
         }
@@ -182,7 +182,7 @@ impl Session {
 
     /// Handles a packet while listening. Records are left to the other client; if there is none, the broker
     /// resends them, except those with QoS 0.
-    pub(super) fn on_overheard(&mut self, now: Instant, packet: &Packet) {
+    pub(super) fn on_packet_while_listening(&mut self, now: Instant, packet: &Packet) {
         match packet {
             Packet::Disconnect { reason } => self.on_disconnect(now, *reason),
             Packet::PingResp => self.keep_alive.end_wait(),

@@ -222,7 +222,7 @@ impl Simulation {
         if self.is_last_witness(board) {
             return;
         }
-        let may_lose = 1 < self.boards.len() && self.anew.mistaken.is_none();
+        let may_lose = 1 < self.boards.len() && self.recovery.mistaken.is_none();
         let loses_disk = may_lose && self.chance(self.plan.faults.disks_lost_one_in) && self.is_whole();
         if !self.boards[board.0].end_process() {
             return;
@@ -239,7 +239,7 @@ impl Simulation {
             self.lose_tail(link);
             self.hang_up(link);
         }
-        self.begin_anew(board, crash);
+        self.restart(board, crash);
         if loses_disk {
             self.lose_disk(board);
         }
@@ -252,7 +252,7 @@ impl Simulation {
     /// Asks a board to stop. A member decides when its node may.
     pub(super) fn stop_board(&mut self, board: BoardIndex) {
         match self.boards[board.0].member {
-            Some(_) => self.tell_member(board, MemberInput::Leave),
+            Some(_) => self.send_to_member(board, MemberInput::Leave),
             None => self.stop_node(board),
         }
     }
@@ -294,7 +294,7 @@ impl Simulation {
         for link in self.take_links(board) {
             self.hang_up(link);
         }
-        self.begin_anew(board, Crash::KillsProcess);
+        self.restart(board, Crash::KillsProcess);
     }
 
     /// Removes and returns the board's connections to the broker.
@@ -307,7 +307,7 @@ impl Simulation {
         self.schedule_at(at, Event::Broker(BrokerInput::Closed { connection: link }));
     }
 
-    fn begin_anew(&mut self, board: BoardIndex, crash: Crash) {
+    fn restart(&mut self, board: BoardIndex, crash: Crash) {
         let ended = &mut self.boards[board.0];
         ended.is_stopping = false;
         ended.start += 1;
@@ -340,7 +340,7 @@ impl Simulation {
         let has_lost_time = board.has_rebooted && self.are_clocks_faulty();
         self.start_clock(index, (!has_lost_time).then_some(runtime), &mut recovered.time);
         self.start_helpers(index);
-        self.tell_scheduler(index, ComputeInput::Lead { term: 0 });
+        self.send_to_scheduler(index, ComputeInput::Lead { term: 0 });
         self.serve(index, &recovered, read);
     }
 
@@ -399,25 +399,25 @@ impl Simulation {
             return frozen.push(event);
         }
         if !self.must_wait(board, &event) {
-            return self.do_at(board, event);
+            return self.dispatch(board, event);
         }
         self.confirm(board, Held::Event(Box::new(event)));
     }
 
     /// Handles an event that has passed the leadership check or needs none.
-    pub(super) fn do_at(&mut self, board: BoardIndex, event: BoardEvent) {
+    pub(super) fn dispatch(&mut self, board: BoardIndex, event: BoardEvent) {
         let now = self.boards[board.0].runtime(self.now);
         let SimBoard { running, sabotaged, .. } = &mut self.boards[board.0];
         match (event, running) {
             (BoardEvent::Store(command), _) => self.handle_store(board, command),
             (BoardEvent::Member(input), _) => self.handle_member(board, input),
-            (BoardEvent::Compute(input), _) => self.tell_scheduler(board, input),
+            (BoardEvent::Compute(input), _) => self.send_to_scheduler(board, input),
             (BoardEvent::Program(event), _) => self.handle_program(board, event),
             (BoardEvent::Lead { up_to, handoff }, _) => self.lead(board, up_to, handoff),
-            (BoardEvent::Said { from, said }, _) => self.hear(board, from, said),
+            (BoardEvent::PeerMessage { from, message }, _) => self.receive(board, from, message),
             (BoardEvent::ReadPart { to, from_key }, _) => self.read_part(board, to, from_key),
             (BoardEvent::Unanswered { asked }, _) => self.ask_again(board, asked),
-            (BoardEvent::Confirmed { question }, _) => self.go_on_confirmed(board, question),
+            (BoardEvent::Confirmed { question }, _) => self.release_confirmed(board, question),
             (BoardEvent::Tried { asked_ms }, _) => self.note_trial(board, asked_ms),
             (BoardEvent::Probed { with_brokers }, _) => self.note_obstacles(board, with_brokers),
             (BoardEvent::Synchronised, _) => self.prove_clock(board),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
-use super::event::Said;
+use super::event::PeerMessage;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
 use crate::cluster::{BoardId, Frame, MemberInput, RaftInput};
 use crate::sim::disk::Crash;
@@ -18,12 +18,12 @@ pub(super) struct Cables {
     /// The connections that each board considers open, with the peer's id. A new disk gives a board a new id.
     open: BTreeMap<(BoardIndex, BoardIndex), BoardId>,
     /// The time until which each direction is cut.
-    cut: BTreeMap<(BoardIndex, BoardIndex), Instant>,
+    partition: BTreeMap<(BoardIndex, BoardIndex), Instant>,
 }
 
 impl Cables {
-    fn is_cut(&self, now: Instant, from: BoardIndex, to: BoardIndex) -> bool {
-        self.cut.get(&(from, to)).is_some_and(|until| now < *until)
+    fn is_partitioned(&self, now: Instant, from: BoardIndex, to: BoardIndex) -> bool {
+        self.partition.get(&(from, to)).is_some_and(|until| now < *until)
     }
 }
 
@@ -49,12 +49,14 @@ impl Simulation {
         if is_open || !is_up(one) || !is_up(other) {
             return;
         }
-        if self.cables.is_cut(self.now, one, other) || self.cables.is_cut(self.now, other, one) {
+        if self.cables.is_partitioned(self.now, one, other)
+            || self.cables.is_partitioned(self.now, other, one)
+        {
             return self.dial(one, other);
         }
         for (from, to) in [(one, other), (other, one)] {
             let board = self.id_of(from);
-            self.tell_over(from, to, BoardEvent::Member(RaftInput::Opened { board }.into()));
+            self.send_over_cable(from, to, BoardEvent::Member(RaftInput::Opened { board }.into()));
             if let Some(gone) = self.cables.open.insert((to, from), board).filter(|gone| *gone != board) {
                 let closed = BoardEvent::Member(RaftInput::Closed { board: gone }.into());
                 self.schedule_for(to, self.now + SILENCE_MAX, closed);
@@ -73,8 +75,8 @@ impl Simulation {
         self.carry(from, to, BoardEvent::Member(input));
     }
 
-    pub(super) fn say(&mut self, from: BoardIndex, to: BoardId, said: Said) {
-        self.carry(from, to, BoardEvent::Said { from: self.id_of(from), said });
+    pub(super) fn send_to_peer(&mut self, from: BoardIndex, to: BoardId, message: PeerMessage) {
+        self.carry(from, to, BoardEvent::PeerMessage { from: self.id_of(from), message });
     }
 
     fn carry(&mut self, from: BoardIndex, to: BoardId, event: BoardEvent) {
@@ -84,8 +86,8 @@ impl Simulation {
         if self.chance(self.plan.faults.cables_fail_one_in) {
             self.fail_cable(from, to);
         }
-        match self.cables.cut.get(&(from, to)).filter(|until| self.now < **until) {
-            None => self.tell_over(from, to, event),
+        match self.cables.partition.get(&(from, to)).filter(|until| self.now < **until) {
+            None => self.send_over_cable(from, to, event),
             // Raft resends lost messages. Other traffic relies on the connection, so it is only delayed.
             Some(_)
                 if matches!(
@@ -95,12 +97,12 @@ impl Simulation {
             Some(&until) => {
                 let last = self.pipes.entry(Pipe::Between(from, to)).or_insert(until);
                 *last = until.max(*last);
-                self.tell_over(from, to, event);
+                self.send_over_cable(from, to, event);
             }
         }
     }
 
-    fn tell_over(&mut self, from: BoardIndex, to: BoardIndex, event: BoardEvent) {
+    fn send_over_cable(&mut self, from: BoardIndex, to: BoardIndex, event: BoardEvent) {
         let at = self.arrival(Pipe::Between(from, to));
         self.schedule_for(to, at, event);
     }
@@ -131,7 +133,7 @@ impl Simulation {
     /// Reports the closed connection to board `to`, if that board considers it open.
     fn close_end(&mut self, from: BoardIndex, to: BoardIndex) {
         if let Some(board) = self.cables.open.remove(&(to, from)) {
-            self.tell_over(from, to, BoardEvent::Member(RaftInput::Closed { board }.into()));
+            self.send_over_cable(from, to, BoardEvent::Member(RaftInput::Closed { board }.into()));
         }
     }
 
@@ -139,32 +141,32 @@ impl Simulation {
         let others: Vec<BoardIndex> = self.all_boards().filter(|other| *other != one).collect();
         let (from, to) = (|other| (one, other), |other| (other, one));
         match below(&mut self.random, 6) {
-            0 => self.cut([from(other)]),
-            1 => self.cut([from(other), to(other)]),
-            2 => self.cut(others.into_iter().map(from)),
-            3 => self.cut(others.into_iter().map(to)),
-            4 => self.pull_plug(one),
+            0 => self.partition([from(other)]),
+            1 => self.partition([from(other), to(other)]),
+            2 => self.partition(others.into_iter().map(from)),
+            3 => self.partition(others.into_iter().map(to)),
+            4 => self.unplug(one),
             _ => self.close(one, other),
         }
     }
 
     /// Isolates a board for a random time. Its peers notice at once.
-    pub(super) fn pull_plug(&mut self, board: BoardIndex) {
-        let until = self.now + Duration::from_micros(self.random.u64(0..CUT_US_MAX));
-        self.cut_off(board, until);
+    pub(super) fn unplug(&mut self, board: BoardIndex) {
+        let until = self.now + Duration::from_micros(self.random.u64(0..PARTITION_US_MAX));
+        self.isolate(board, until);
     }
 
     /// Closes a board's connections to its peers, and isolates it at least until `until`.
-    pub(super) fn cut_off(&mut self, board: BoardIndex, until: Instant) {
+    pub(super) fn isolate(&mut self, board: BoardIndex, until: Instant) {
         let others: Vec<BoardIndex> = self.all_boards().filter(|other| *other != board).collect();
         others.iter().for_each(|other| self.close(board, *other));
-        self.stay_cut_off(board, until);
+        self.keep_isolated(board, until);
     }
 
     /// Extends the isolation of a board.
-    pub(super) fn stay_cut_off(&mut self, board: BoardIndex, until: Instant) {
+    pub(super) fn keep_isolated(&mut self, board: BoardIndex, until: Instant) {
         let others = self.all_boards().filter(|other| *other != board);
-        self.cut_until(others.flat_map(|other| [(board, other), (other, board)]), until);
+        self.partition_until(others.flat_map(|other| [(board, other), (other, board)]), until);
     }
 
     fn close(&mut self, one: BoardIndex, other: BoardIndex) {
@@ -173,21 +175,21 @@ impl Simulation {
         self.dial(one, other);
     }
 
-    fn cut(&mut self, ways: impl IntoIterator<Item = (BoardIndex, BoardIndex)>) {
-        let until = self.now + Duration::from_micros(self.random.u64(0..CUT_US_MAX));
-        self.cut_until(ways, until);
+    fn partition(&mut self, pairs: impl IntoIterator<Item = (BoardIndex, BoardIndex)>) {
+        let until = self.now + Duration::from_micros(self.random.u64(0..PARTITION_US_MAX));
+        self.partition_until(pairs, until);
     }
 
-    fn cut_until(&mut self, ways: impl IntoIterator<Item = (BoardIndex, BoardIndex)>, until: Instant) {
-        for (from, to) in ways {
+    fn partition_until(&mut self, pairs: impl IntoIterator<Item = (BoardIndex, BoardIndex)>, until: Instant) {
+        for (from, to) in pairs {
             self.trace.remark(self.now, &format!("until {until} board {} does not hear {}", to.0, from.0));
-            let last = self.cables.cut.entry((from, to)).or_insert(until);
+            let last = self.cables.partition.entry((from, to)).or_insert(until);
             *last = until.max(*last);
         }
     }
 
-    pub(super) fn mend_cables(&mut self) {
-        self.cables.cut.clear();
+    pub(super) fn restore_cables(&mut self) {
+        self.cables.partition.clear();
     }
 }
 
@@ -196,4 +198,4 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The longest wait before boards try to connect, in microseconds.
 const DIAL_US_MAX: u64 = 50_000;
 /// The longest time that a cable is cut, in microseconds: longer than an election takes.
-const CUT_US_MAX: u64 = 3_000_000;
+const PARTITION_US_MAX: u64 = 3_000_000;

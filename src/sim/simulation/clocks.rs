@@ -58,7 +58,7 @@ impl Simulation {
             let downtime = Duration::from_millis(downtime_ms(before, (runtime.as_millis(), wall_ms)));
             board.set_runtime(self.now, runtime + downtime);
         }
-        self.do_at(index, BoardEvent::Node(NodeInput::ClockProven { wall_ms }));
+        self.dispatch(index, BoardEvent::Node(NodeInput::ClockProven { wall_ms }));
     }
 
     /// How much longer than a restart a power cut lasts.

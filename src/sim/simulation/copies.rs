@@ -77,17 +77,18 @@ impl Simulation {
         let board = &mut self.boards[index.0];
         let Some(cluster_machines) = board.member.as_mut().filter(|_| !board.base.is_worn()) else { return };
         let now = cluster_machines.checkpoint();
-        let Some(said) = now.filter(|_| std::mem::replace(&mut cluster_machines.compared, now) != now) else {
+        let Some(reported) = now.filter(|_| std::mem::replace(&mut cluster_machines.compared, now) != now)
+        else {
             return;
         };
         // The base ends at the checkpoint, so its mark has the members that wrote that entry. The log may
         // already continue in another branch.
         let mark = board.base.mark().ok().flatten();
         let members = mark.and_then(|mark| Members::decode(&mark.members)).unwrap_or_default();
-        let (digest, first) = self.digests.first(&members, said, index);
+        let (digest, first) = self.digests.first(&members, reported, index);
         self.counts.comparisons += u64::from(first != index);
-        if digest != said.digest {
-            let Position { index: entry, .. } = said.position;
+        if digest != reported.digest {
+            let Position { index: entry, .. } = reported.position;
             let text =
                 format!("boards {} and {} hold different things at checkpoint {entry}", first.0, index.0);
             board.watch.violation(text);

@@ -4,8 +4,7 @@
 
 use embassy_time::Duration;
 
-use super::event::{BoardEvent, BoardIndex, Said};
-use super::members::ClusterMachines;
+use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
 use crate::cluster::{BoardId, MemberInput};
@@ -14,7 +13,7 @@ use crate::store::part::{Copy, Part};
 use crate::store::{Base, Mark};
 
 /// An incoming copy of a base.
-pub(super) struct Filling {
+pub(super) struct Download {
     from: BoardId,
     copy: Copy<SimBase>,
     /// Counts this process's requests for parts.
@@ -32,30 +31,29 @@ impl Simulation {
     pub(super) fn begin_copy(&mut self, index: BoardIndex, from: BoardId) {
         let base = SimBase::new(&self.boards[index.0].disk);
         let Some(cluster_machines) = &mut self.boards[index.0].member else { return };
-        let filling = &mut cluster_machines.filling;
-        let asked = filling.as_ref().map_or(0, |filling| filling.asked);
+        let download = &mut cluster_machines.download;
+        let asked = download.as_ref().map_or(0, |download| download.asked);
         self.trace.remark(self.now, &format!("board {} asks for a base", index.0));
-        *filling = Some(Filling { from, copy: Copy::into_empty(base), asked });
+        *download = Some(Download { from, copy: Copy::into_empty(base), asked });
         self.ask_for_part(index);
     }
 
     fn ask_for_part(&mut self, index: BoardIndex) {
-        let Some(ClusterMachines { filling: Some(filling), .. }) = &mut self.boards[index.0].member else {
-            return;
-        };
-        let Some(from_key) = filling.copy.wanted().map(<[u8]>::to_vec) else { return };
-        filling.asked += 1;
-        let (from, asked) = (filling.from, filling.asked);
-        self.say(index, from, Said::Ask { from_key });
+        let member = self.boards[index.0].member.as_mut();
+        let Some(download) = member.and_then(|member| member.download.as_mut()) else { return };
+        let Some(from_key) = download.copy.wanted().map(<[u8]>::to_vec) else { return };
+        download.asked += 1;
+        let (from, asked) = (download.from, download.asked);
+        self.send_to_peer(index, from, PeerMessage::Ask { from_key });
         self.schedule_for(index, self.now + ANSWER_TIME_MAX, BoardEvent::Unanswered { asked });
     }
 
     /// Restarts the copy if request number `asked` is still unanswered.
     pub(super) fn ask_again(&mut self, index: BoardIndex, asked: u64) {
-        if let Some(ClusterMachines { filling: Some(filling), .. }) = &self.boards[index.0].member
-            && filling.asked == asked
+        if let Some(download) = self.boards[index.0].member.as_ref().and_then(|it| it.download.as_ref())
+            && download.asked == asked
         {
-            self.begin_copy(index, filling.from);
+            self.begin_copy(index, download.from);
         }
     }
 
@@ -72,7 +70,7 @@ impl Simulation {
         let base = &self.boards[index.0].base;
         // The mark is read first: the values may be newer than the mark, but never older.
         if let (Ok(mark), Ok(part)) = (base.mark(), Part::read(base, &from_key, PART_BYTES)) {
-            self.say(index, to, Said::Part { from_key, mark, part });
+            self.send_to_peer(index, to, PeerMessage::Part { from_key, mark, part });
         }
     }
 
@@ -86,8 +84,8 @@ impl Simulation {
     ) {
         let own = entry_of(&self.boards[index.0].base);
         let Some(cluster_machines) = &mut self.boards[index.0].member else { return };
-        let filling = &mut cluster_machines.filling;
-        let Some(now) = filling.as_mut().filter(|filling| filling.from == from) else { return };
+        let download = &mut cluster_machines.download;
+        let Some(now) = download.as_mut().filter(|download| download.from == from) else { return };
         let is_first = now.copy.wanted().is_some_and(<[u8]>::is_empty);
         if is_first && mark.as_ref().map_or(0, |mark| mark.entry) < own {
             // The log that follows the other base is gone. The timeout will repeat the request.
@@ -100,7 +98,7 @@ impl Simulation {
         if now.copy.wanted().is_some() && self.plan.sabotage != Sabotage::HalfACopy {
             return self.ask_for_part(index);
         }
-        let Some(mut base) = filling.take().map(|filling| filling.copy.into_base()) else { return };
+        let Some(mut base) = download.take().map(|download| download.copy.into_base()) else { return };
         if is_planted {
             let _failed = base.apply(&mut std::iter::empty(), last_mark.as_ref());
         }

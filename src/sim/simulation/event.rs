@@ -34,9 +34,9 @@ pub(super) enum BoardEvent {
         handoff: Handoff,
     },
     /// A message from another board's scheduler or copier.
-    Said {
+    PeerMessage {
         from: BoardId,
-        said: Said,
+        message: PeerMessage,
     },
     /// The copier reads a part of the base for another board.
     ReadPart {
@@ -71,7 +71,7 @@ pub(super) enum BoardEvent {
 
 /// The messages between boards that the host sends as opaque frames.
 #[derive(Clone, Debug)]
-pub(super) enum Said {
+pub(super) enum PeerMessage {
     Compute(Message),
     /// Requests the part of the base that begins at this key.
     Ask {

@@ -37,7 +37,7 @@ pub struct Faults {
     /// Whether a message that hangs blocks its whole program, and not only its own call.
     pub hangs_block_all: bool,
     /// Whether the board that is active when the faults stop permanently loses its endpoint.
-    pub endpoint_stays_cut: bool,
+    pub endpoint_stays_lost: bool,
     /// Whether the wall clock jumps between starts, and the kernel reports it as synchronised at some.
     pub clock_jumps: bool,
     /// Whether the wall clock may be synchronised only some seconds after a start.
@@ -57,9 +57,9 @@ pub struct Faults {
     /// At one in this many messages between boards the cable is cut for a while; 0 means never.
     pub cables_fail_one_in: u32,
     /// At one in this many gossip rounds the board loses its route to the broker for a while; 0 means never.
-    pub ways_cut_one_in: u32,
+    pub routes_lost_one_in: u32,
     /// Whether the board that is active when the faults stop permanently loses its route to the broker.
-    pub way_stays_cut: bool,
+    pub route_stays_lost: bool,
     /// At one in this many cluster outputs the board is suspended for a while; 0 means never.
     pub freezes_one_in: u32,
     /// The longest time that a normal disk write takes in a cluster.
@@ -216,7 +216,7 @@ impl Simulation {
         };
         // Some of the failures come after the function has run.
         let outcome = match kind {
-            _ if self.ways.without_endpoint == Some(board) => failed(CallFailure::Unreachable, "no route"),
+            _ if self.outages.without_endpoint == Some(board) => failed(CallFailure::Unreachable, "no route"),
             _ if is_broken => answered(500, Some("text/plain"), b"no such module".to_vec()),
             0 => failed(CallFailure::Unreachable, "refused"),
             1 => failed(CallFailure::TimedOut, "no answer"),
@@ -318,7 +318,7 @@ impl Simulation {
         bytes: Bytes,
     ) -> Bytes {
         let wire = &mut self.boards[board.0].sabotaged.wire;
-        let (heard, answer) = wire.hear(self.plan.sabotage, session, bytes);
+        let (heard, answer) = wire.receive(self.plan.sabotage, session, bytes);
         if !answer.is_empty() {
             let at = self.arrival(Pipe::ToBroker(link));
             self.schedule_at(at, Event::Broker(BrokerInput::Received { connection: link, bytes: answer }));

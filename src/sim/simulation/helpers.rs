@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
-use super::event::{BoardEvent, BoardIndex, Said};
+use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
 use crate::cluster::BoardId;
@@ -84,7 +84,7 @@ impl Simulation {
         self.schedule_for(index, at, BoardEvent::Compute(ComputeInput::Submit(job)));
     }
 
-    pub(super) fn tell_scheduler(&mut self, index: BoardIndex, input: ComputeInput) {
+    pub(super) fn send_to_scheduler(&mut self, index: BoardIndex, input: ComputeInput) {
         if let Some(Helpers { scheduler, .. }) = &mut self.boards[index.0].helpers {
             scheduler.handle_input(self.now, input);
         }
@@ -99,22 +99,22 @@ impl Simulation {
     }
 
     /// Delivers a message from another board, a reply together with its stale copies.
-    pub(super) fn hear_compute(&mut self, index: BoardIndex, from: BoardId, message: Message) {
+    pub(super) fn receive_compute(&mut self, index: BoardIndex, from: BoardId, message: Message) {
         let Message::Reply(ticket, outcome) = message else {
-            return self.tell_scheduler(index, ComputeInput::Message { from, message });
+            return self.send_to_scheduler(index, ComputeInput::Message { from, message });
         };
         let earlier = self.tampering.replies.insert((index, ticket.number), (ticket, outcome.clone()));
         if let Some((old, outcome)) = earlier.filter(|(old, _)| old.term < ticket.term && self.may_fail()) {
             let old = if self.plan.sabotage == Sabotage::TakesOlderTerm { ticket } else { old };
-            self.hear_reply(index, from, old, outcome);
+            self.receive_reply(index, from, old, outcome);
         }
         if self.chance(REPEATS_ONE_IN) {
-            self.hear_reply(index, from, ticket, outcome.clone());
+            self.receive_reply(index, from, ticket, outcome.clone());
         }
-        self.hear_reply(index, from, ticket, outcome);
+        self.receive_reply(index, from, ticket, outcome);
     }
 
-    fn hear_reply(&mut self, index: BoardIndex, from: BoardId, ticket: Ticket, outcome: Outcome) {
+    fn receive_reply(&mut self, index: BoardIndex, from: BoardId, ticket: Ticket, outcome: Outcome) {
         // The answers that are ready must leave before a ghost can take their place.
         self.drain_scheduler(index);
         let Some(Helpers { scheduler, called, ghosts, .. }) = &mut self.boards[index.0].helpers else {
@@ -145,18 +145,18 @@ impl Simulation {
                         helpers.called.insert(ticket.number, (name_of(request), false));
                     }
                     let message = self.as_other_module(index, message);
-                    self.say(index, to, Said::Compute(message));
+                    self.send_to_peer(index, to, PeerMessage::Compute(message));
                 }
                 ComputeOutput::Broadcast(message) => {
                     for to in self.connected(index) {
-                        self.say(index, to, Said::Compute(message.clone()));
+                        self.send_to_peer(index, to, PeerMessage::Compute(message.clone()));
                     }
                 }
                 ComputeOutput::Answer { worker, number, outcome } => {
                     let ghost =
                         helpers.open.remove(&(worker, number)).and_then(|it| helpers.ghosts.remove(&it));
                     let outcome = ghost.unwrap_or(outcome);
-                    self.tell_worker(index, worker, WorkerInput::Computed { number, outcome });
+                    self.send_to_worker(index, worker, WorkerInput::Computed { number, outcome });
                 }
                 ComputeOutput::Start { helper, request } => self.run_helper(index, helper, &request),
                 ComputeOutput::Kill { .. } => unreachable!("there is no time limit"),

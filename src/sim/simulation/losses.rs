@@ -16,7 +16,7 @@ use crate::store::{Entry, Store};
 
 /// Tracks recoveries from the loss of a majority.
 #[derive(Default)]
-pub(super) struct Anew {
+pub(super) struct Recoveries {
     /// The latest branch in which a board has been active.
     pub(super) branch: u64,
     /// The state with which the first leader of that branch started.
@@ -36,7 +36,7 @@ impl Simulation {
         if self.cluster == 0 {
             self.cluster = members.cluster;
         }
-        if (self.cluster, self.anew.branch.max(members.branch())) != (members.cluster, members.branch()) {
+        if (self.cluster, self.recovery.branch.max(members.branch())) != (members.cluster, members.branch()) {
             let text = "a board serves that the others have gone on without";
             self.boards[index.0].watch.violation(text.to_owned());
         }
@@ -44,10 +44,10 @@ impl Simulation {
 
     /// Records the state with which the first leader of a branch starts.
     pub(super) fn note_kept(&mut self, index: BoardIndex, branch: u64, read: &Read) {
-        if self.anew.branch < branch && !self.is_mistaken(index) {
+        if self.recovery.branch < branch && !self.is_mistaken(index) {
             let values = read.values.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-            self.anew.kept = values.collect();
-            self.anew.branch = branch;
+            self.recovery.kept = values.collect();
+            self.recovery.branch = branch;
         }
     }
 
@@ -85,14 +85,16 @@ impl Simulation {
 
     /// Handles a board without which the others have recovered: the operator gives it an empty disk.
     pub(super) fn leave_behind(&mut self, index: BoardIndex) {
-        if let Some(Mistaken { board, .. }) = self.anew.mistaken.take_if(|mistaken| mistaken.board == index) {
+        if let Some(Mistaken { board, .. }) =
+            self.recovery.mistaken.take_if(|mistaken| mistaken.board == index)
+        {
             self.trace.remark(self.now, &format!("board {} gives way", board.0));
-        } else if self.anew.mistaken.is_some() {
+        } else if self.recovery.mistaken.is_some() {
             let text = "boards served all the while, and go on no more";
             self.boards[index.0].watch.violation(text.to_owned());
         }
         self.replace(index, "was left behind");
-        self.anew.returning.remove(&index);
+        self.recovery.returning.remove(&index);
         self.lose_disk(index);
     }
 
@@ -102,11 +104,11 @@ impl Simulation {
     pub fn recover(&mut self) -> bool {
         let mut boards: Vec<BoardIndex> = self.all_boards().collect();
         self.random.shuffle(&mut boards);
-        let can_go_on = |simulation: &Self, board: &BoardIndex| {
+        let can_continue = |simulation: &Self, board: &BoardIndex| {
             simulation.is_member(*board) && !simulation.is_cut_off(*board)
         };
         let on = loop {
-            if let Some(on) = boards.iter().position(|board| can_go_on(self, board)) {
+            if let Some(on) = boards.iter().position(|board| can_continue(self, board)) {
                 break boards.remove(on);
             }
             self.run_until(self.now + Duration::from_secs(1));
@@ -120,13 +122,13 @@ impl Simulation {
         }
         // All boards that knew the latest runtime time may be lost.
         self.shown_ms = 0;
-        let before = self.anew.branch;
+        let before = self.recovery.branch;
         for _ in 0..TRIES_MAX {
             self.run_until(self.now + Duration::from_secs(1));
             let (now, at_seconds) = (self.now, self.wall_seconds(on));
             let Some(ClusterMachines { machine, .. }) = &mut self.boards[on.0].member else { continue };
             // The operator repeats the command until it has worked.
-            if before < self.anew.branch {
+            if before < self.recovery.branch {
                 break;
             }
             let _refused = machine.recover(now, at_seconds);
@@ -143,12 +145,12 @@ impl Simulation {
                 self.schedule_at(self.now + after, Event::Return(board));
             }
         }
-        before < self.anew.branch
+        before < self.recovery.branch
     }
 
     /// The keys and values with which the recovered board started.
     pub fn kept(&self) -> &BTreeMap<Vec<u8>, Vec<u8>> {
-        &self.anew.kept
+        &self.recovery.kept
     }
 
     pub(super) fn is_member(&self, board: BoardIndex) -> bool {
@@ -186,9 +188,9 @@ impl Simulation {
             return self.schedule_at(self.now + Duration::from_millis(100), Event::Return(board));
         }
         self.trace.remark(self.now, &format!("board {} is back with what it had", board.0));
-        self.mend_cables();
+        self.restore_cables();
         self.boards[board.0].is_off = false;
-        self.anew.returning.insert(board);
+        self.recovery.returning.insert(board);
         self.schedule_at(self.now, Event::Start(board));
     }
 }

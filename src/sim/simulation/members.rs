@@ -9,8 +9,8 @@
 
 use embassy_time::{Duration, Instant};
 
-use super::copying::Filling;
-use super::event::{BoardEvent, BoardIndex, Said};
+use super::copying::Download;
+use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
 use crate::cluster::checkpoint::Checkpoint;
@@ -26,7 +26,7 @@ use crate::engine::node::NodeInput;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::sim::base::SimBase;
 use crate::sim::disk::SimDisk;
-use crate::store::part::cut_contradicted;
+use crate::store::part::truncate_contradicted;
 use crate::store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 use crate::value::{TypeName, TypedValue};
 use crate::worker::io::{OperationNumber, SessionIndex, WorkerIndex, WorkerInput};
@@ -34,7 +34,7 @@ use crate::worker::io::{OperationNumber, SessionIndex, WorkerIndex, WorkerInput}
 /// The state machines that a board's process runs only in a cluster.
 pub(super) struct ClusterMachines {
     pub(super) machine: Member,
-    pub(super) filling: Option<Filling>,
+    pub(super) download: Option<Download>,
     leadership_check: LeadershipCheck<Waiting>,
     /// Whether the board is stopping and has told its member so.
     is_ending: bool,
@@ -72,7 +72,7 @@ pub(super) enum Held {
 impl ClusterMachines {
     fn new(machine: Member) -> Self {
         let leadership_check = LeadershipCheck::default();
-        Self { machine, filling: None, leadership_check, is_ending: false, lead: None, compared: None }
+        Self { machine, download: None, leadership_check, is_ending: false, lead: None, compared: None }
     }
 
     pub(super) fn poll_timeout(&self) -> Instant {
@@ -97,7 +97,7 @@ impl Simulation {
         }
         let brings = (!recovered.is_shared).then_some(recovered.identity);
         let left_behind = brings.and_then(|_| self.bring(index, &mut store, &recovered));
-        let cut = cut_contradicted(&mut store);
+        let cut = truncate_contradicted(&mut store);
         assert_eq!(cut, Ok(()), "seed {}: a power cut is no reason not to start", self.plan.seed);
         let Some(mut start) = MemberStart::new(&recovered, store.shared_log(), self.random.u64(..)) else {
             unreachable!("seed {}: the log says who the members are", self.plan.seed)
@@ -153,12 +153,12 @@ impl Simulation {
     }
 
     /// Handles a message of another board's scheduler or copier.
-    pub(super) fn hear(&mut self, index: BoardIndex, from: BoardId, said: Said) {
-        match said {
+    pub(super) fn receive(&mut self, index: BoardIndex, from: BoardId, message: PeerMessage) {
+        match message {
             _ if self.boards[index.0].member.as_ref().is_none_or(|it| !it.membership().hears(from)) => {}
-            Said::Compute(message) => self.hear_compute(index, from, message),
-            Said::Ask { from_key } => self.read_part_soon(index, from, from_key),
-            Said::Part { from_key, mark, part } => self.take_part(index, from, &from_key, mark, part),
+            PeerMessage::Compute(message) => self.receive_compute(index, from, message),
+            PeerMessage::Ask { from_key } => self.read_part_soon(index, from, from_key),
+            PeerMessage::Part { from_key, mark, part } => self.take_part(index, from, &from_key, mark, part),
         }
     }
 
@@ -248,7 +248,7 @@ impl Simulation {
                 self.replace(board, "has another's base");
             }
             MemberOutput::Restart(Restart::LeftBehind(_) | Restart::GivesWay(_)) => self.leave_behind(board),
-            MemberOutput::Restart(Restart::LooksAgain) => self.look_again(board),
+            MemberOutput::Restart(Restart::Recheck) => self.recheck(board),
             MemberOutput::Failed { .. } => self.replace(board, "has not written the first entry"),
             MemberOutput::MayStop => self.stop_node(board),
             MemberOutput::ProbeBrokers { asked_ms } => self.probe(board, BoardEvent::Tried { asked_ms }),
@@ -277,7 +277,7 @@ impl Simulation {
                 }
                 BoardEvent::Node(NodeInput::Store(event))
             }
-            ReplicatedOutput::Store(command) => return self.tell_store(board, command),
+            ReplicatedOutput::Store(command) => return self.send_to_store(board, command),
             ReplicatedOutput::Raft(RaftEvent::Follows { leader }) => {
                 let leader = leader.and_then(|leader| self.index_of(leader));
                 return self.trace.remark(self.now, &format!("board {} follows {leader:?}", board.0));
@@ -290,7 +290,7 @@ impl Simulation {
         self.schedule_for(board, at, event);
     }
 
-    pub(super) fn tell_store(&mut self, board: BoardIndex, command: StoreCommand) {
+    pub(super) fn send_to_store(&mut self, board: BoardIndex, command: StoreCommand) {
         if self.chance(self.plan.faults.disk_hangs_one_in) {
             self.hang(Pipe::Store(board), DISK_HANGS_MAX);
         } else if !self.is_healing {
@@ -300,7 +300,7 @@ impl Simulation {
         self.schedule_for(board, at, BoardEvent::Store(command));
     }
 
-    pub(super) fn tell_member(&mut self, board: BoardIndex, input: impl Into<MemberInput>) {
+    pub(super) fn send_to_member(&mut self, board: BoardIndex, input: impl Into<MemberInput>) {
         let at = self.arrival(Pipe::Member(board));
         self.schedule_for(board, at, BoardEvent::Member(input.into()));
     }
@@ -325,10 +325,10 @@ impl Simulation {
         self.start_clock(index, continued, &mut recovered.time);
         let runtime_ms = recovered.time.runtime_ms;
         self.note_kept(index, handoff.members.branch(), &read);
-        self.tell_scheduler(index, ComputeInput::Lead { term });
+        self.send_to_scheduler(index, ComputeInput::Lead { term });
         self.serve(index, &recovered, read);
-        self.tell_member(index, ReplicatedInput::Built);
-        self.tell_member(index, RaftInput::Runtime { runtime_ms });
+        self.send_to_member(index, ReplicatedInput::Built);
+        self.send_to_member(index, RaftInput::Runtime { runtime_ms });
     }
 
     /// Whether the event needs a leadership check: it connects to a broker, or is a read-only request.
@@ -364,10 +364,10 @@ impl Simulation {
         let question = cluster_machines
             .leadership_check
             .hold(session, Waiting { asked_ms, shown_ms: self.shown_ms, held });
-        self.tell_member(board, RaftInput::Confirm { question });
+        self.send_to_member(board, RaftInput::Confirm { question });
     }
 
-    pub(super) fn go_on_confirmed(&mut self, board: BoardIndex, question: u64) {
+    pub(super) fn release_confirmed(&mut self, board: BoardIndex, question: u64) {
         while let Some(cluster_machines) = &mut self.boards[board.0].member
             && let Some(Waiting { asked_ms, shown_ms, held }) =
                 cluster_machines.leadership_check.pop_confirmed(question)
@@ -399,7 +399,7 @@ impl Simulation {
                 self.schedule_for(board, self.now, event);
             }
             Held::Connect { session, connection } => self.open_link(board, session, connection),
-            Held::Event(event) => self.do_at(board, *event),
+            Held::Event(event) => self.dispatch(board, *event),
             Held::Operate { worker, number, operation, request, is_late } => {
                 if is_late {
                     let text = "an operation begins that another board has told to be unknown";

@@ -23,17 +23,17 @@ impl Simulation {
         if (0..TRIES_MAX).any(|_| self.try_to_recover()) {
             // The majority is promised to win only if it serves for a while in the next minute. So no new
             // fault begins until it has; a fault that has already begun may still depose its leader.
-            self.anew.returning.insert(BoardIndex(0));
+            self.recovery.returning.insert(BoardIndex(0));
             self.let_majority_serve();
-            self.anew.returning.remove(&BoardIndex(0));
+            self.recovery.returning.remove(&BoardIndex(0));
         }
     }
 
     fn let_majority_serve(&mut self) {
-        let Some(Mistaken { board, began, .. }) = self.anew.mistaken else { return };
+        let Some(Mistaken { board, began, .. }) = self.recovery.mistaken else { return };
         let (step, mut served) = (Duration::from_millis(250), Duration::MIN);
         while served < Duration::from_secs(6) && self.now < began + Duration::from_secs(60) {
-            self.stay_cut_off(board, self.now + 2 * step);
+            self.keep_isolated(board, self.now + 2 * step);
             self.run_until(self.now + step);
             let serves = |other: BoardIndex| self.leads(other) && self.boards[other.0].frozen.is_none();
             if self.all_boards().any(|other| other != board && serves(other)) {
@@ -53,7 +53,7 @@ impl Simulation {
     }
 
     fn recover_cut_off(&mut self, board: BoardIndex) -> bool {
-        self.cut_off(board, self.now + CUT_OFF_MIN);
+        self.isolate(board, self.now + CUT_OFF_MIN);
         let until = self.now + CUT_OFF_MIN;
         while self.now + Duration::from_secs(2) < until {
             self.run_until(self.now + Duration::from_secs(1));
@@ -68,9 +68,9 @@ impl Simulation {
             {
                 let branch = member.members().branch();
                 self.trace.remark(now, &format!("board {} goes on alone, and others serve", board.0));
-                self.anew.mistaken = Some(Mistaken { board, branch, began: now });
+                self.recovery.mistaken = Some(Mistaken { board, branch, began: now });
                 let time = Duration::from_millis(self.random.u64(10_000..CUT_OFF_MS_MAX));
-                self.stay_cut_off(board, now + time);
+                self.keep_isolated(board, now + time);
                 self.drain_board(board);
                 return true;
             }
@@ -84,13 +84,13 @@ impl Simulation {
             let member = self.boards[board.0].member.as_ref()?.membership().member()?;
             Some(member.members().branch() == mistaken.branch)
         };
-        self.anew.mistaken.as_ref().and_then(branch) == Some(true)
+        self.recovery.mistaken.as_ref().and_then(branch) == Some(true)
     }
 
     /// Whether no other board remembers that the cluster had a leader during the mistaken recovery. If this
     /// board forgot it too, the mistaken branch would win, which the guarantee does not rule out.
     pub(super) fn is_last_witness(&self, board: BoardIndex) -> bool {
-        let Some(Mistaken { board: mistaken, began, .. }) = self.anew.mistaken else { return false };
+        let Some(Mistaken { board: mistaken, began, .. }) = self.recovery.mistaken else { return false };
         let ago_ms = (self.now - began).as_millis();
         let remembers = |other: BoardIndex| {
             let member = &self.boards[other.0].member;

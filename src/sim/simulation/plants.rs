@@ -35,8 +35,8 @@ impl Simulation {
                 let has_all = |(_, covered)| covered + board.watch.waiting() as u64 <= *synced;
                 if 0 < board.watch.waiting() && lead.is_some_and(has_all) {
                     match self.plan.sabotage {
-                        Sabotage::AcksAlone => self.tell_records(index),
-                        _ => self.tell_committed(index),
+                        Sabotage::AcksAlone => self.report_records(index),
+                        _ => self.report_committed(index),
                     }
                 }
             }
@@ -56,7 +56,7 @@ impl Simulation {
             (Sabotage::RecoveredAndBack, MemberInput::Received { frame: Frame::MemberList(list), .. })
                 if self.is_left(board, list) =>
             {
-                self.anew.returning.remove(&board);
+                self.recovery.returning.remove(&board);
                 return None;
             }
             (Sabotage::MistakeWins, MemberInput::Received { frame: Frame::MemberList(list), .. }) => {
@@ -80,12 +80,12 @@ impl Simulation {
     ) -> Option<MemberOutput> {
         match (self.plan.sabotage, &mut output) {
             (Sabotage::CommitsAsFollower, MemberOutput::Restart(Restart::Deposed)) => {
-                self.tell_committed(board);
+                self.report_committed(board);
                 let event = BoardEvent::End { is_undisturbed: false };
                 self.schedule_for(board, self.now + Duration::from_millis(100), event);
                 return None;
             }
-            (Sabotage::WaitsForEver, MemberOutput::Restart(Restart::LooksAgain)) => return None,
+            (Sabotage::WaitsForEver, MemberOutput::Restart(Restart::Recheck)) => return None,
             (
                 Sabotage::LateYes,
                 MemberOutput::Send {
@@ -153,13 +153,13 @@ impl Simulation {
         })
     }
 
-    fn tell_records(&mut self, board: BoardIndex) {
+    fn report_records(&mut self, board: BoardIndex) {
         for (worker, session, record) in std::mem::take(&mut self.boards[board.0].sabotaged.records) {
-            self.tell_worker(board, worker, WorkerInput::Synced { session, record });
+            self.send_to_worker(board, worker, WorkerInput::Synced { session, record });
         }
     }
 
-    fn tell_committed(&mut self, board: BoardIndex) {
+    fn report_committed(&mut self, board: BoardIndex) {
         let event = StoreEvent::Appended { synced: u64::MAX, log: LogFill::Room };
         self.schedule_for(board, self.now, BoardEvent::Node(NodeInput::Store(event)));
     }

@@ -23,7 +23,7 @@ impl Simulation {
     pub fn restore(&mut self) -> bool {
         let all: Vec<BoardIndex> = self.all_boards().collect();
         let restored = all[below(&mut self.random, all.len() as u64)];
-        self.anew.returning.insert(restored);
+        self.recovery.returning.insert(restored);
         let Some((values, mark)) = self.snapshot() else { return false };
         self.trace.remark(self.now, &format!("board {} gets a snapshot of entry {}", restored.0, mark.entry));
         for board in &all {
@@ -50,15 +50,15 @@ impl Simulation {
         self.digests = Digests::default();
         self.run_until(self.now + Duration::from_secs(5));
         self.switch_on(&others);
-        let before = self.anew.branch;
+        let before = self.recovery.branch;
         for _ in 0..TRIES_MAX {
             self.run_until(self.now + Duration::from_secs(1));
-            if before < self.anew.branch {
+            if before < self.recovery.branch {
                 break;
             }
         }
-        self.anew.returning.remove(&restored);
-        before < self.anew.branch
+        self.recovery.returning.remove(&restored);
+        before < self.recovery.branch
     }
 
     /// Returns the committed state, as the leader holds it.
@@ -130,7 +130,7 @@ impl Simulation {
     }
 
     /// Restarts a waiting board, which then checks again whether other boards have its cluster.
-    pub(super) fn look_again(&mut self, index: BoardIndex) {
+    pub(super) fn recheck(&mut self, index: BoardIndex) {
         self.boards[index.0].waits = false;
         self.replace(index, "looks again");
     }

@@ -27,20 +27,20 @@ impl Simulation {
                 let input = WorkerInput::Channel { from, items };
                 self.schedule_for(board, at, BoardEvent::Worker { worker: to, input });
             }
-            Delivery::Worker(to, input) => self.tell_worker(board, to, input),
+            Delivery::Worker(to, input) => self.send_to_worker(board, to, input),
             // A planted mistake: the workers never learn that the log is full.
             Delivery::EveryWorker(Broadcast::LogFull(_))
                 if self.plan.sabotage == Sabotage::IgnoresFullLog => {}
             Delivery::EveryWorker(broadcast) => {
                 for worker in 0..self.boards[board.0].workers() {
-                    self.tell_worker(board, WorkerIndex(worker), WorkerInput::Broadcast(broadcast));
+                    self.send_to_worker(board, WorkerIndex(worker), WorkerInput::Broadcast(broadcast));
                 }
             }
-            Delivery::Node(input) => self.tell_node(board, input),
+            Delivery::Node(input) => self.send_to_node(board, input),
             Delivery::Store(command) => {
                 self.answer_before_sync(board, &command);
                 if self.boards[board.0].member.is_some() {
-                    return self.tell_member(board, ReplicatedInput::Node(command));
+                    return self.send_to_member(board, ReplicatedInput::Node(command));
                 }
                 let at = self.arrival(Pipe::Store(board));
                 self.schedule_for(board, at, BoardEvent::Store(command));
@@ -49,12 +49,12 @@ impl Simulation {
         }
     }
 
-    pub(super) fn tell_worker(&mut self, board: BoardIndex, worker: WorkerIndex, input: WorkerInput) {
+    pub(super) fn send_to_worker(&mut self, board: BoardIndex, worker: WorkerIndex, input: WorkerInput) {
         let at = self.arrival(Pipe::FromNode(board, worker));
         self.schedule_for(board, at, BoardEvent::Worker { worker, input });
     }
 
-    fn tell_node(&mut self, index: BoardIndex, input: NodeInput) {
+    fn send_to_node(&mut self, index: BoardIndex, input: NodeInput) {
         let (from, input) = match input {
             NodeInput::Section { worker, epoch, sections } => {
                 let board = &mut self.boards[index.0];
@@ -65,7 +65,7 @@ impl Simulation {
             NodeInput::SessionEntry { worker, session, number, .. } => {
                 match self.plan.sabotage {
                     Sabotage::TellsRecordsBeforeSync => {
-                        self.tell_worker(index, worker, WorkerInput::Synced { session, record: number });
+                        self.send_to_worker(index, worker, WorkerInput::Synced { session, record: number });
                     }
                     Sabotage::AcksAlone => {
                         self.boards[index.0].sabotaged.records.push((worker, session, number))
@@ -133,7 +133,7 @@ impl Simulation {
             }
             ShellRequest::Event { kind: "release-unproven", .. }
                 if self.plan.sabotage == Sabotage::HidesLosses => {}
-            ShellRequest::Event { kind, text } => self.told.entry(kind).or_default().push(text),
+            ShellRequest::Event { kind, text } => self.logged.entry(kind).or_default().push(text),
             ShellRequest::Socket { session, request: SocketRequest::Read { is_wanted } } => {
                 self.read(board, session, is_wanted)
             }
@@ -169,7 +169,7 @@ impl Simulation {
         session: SessionIndex,
         connection: ConnectionNumber,
     ) {
-        if !self.reaches_broker(board) || self.ways.absent == Some(session) {
+        if !self.reaches_broker(board) || self.outages.absent == Some(session) {
             return self.fail_to_open(board, session, connection);
         }
         let link = self.new_link();
@@ -182,7 +182,7 @@ impl Simulation {
         if 1 < self.boards.len() && self.chance(self.plan.faults.hangs_one_in) {
             self.hang(Pipe::ToBroker(link), HANG_MAX);
             if self.random.bool() {
-                self.pull_plug(board);
+                self.unplug(board);
             }
         }
     }

@@ -308,24 +308,24 @@ impl Sabotaged {
             return sections;
         }
         let is_deferring = matches!(sabotage, Sabotage::Defers(_) | Sabotage::TearsFrame);
-        let mut said = self.deferred.remove(&worker).unwrap_or_default();
+        let mut changes = self.deferred.remove(&worker).unwrap_or_default();
         let mut deferred = BTreeMap::new();
         let read = read_sections(&sections, |key, value| {
             let kind = Kind::ALL.into_iter().find(|kind| key.get(KIND_AT) == Some(&(*kind as u8)));
             let value = value.map(<[u8]>::to_vec);
             if !kind.is_some_and(|kind| is_touched(kind, value.is_none())) {
-                said.insert(key.to_vec(), value);
+                changes.insert(key.to_vec(), value);
             } else if is_deferring {
                 deferred.insert(key.to_vec(), value);
             }
         });
         assert!(read.is_ok(), "sections are sections");
         if sabotage == Sabotage::ForgetsLate {
-            self.channels.forget_late(worker, &mut said);
+            self.channels.forget_late(worker, &mut changes);
         }
         self.deferred.insert(worker, deferred);
         let mut frame = FrameBuilder::default();
-        for (key, value) in &said {
+        for (key, value) in &changes {
             let Some(key) = Key::decode(key) else { unreachable!("a key came out of a frame") };
             match value {
                 Some(value) => frame.put(&key, |out| out.extend_from_slice(value)),

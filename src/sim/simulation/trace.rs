@@ -153,9 +153,9 @@ impl Scratch {
             BoardEvent::End { .. } => self.numbers([11, start]),
             BoardEvent::Member(input) => self.member(start, input),
             BoardEvent::Lead { up_to, handoff } => self.numbers([16, start, handoff.term, *up_to]),
-            BoardEvent::Said { from, said } => {
+            BoardEvent::PeerMessage { from, message } => {
                 self.numbers([19, start, from.0]);
-                self.text(said);
+                self.text(message);
             }
             BoardEvent::ReadPart { to, from_key } => {
                 self.numbers([21, start, to.0]);

@@ -1,15 +1,15 @@
 //! The counting workload: publishes records during faults, then checks all states, results and dead letters.
 
-mod anew;
 mod meddler;
+mod recovery;
 mod unproven;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use embassy_time::Duration;
 
-use self::anew::Anew;
 use self::meddler::Meddler;
+use self::recovery::Recovery;
 use super::{BETWEEN_CHECKS, Case, Manner, settle};
 use crate::admin::{AdminReply, AdminRequest, DeadLetterFilter};
 use crate::mqtt::codec::Publish;
@@ -128,16 +128,16 @@ impl Scenario {
         let renames = random.u8(0..6) == 0 && !case.leaves_out(Trouble::RenamedIngress);
         scenario.renames =
             renames && !keeps_name && !scenario.remote && !scenario.meddles && case.boards == 1;
-        if 1 < case.boards && case.seed.is_multiple_of(ANEW_ONE_IN) && !case.leaves_out(Trouble::LostMajority)
+        if 1 < case.boards && case.seed.is_multiple_of(LOSS_ONE_IN) && !case.leaves_out(Trouble::LostMajority)
         {
-            scenario.begin_anew();
+            scenario.restart();
         }
         let errs = 1 < case.boards && case.seed % ERRS_ONE_IN == 1;
         scenario.errs = errs && !case.leaves_out(Trouble::MistakenRecovery);
         // The board that was recovered by mistake would also confirm some posts.
         scenario.posts &= !scenario.errs;
-        if 1 < case.boards && case.seed % ANEW_ONE_IN == 2 && !case.leaves_out(Trouble::Restore) {
-            scenario.begin_anew();
+        if 1 < case.boards && case.seed % LOSS_ONE_IN == 2 && !case.leaves_out(Trouble::Restore) {
+            scenario.restart();
             (scenario.begins_anew, scenario.goes_back) = (false, true);
         }
         match case.manner {
@@ -148,7 +148,7 @@ impl Scenario {
 
     /// Plans the loss of a majority. Disables other causes of lost or repeated records, which the checker
     /// could not tell apart from it.
-    fn begin_anew(&mut self) {
+    fn restart(&mut self) {
         self.begins_anew = true;
         self.plan.faults.broker.queue_max = BrokerSettings::default().queue_max;
         (self.fails, self.loses_sessions, self.drops, self.meddles) = (false, false, false, false);
@@ -209,9 +209,9 @@ impl Scenario {
             self.plan.crash_one_in = 300;
         }
         // This fault hits the board that is active when the other faults stop.
-        self.plan.faults.way_stays_cut = sabotage == Sabotage::ServesWithoutBroker;
+        self.plan.faults.route_stays_lost = sabotage == Sabotage::ServesWithoutBroker;
         if sabotage == Sabotage::ServesWithoutFunctions {
-            (self.remote, self.plan.faults.endpoint_stays_cut) = (true, true);
+            (self.remote, self.plan.faults.endpoint_stays_lost) = (true, true);
         }
         if sabotage == Sabotage::VoteFreed {
             // Boards crash during elections.
@@ -287,13 +287,13 @@ impl Scenario {
         let mut published = Published::default();
         let mut meddler = Meddler::new(seed);
         let (mut forgotten, mut is_renamed) = (0, false);
-        let mut anew = None;
+        let mut recovery = None;
         for number in 0..self.records {
             if self.begins_anew && number == self.records / 2 {
-                anew = Some(Anew::begin(&mut simulation, published.counts.clone())?);
+                recovery = Some(Recovery::begin(&mut simulation, published.counts.clone())?);
             }
             if self.goes_back && number == self.records / 2 {
-                anew = Some(Anew::restore(&mut simulation, published.counts.clone())?);
+                recovery = Some(Recovery::restore(&mut simulation, published.counts.clone())?);
             }
             if self.errs && number == self.records / 2 {
                 simulation.recover_by_mistake();
@@ -367,7 +367,7 @@ impl Scenario {
                     return Err("the ingress with another name never subscribes".to_owned());
                 }
             }
-            if 1 < self.plan.boards && anew.is_none() && number % ASKED_ONE_IN == 0 {
+            if 1 < self.plan.boards && recovery.is_none() && number % ASKED_ONE_IN == 0 {
                 check_answer(&mut simulation, &random.u64(0..IDS).to_string())?;
             }
             if self.meddles {
@@ -380,8 +380,8 @@ impl Scenario {
         simulation.client(SUBSCRIBER).set_reading(true);
         let patience = u32::try_from(PATIENCE.as_ticks() / BETWEEN_CHECKS.as_ticks()).unwrap_or(u32::MAX);
         let late = 2 * published.unbearable + patience * published.hopeless;
-        let settled = settle(&mut simulation, late, |simulation| match &anew {
-            Some(anew) => anew.check(simulation, &published.counts),
+        let settled = settle(&mut simulation, late, |simulation| match &recovery {
+            Some(recovery) => recovery.check(simulation, &published.counts),
             None => self.check(simulation, &published, forgotten),
         });
         settled
@@ -485,10 +485,10 @@ impl Scenario {
             }
         }
         let dropped = i64::try_from(simulation.dropped_by_broker()).unwrap_or(i64::MAX);
-        let told =
-            if self.loses_sessions { unproven::losses_told(simulation, &received).values().sum() } else { 0 };
+        let logged =
+            if self.loses_sessions { unproven::lost_counts(simulation, &received).values().sum() } else { 0 };
         // A dropped record may have been a duplicate. A late record was dropped the first time.
-        let lost_at_most = dropped + told;
+        let lost_at_most = dropped + logged;
         let is_right = if has_repeats { missing + late <= lost_at_most } else { missing == dropped };
         if is_right {
             Ok(())
@@ -511,7 +511,7 @@ impl Scenario {
             let records = without_repeats(&received);
             let checked = check_sequences(&records, &expected);
             if checked.is_err()
-                && !(self.loses_sessions && unproven::is_loss_told(simulation, &records, &expected))
+                && !(self.loses_sessions && unproven::is_loss_logged(simulation, &records, &expected))
             {
                 return checked;
             }
@@ -576,13 +576,13 @@ fn remembered(
     counts: BTreeMap<String, i64>,
     forgotten: usize,
 ) -> Result<BTreeMap<String, i64>, String> {
-    let told = simulation.told.get("repeat-suspected").map_or(0, Vec::len);
+    let logged = simulation.logged.get("repeat-suspected").map_or(0, Vec::len);
     let found: BTreeMap<String, i64> =
         counts.keys().map(|id| (id.clone(), count_of(simulation, "sim/counter", id))).collect();
     let missing: i64 = counts.values().sum::<i64>() - found.values().sum::<i64>();
     let is_doubled = counts.iter().any(|(id, count)| *count < found[id]);
-    if is_doubled || forgotten + told < usize::try_from(missing).unwrap_or(usize::MAX) {
-        return Err(format!("{found:?} of {counts:?}: the broker forgot {forgotten}, told are {told}"));
+    if is_doubled || forgotten + logged < usize::try_from(missing).unwrap_or(usize::MAX) {
+        return Err(format!("{found:?} of {counts:?}: the broker forgot {forgotten}, told are {logged}"));
     }
     Ok(found)
 }
@@ -614,7 +614,7 @@ const INGRESS: &str = "sim/in";
 /// The broker forgets subscriptions at one in this many records.
 const FORGOTTEN_ONE_IN: u64 = 50;
 /// One in this many cluster runs loses the majority of boards.
-const ANEW_ONE_IN: u64 = 5;
+const LOSS_ONE_IN: u64 = 5;
 /// One in this many cluster runs has a mistaken recovery.
 const ERRS_ONE_IN: u64 = 25;
 /// The workload reads a count after one in this many records.

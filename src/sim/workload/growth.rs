@@ -135,7 +135,7 @@ fn check_states(simulation: &mut Simulation, published: &BTreeMap<String, i64>) 
         let count = count_of(simulation, DEVICE, id);
         let fired = state_of(simulation, DEVICE, id, "fired").unwrap_or(0);
         if (count, fired) != (records, records) {
-            let failure = simulation.told.get("dead-letter").and_then(|texts| texts.first());
+            let failure = simulation.logged.get("dead-letter").and_then(|texts| texts.first());
             return Err(format!(
                 "{id} counts {count} records and {fired} timers, not {records}; {failure:?}"
             ));

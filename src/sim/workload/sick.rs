@@ -33,7 +33,7 @@ pub(super) fn damage(case: &Case, recorder: Option<Recorder>) -> Result<Simulati
     }
     let is_stopped = |id: &str| case.boards == 1 && damaged.contains(&KeyGroup::of(id));
     let is_withheld = |id: &str| ["sim/in", "sim/out", id].into_iter().any(is_stopped);
-    run.finish(is_withheld, |simulation| match simulation.told.get("dead-letter") {
+    run.finish(is_withheld, |simulation| match simulation.logged.get("dead-letter") {
         Some(letters) => Err(format!("damage has made dead letters: {letters:?}")),
         None if 1 < case.boards && simulation.has_damage() => Err("a base is still damaged".to_owned()),
         None => Ok(()),
@@ -64,7 +64,7 @@ pub(super) fn hangs(case: &Case, recorder: Option<Recorder>) -> Result<Simulatio
     run.finish(
         |_| false,
         |simulation| {
-            let letters = simulation.told.get("dead-letter").map_or(&[][..], Vec::as_slice);
+            let letters = simulation.logged.get("dead-letter").map_or(&[][..], Vec::as_slice);
             match letters.iter().find(|text| !text.contains("stuck")) {
                 Some(text) => Err(format!("a harmless message is a dead letter: {text}")),
                 None if is_one_id && letters.is_empty() => Err("no hanging message is given up".to_owned()),

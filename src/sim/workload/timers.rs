@@ -62,8 +62,8 @@ struct Pending(BTreeMap<String, (Instant, u64)>);
 
 impl Pending {
     fn watch(&mut self, simulation: &mut Simulation, time_ms: u64) -> Result<(), String> {
-        (0..=time_ms / LOOK_EVERY.as_millis()).try_for_each(|_| {
-            simulation.run_until(simulation.now() + LOOK_EVERY);
+        (0..=time_ms / POLL_INTERVAL.as_millis()).try_for_each(|_| {
+            simulation.run_until(simulation.now() + POLL_INTERVAL);
             self.receive(simulation)
         })
     }
@@ -99,7 +99,7 @@ fn alarm(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Function
 
 /// The life of a state, which is longer than every timer.
 const LIFE_SECONDS: u64 = 40;
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The rate of crashes if the seed has drawn none.
 const CRASH_ONE_IN: u32 = 300;
 const MODULE: &str = r"

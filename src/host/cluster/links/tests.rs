@@ -216,7 +216,7 @@ fn odd_board(boards: &mut [Board], board: u64) -> Connection {
     let (client, _) = ClusterKey::of(KEY).tls().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], boards[0].port()));
     let mut odd = Connection::dial(address, &client).unwrap();
-    let greeting = Greeting { board, start: 1, port: 1, host: String::new(), looks: false, cluster: 0 };
+    let greeting = Greeting { board, start: 1, port: 1, host: String::new(), checks: false, cluster: 0 };
     odd.push(greeting.encode());
     let begin = Instant::now();
     while !odd.is_proven() || odd.wants_write() {
@@ -253,7 +253,7 @@ fn a_cloned_board_is_reported_and_gets_no_link() {
 }
 
 /// Runs the startup check on `first` while driving `second`. Returns the result, and `second`.
-fn look(first: &mut Board, second: Board, brings: Option<u64>) -> (Option<String>, Board) {
+fn check_rivals(first: &mut Board, second: Board, brings: Option<u64>) -> (Option<String>, Board) {
     let is_over = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         let other = scope.spawn(|| {
@@ -264,7 +264,7 @@ fn look(first: &mut Board, second: Board, brings: Option<u64>) -> (Option<String
             let [second] = boards;
             second
         });
-        let found = first.links.look(brings, PATIENCE);
+        let found = first.links.check_rivals(brings, PATIENCE);
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);
         (found, other.join().unwrap())
     })
@@ -276,7 +276,7 @@ fn a_board_looks_whether_another_one_goes_on_with_what_it_has() {
     lives.links.join(5);
     let port = lives.port();
     let found = |board, brings, lives| {
-        let (found, lives) = look(&mut Board::start(board, 1, 0, &[port]), lives, brings);
+        let (found, lives) = check_rivals(&mut Board::start(board, 1, 0, &[port]), lives, brings);
         assert_eq!(lives.events, [], "it hears nothing of that");
         (found.map(|text| text.split_once(' ').unwrap().1.to_owned()), lives)
     };
@@ -290,7 +290,7 @@ fn a_board_looks_whether_another_one_goes_on_with_what_it_has() {
 
     // After the check, links open normally.
     let mut next = Board::new(7, &[port]);
-    let (found, lives) = look(&mut next, lives, None);
+    let (found, lives) = check_rivals(&mut next, lives, None);
     assert_eq!(found, None);
     turn_until("a link", &mut [next, lives], |boards| boards.iter().all(|board| board.linked().len() == 1));
 }
@@ -301,13 +301,13 @@ fn of_two_copies_that_begin_together_one_goes_on() {
         let ports = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
         let decided = Arc::new(std::sync::atomic::AtomicUsize::new(0));
         // The second board starts before, during or after the first board's check.
-        let looks = [([1, 3][round % 2], 0, ports[0]), (2, round as u64 * 2, ports[1])].map(
+        let checks = [([1, 3][round % 2], 0, ports[0]), (2, round as u64 * 2, ports[1])].map(
             |(start, after_ms, port)| {
                 let decided = Arc::clone(&decided);
                 std::thread::spawn(move || {
                     std::thread::sleep(Duration::from_millis(after_ms));
                     let mut board = Board::start(9, start, port, &ports);
-                    let found = board.links.look(None, PATIENCE);
+                    let found = board.links.check_rivals(None, PATIENCE);
                     decided.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     while found.is_none() && decided.load(std::sync::atomic::Ordering::Relaxed) < 2 {
                         board.turn();
@@ -316,8 +316,8 @@ fn of_two_copies_that_begin_together_one_goes_on() {
                 })
             },
         );
-        let go_on = looks.map(|look| look.join().unwrap());
-        assert!(go_on[0] != go_on[1], "round {round}: {go_on:?}");
+        let continues = checks.map(|check| check.join().unwrap());
+        assert!(continues[0] != continues[1], "round {round}: {continues:?}");
     }
 }
 
@@ -325,13 +325,14 @@ fn of_two_copies_that_begin_together_one_goes_on() {
 fn a_copy_that_was_to_give_way_and_went_on_is_found() {
     let mut lower = [Board::start(9, 1, 0, &[])];
     let port = lower[0].port();
-    lower[0].links.own.looks = true;
-    let greater = std::thread::spawn(move || Board::start(9, 2, 0, &[port]).links.look(None, PATIENCE));
+    lower[0].links.own.checks = true;
+    let greater =
+        std::thread::spawn(move || Board::start(9, 2, 0, &[port]).links.check_rivals(None, PATIENCE));
     // The other board may already have dialled again.
     turn_until("a first answer", &mut lower, |lower| {
         (lower[0].links.connections.len() as u64) < lower[0].links.connections_made
     });
-    lower[0].links.own.looks = false;
+    lower[0].links.own.checks = false;
     turn_until("a decision", &mut lower, |_| greater.is_finished());
     assert!(greater.join().unwrap().is_some());
 }

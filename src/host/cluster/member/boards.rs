@@ -12,7 +12,7 @@ use crate::host::process::clock::wall_ms;
 /// Answers with the number of boards affected.
 pub(super) fn change(member: &mut Member, links: &Links, question: AdminRequest) -> AdminReply {
     let changed = match question {
-        AdminRequest::BeginAnew => member
+        AdminRequest::Recover => member
             .recover(now(), u32::try_from(wall_ms() / 1000).unwrap_or(u32::MAX))
             .inspect(|_| log::warn!("recovering: this board continues without the others")),
         AdminRequest::RemoveBoards { names } => match View::new(member, links).voters_without(&names) {

@@ -48,7 +48,7 @@ pub(super) async fn open(shared: &Shared, endpoint: &Endpoint, url: &Url) -> Res
     let stream = opened.map_err(|error| failure::unreachable(&error))?;
     let socket = Socket::new(stream, Rc::clone(&shared.scratch), Rc::clone(&shared.counters));
     let traffic = socket.traffic();
-    let (sender, connection) = shake_hands(socket).await?;
+    let (sender, connection) = handshake(socket).await?;
     let Some(executor) = shared.executor.upgrade() else {
         return Err(Failure::new(CallFailure::Broken, "the node is stopping"));
     };
@@ -57,7 +57,7 @@ pub(super) async fn open(shared: &Shared, endpoint: &Endpoint, url: &Url) -> Res
 }
 
 /// Returns hyper's request sender, and the future that does its I/O.
-pub(super) async fn shake_hands(
+pub(super) async fn handshake(
     socket: Socket,
 ) -> hyper::Result<(SendRequest<Whole>, http1::Connection<Socket, Whole>)> {
     let builder = &mut Builder::new();

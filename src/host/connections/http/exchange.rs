@@ -199,7 +199,7 @@ async fn unless_quiet<T>(
     traffic: &Traffic,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let Some(look) = [transport.read, transport.write].into_iter().flatten().min() else {
+    let Some(interval) = [transport.read, transport.write].into_iter().flatten().min() else {
         return work.await;
     };
     let quiet = async {
@@ -207,16 +207,16 @@ async fn unless_quiet<T>(
             let patience = if traffic.is_blocked() { transport.write } else { transport.read };
             let since = traffic.quiet_since().elapsed();
             match patience {
-                Some(patience) if patience <= since => return Err(impatient(traffic, patience)),
-                Some(patience) => Timer::after((patience - since).min(look)).await,
-                None => Timer::after(look).await,
+                Some(patience) if patience <= since => return Err(idle_timeout(traffic, patience)),
+                Some(patience) => Timer::after((patience - since).min(interval)).await,
+                None => Timer::after(interval).await,
             };
         }
     };
     smol::future::or(work, quiet).await
 }
 
-fn impatient(traffic: &Traffic, patience: Duration) -> Failure {
+fn idle_timeout(traffic: &Traffic, patience: Duration) -> Failure {
     let text = if traffic.is_blocked() {
         format!("the server stopped reading the request for {patience:?}")
     } else {

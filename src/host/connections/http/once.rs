@@ -31,7 +31,7 @@ pub(in crate::host) fn ask_once(
         let opened = dial::open(&url.server, config, CONNECT_TIME_MAX).await;
         let stream = opened.map_err(|error| failure::unreachable(&error))?;
         let socket = Socket::new(stream, Rc::new(RefCell::new(vec![0; READ_BYTES])), Rc::default());
-        let (mut sender, driver) = connection::shake_hands(socket).await?;
+        let (mut sender, driver) = connection::handshake(socket).await?;
         let driven = async {
             driver.await?;
             std::future::pending().await

@@ -66,7 +66,7 @@ const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// twice as much after each start that was too slow. Chosen: the default of `connect`.
 const START_PATIENCE_MIN: Duration = Duration::from_secs(20);
 /// The interval at which the socket of a starting program is polled.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a call with a broken connection waits for the shim to report that the program exited.
 const EXPLANATION_TIME_MAX: Duration = Duration::from_millis(500);
 /// How long output is read after an exit. A process that the shim cannot kill may keep the pipe open.
@@ -209,7 +209,7 @@ impl Programs {
             if !why.is_empty() {
                 return Err(io::Error::new(io::ErrorKind::NotConnected, why));
             }
-            Timer::after(LOOK_INTERVAL).await;
+            Timer::after(POLL_INTERVAL).await;
         }
     }
 
@@ -221,7 +221,7 @@ impl Programs {
             if let State::Away { why, .. } = &*running.state.borrow() {
                 return Some(why.clone());
             }
-            Timer::after(LOOK_INTERVAL).await;
+            Timer::after(POLL_INTERVAL).await;
         }
         None
     }
@@ -332,7 +332,7 @@ impl Running {
                 self.silent_since.set(self.silent_since.get().or(Some(since)));
                 self.replace_hung(&format!("it does not listen on {SOCKET_VARIABLE} after {patience:?}"));
             }
-            Timer::after(LOOK_INTERVAL).await;
+            Timer::after(POLL_INTERVAL).await;
         }
         self.silent_since.set(None);
         log::info!("`{}` is serving", self.program);
@@ -348,14 +348,14 @@ impl Running {
         let end = if end.is_empty() { "killed, perhaps for lack of memory" } else { end };
         let output = self.output.borrow();
         let advice = output.own_lines().find_map(interpreter::advice).unwrap_or_default();
-        match output.last_words() {
+        match output.last_output() {
             Some(words) => format!("{words} ({end}){advice}"),
             None => end.to_owned(),
         }
     }
 
     fn report(&self, kind: &'static str, text: &str) {
-        self.inbox.push(Event::Happened { kind, text: format!("`{}`: {text}", self.program) });
+        self.inbox.push(Event::Alarm { kind, text: format!("`{}`: {text}", self.program) });
     }
 
     fn replace_hung(&self, why: &str) {

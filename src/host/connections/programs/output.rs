@@ -28,14 +28,14 @@ pub(super) struct Output {
     /// The incomplete last line.
     begun: Vec<u8>,
     room: f64,
-    looked: Instant,
+    refilled_at: Instant,
     left_out: u64,
 }
 
 impl Output {
     pub(super) fn new(name: String) -> Self {
         let (kept, begun) = (VecDeque::new(), Vec::new());
-        Self { name, kept, own: 0, begun, room: LOGGED_AT_ONCE, looked: Instant::now(), left_out: 0 }
+        Self { name, kept, own: 0, begun, room: LOGGED_AT_ONCE, refilled_at: Instant::now(), left_out: 0 }
     }
 
     /// Lines that would be neither logged nor kept are only counted, so that a flood costs little.
@@ -72,7 +72,7 @@ impl Output {
     }
 
     /// Returns the current process's last non-empty line. Python's tracebacks end with the cause.
-    pub(super) fn last_words(&self) -> Option<&str> {
+    pub(super) fn last_output(&self) -> Option<&str> {
         self.own_lines().find(|line| !line.is_empty())
     }
 
@@ -105,8 +105,8 @@ impl Output {
 
     fn refill(&mut self) {
         let now = Instant::now();
-        self.room += now.duration_since(self.looked).as_secs_f64() * LOGGED_PER_SECOND;
-        (self.room, self.looked) = (self.room.min(LOGGED_AT_ONCE), now);
+        self.room += now.duration_since(self.refilled_at).as_secs_f64() * LOGGED_PER_SECOND;
+        (self.room, self.refilled_at) = (self.room.min(LOGGED_AT_ONCE), now);
     }
 
     fn has_room(&mut self) -> bool {
@@ -143,18 +143,18 @@ mod tests {
         output.take(b"ond\n\xff\n");
         output.take(&[b'x'; 3 * LINE_BYTES_MAX]);
         output.take(b"\nValueError: cause\n\n");
-        assert_eq!(output.last_words(), Some("ValueError: cause"));
+        assert_eq!(output.last_output(), Some("ValueError: cause"));
         let lines: Vec<&str> = output.lines().collect();
         assert_eq!(lines[..3], ["first", "second", "\u{fffd}"]);
         assert_eq!(lines[3].len(), LINE_BYTES_MAX);
         output.begin();
-        assert_eq!(output.last_words(), None);
+        assert_eq!(output.last_output(), None);
         for _ in 0..1_000 {
             output.take(b"more\n");
         }
         output.take(b"unfinished");
         output.end();
-        assert_eq!((output.lines().count(), output.last_words()), (LINES_KEPT, Some("unfinished")));
+        assert_eq!((output.lines().count(), output.last_output()), (LINES_KEPT, Some("unfinished")));
         assert!(700 < output.left_out);
     }
 

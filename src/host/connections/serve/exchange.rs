@@ -17,7 +17,7 @@ use crate::http::Whole;
 use crate::http::config::{HttpConfig, HttpIngress, HttpRole};
 use crate::http::connector::{Take, TakenRecord};
 use crate::http::server::body::Partial;
-use crate::http::server::request::{self, Asked, Refusal};
+use crate::http::server::request::{self, Refusal, RequestHead};
 use crate::http::server::{REQUESTS_MAX, answer};
 use crate::value::{TypedValue, suggest};
 use crate::worker::io::SessionIndex;
@@ -136,11 +136,11 @@ async fn take(
 fn hand_over(
     shared: &Rc<Shared>,
     port: &HttpConfig,
-    asked: Asked,
+    asked: RequestHead,
     mut body: Partial,
 ) -> Result<(Waiting, Receiver<Answer>), Refusal> {
     let unavailable = |text: &str| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
-    let Asked { target, body: body_type, headers, idempotency, wait } = asked;
+    let RequestHead { target, body: body_type, headers, idempotency, wait } = asked;
     let value = body_type.value(body.bytes())?;
     if shared.server.is_stopping() {
         return Err(unavailable("the node is stopping"));

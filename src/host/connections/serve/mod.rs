@@ -119,7 +119,7 @@ impl Server for HttpPorts {
             }
             Some(Committed::Fetchable(value)) => {
                 if let Err(text) = self.shared.queues.borrow_mut().push(value) {
-                    self.shared.inbox.push(Event::Happened { kind: "fetchable-dropped", text });
+                    self.shared.inbox.push(Event::Alarm { kind: "fetchable-dropped", text });
                 }
             }
             None => {}

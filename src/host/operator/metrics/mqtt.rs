@@ -219,7 +219,7 @@ impl Publisher {
     }
 
     fn event(&self, kind: &'static str, text: String) {
-        self.inbox.push(Event::Happened { kind, text });
+        self.inbox.push(Event::Alarm { kind, text });
     }
 
     fn prefix(&self) -> String {

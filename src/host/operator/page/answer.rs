@@ -21,7 +21,7 @@ use crate::host::connections::http_server::ResponseBody;
 use crate::http::server::answer::whole;
 use crate::http::server::request::Refusal;
 use crate::limits::VALUE_BYTES_MAX;
-use crate::web::asked::{Asked, ENTRIES_MAX, StateChange, StatePlace};
+use crate::web::asked::{ENTRIES_MAX, Route, StateChange, StatePlace};
 use crate::web::files::PageFile;
 use crate::web::value::shown;
 use crate::web::{access, answers};
@@ -71,25 +71,25 @@ async fn serve(
     access::check(&shared.board, &shared.token, request.uri(), request.headers(), is_change)?;
     let body = shared.server.read_body(request.body_mut(), BODY_BYTES_MAX).await?.bytes();
     let headers = request.headers();
-    let value = match Asked::read(request.method(), request.uri(), &body)? {
-        Asked::File(file) => return file_answer(file, headers),
-        Asked::Watch(state) => return watch(shared, state),
-        Asked::Now => shared.now().await?,
-        Asked::Me => json!({ "user": user, "may_change": true, "token": shared.token }),
-        Asked::Boards => answers::boards(&shared.status().await?, &shared.board),
-        Asked::Id { function_type, id } => shared.id(function_type, id).await?,
-        Asked::DeadLetters => {
+    let value = match Route::read(request.method(), request.uri(), &body)? {
+        Route::File(file) => return file_answer(file, headers),
+        Route::Watch(state) => return watch(shared, state),
+        Route::Now => shared.now().await?,
+        Route::Me => json!({ "user": user, "may_change": true, "token": shared.token }),
+        Route::Boards => answers::boards(&shared.status().await?, &shared.board),
+        Route::Id { function_type, id } => shared.id(function_type, id).await?,
+        Route::DeadLetters => {
             let mut groups = shared.answered(AdminRequest::DeadLetterGroups).await?;
             let dropped: u64 = shared.status().await?.dead_letters().map(|group| group.dropped).sum();
             groups["dropped"] = dropped.into();
             groups
         }
-        Asked::Question(question) => shared.answered(question).await?,
-        Asked::SetState { place, change } => {
+        Route::Question(question) => shared.answered(question).await?,
+        Route::SetState { place, change } => {
             let (status, value) = set_state(shared, &place, change).await?;
             return Ok(json_answer(status, &value));
         }
-        Asked::DeleteState(place) => {
+        Route::DeleteState(place) => {
             let before = entries(shared.ask(place.get()).await?)?;
             let StatePlace { function_type, id, name } = place;
             shared.answered(AdminRequest::StateDelete { function_type, id, name }).await?;

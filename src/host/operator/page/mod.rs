@@ -37,7 +37,7 @@ use crate::host::process::sensors;
 use crate::http::server::request::Refusal;
 use crate::module::Application;
 use crate::web::flow::{FlowBox, first_message, places};
-use crate::web::now::{self, History, SAMPLE_MS, Surroundings};
+use crate::web::now::{self, History, HostFacts, SAMPLE_MS};
 
 pub use auth::{remove_user, set_user};
 
@@ -186,7 +186,7 @@ impl Shared {
         let status = self.status().await?;
         let uptime_ms = self.uptime_ms();
         self.history.borrow_mut().catch_up(uptime_ms);
-        let around = Surroundings {
+        let around = HostFacts {
             board: &self.board,
             data: &self.data,
             clock: self.time(),

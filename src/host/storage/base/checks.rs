@@ -82,7 +82,7 @@ impl Checks {
     pub(super) fn note(&self, group: KeyGroup, why: String) -> BaseError {
         let error = self.damage().note(group, why);
         if !self.groups[group.index()].is_damaged.swap(true, Ordering::SeqCst) {
-            self.on_damage.get().inspect(|tell| tell());
+            self.on_damage.get().inspect(|report| report());
         }
         error
     }
@@ -90,7 +90,7 @@ impl Checks {
     /// Records damage that cannot be attributed to a group.
     pub(super) fn note_structure(&self, why: String) {
         self.damage().note_structure(why);
-        self.on_damage.get().inspect(|tell| tell());
+        self.on_damage.get().inspect(|report| report());
     }
 
     /// Makes the next read of each group check it again.

@@ -18,7 +18,7 @@ use crate::store::audit::{Audit, Visit, group_in, seal};
 
 impl Shared {
     /// Notes whether the base has diverted changes, and returns that. Other readers skip the lookup.
-    pub(super) fn look_for_frozen(&self, transaction: &RoTxn<'_>) -> heed::Result<bool> {
+    pub(super) fn note_diverted(&self, transaction: &RoTxn<'_>) -> heed::Result<bool> {
         let is_any = self.meta.first(transaction)?.is_some_and(|(key, _)| key < MARK);
         self.is_frozen.store(is_any, Ordering::SeqCst);
         Ok(is_any)

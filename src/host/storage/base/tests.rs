@@ -55,14 +55,14 @@ fn a_base_of_format_1_becomes_one_of_format_2_wherever_the_power_is_cut() {
     let digest = format_1(path);
     let before = bytes(path);
     let mut told = Vec::new();
-    let upgraded = LmdbBase::open_telling(path, MAP_BYTES, &mut |done, all| {
+    let upgraded = LmdbBase::open_reporting(path, MAP_BYTES, &mut |done, all| {
         told.push((done, all));
         assert!(bytes(path) == before, "nothing is written while entries are added up");
     });
     assert_eq!(upgraded.unwrap().0.digest(), digest);
     assert!(told.len() == 300 && told.last() == Some(&(300, 300)), "{told:?}");
     let after = bytes(path);
-    drop(LmdbBase::open_telling(path, MAP_BYTES, &mut |_, _| panic!("once")).unwrap());
+    drop(LmdbBase::open_reporting(path, MAP_BYTES, &mut |_, _| panic!("once")).unwrap());
     assert!(bytes(path) == after, "the second start writes nothing");
 
     // LMDB's first two pages are its meta pages, which it writes alternately.

@@ -27,7 +27,7 @@ impl Progress {
 
     /// `done` of `all` entries are done.
     pub(super) fn step(&mut self, done: u64, all: u64) {
-        if !done.is_multiple_of(ENTRIES_PER_LOOK) || self.begin.elapsed() < self.next {
+        if !done.is_multiple_of(ENTRIES_PER_CHECK) || self.begin.elapsed() < self.next {
             return;
         }
         self.next = self.begin.elapsed() + INTERVAL;
@@ -82,7 +82,7 @@ const _: () = assert!(FIRST_TABLE_BYTES < LOCK_BYTES as u64);
 const SHORT: Duration = Duration::from_secs(1);
 /// The interval between reports, well below the service manager's timeout.
 const INTERVAL: Duration = Duration::from_secs(10);
-const ENTRIES_PER_LOOK: u64 = 1024;
+const ENTRIES_PER_CHECK: u64 = 1024;
 
 #[cfg(test)]
 mod tests {
@@ -93,12 +93,12 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         std::fs::create_dir(data.path().join("base")).unwrap();
         let mut progress = Progress::of(&data.path().join("base"));
-        progress.step(ENTRIES_PER_LOOK, 4 * ENTRIES_PER_LOOK);
+        progress.step(ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
         assert_eq!(under_way(data.path()), None, "a short one is not worth a word");
         progress.next = Duration::ZERO;
-        progress.step(ENTRIES_PER_LOOK, 4 * ENTRIES_PER_LOOK);
+        progress.step(ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
         assert!(under_way(data.path()).unwrap().contains("25 % done"));
-        progress.step(2 * ENTRIES_PER_LOOK, 4 * ENTRIES_PER_LOOK);
+        progress.step(2 * ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
         assert!(under_way(data.path()).unwrap().contains("25 % done"), "not each time");
         drop(progress);
         assert_eq!(under_way(data.path()), None);

@@ -35,14 +35,14 @@ fn head(lines: &[(&str, &str)]) -> HeaderMap {
 }
 
 /// Asks the n-th port.
-fn ask(port: usize, method: &str, uri: &str, lines: &[(&str, &str)]) -> Result<Asked, Refusal> {
+fn ask(port: usize, method: &str, uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, Refusal> {
     let application = application();
     let HttpRole::Ingress(ingress) = &application.http[port].role else { panic!("an ingress") };
     let method = Method::from_bytes(method.as_bytes()).unwrap();
     read(ingress, &application, &method, &uri.parse().unwrap(), &head(lines))
 }
 
-fn post(uri: &str, lines: &[(&str, &str)]) -> Result<Asked, Refusal> {
+fn post(uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, Refusal> {
     let lines = [&[("content-length", "1")], lines].concat();
     ask(0, "POST", uri, &lines)
 }

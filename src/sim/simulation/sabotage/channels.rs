@@ -47,7 +47,11 @@ impl ChannelMistakes {
     }
 
     /// Removes the late messages from a worker's section. They are the last ones in their mailboxes.
-    pub(super) fn forget_late(&mut self, worker: WorkerIndex, said: &mut BTreeMap<Vec<u8>, Option<Vec<u8>>>) {
+    pub(super) fn forget_late(
+        &mut self,
+        worker: WorkerIndex,
+        changes: &mut BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    ) {
         for ((function_type, id), count) in self.late.remove(&worker).unwrap_or_default() {
             let is_of = |key: &[u8], value: &Option<Vec<u8>>| {
                 let Some(Key::Mailbox { id: of, function_type: of_type, .. }) = Key::decode(key) else {
@@ -55,10 +59,10 @@ impl ChannelMistakes {
                 };
                 value.is_some() && (of_type, of) == (function_type.as_str(), id.as_str())
             };
-            let waiting = said.iter().filter(|(key, value)| is_of(key, value)).map(|(key, _)| key.clone());
+            let waiting = changes.iter().filter(|(key, value)| is_of(key, value)).map(|(key, _)| key.clone());
             let waiting: Vec<Vec<u8>> = waiting.collect();
             for key in waiting.iter().rev().take(count) {
-                said.remove(key);
+                changes.remove(key);
             }
         }
     }

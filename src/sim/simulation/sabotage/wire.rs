@@ -29,7 +29,7 @@ impl WireMistakes {
     }
 
     /// Alters bytes from the broker. Returns what the session reads, and what the mistake answers for it.
-    pub(in crate::sim) fn hear(
+    pub(in crate::sim) fn receive(
         &mut self,
         sabotage: Sabotage,
         session: SessionIndex,

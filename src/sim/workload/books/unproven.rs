@@ -6,9 +6,9 @@ use super::{Arrivals, Publish, Simulation, message_id_of};
 
 /// Counts, by topic, the records that the node logged as possibly lost and that never arrived
 /// (docs/decisions/0007-releases-after-a-lost-session.md).
-pub(super) fn losses_told(simulation: &Simulation, received: &[Publish]) -> BTreeMap<String, i64> {
-    let told = simulation.told.get("release-unproven").map(Vec::as_slice).unwrap_or_default();
-    let named = told.iter().filter_map(|text| {
+pub(super) fn lost_counts(simulation: &Simulation, received: &[Publish]) -> BTreeMap<String, i64> {
+    let logged = simulation.logged.get("release-unproven").map(Vec::as_slice).unwrap_or_default();
+    let named = logged.iter().filter_map(|text| {
         let (place, rest) = text.split_once(": message ")?;
         Some((place.rsplit(": ").next()?, rest.split(':').next()?))
     });
@@ -21,12 +21,12 @@ pub(super) fn losses_told(simulation: &Simulation, received: &[Publish]) -> BTre
 }
 
 /// Whether all records arrived in order, except logged losses, which may include a topic's last record.
-pub(super) fn is_loss_told(
+pub(super) fn is_loss_logged(
     simulation: &Simulation,
     received: &[Publish],
     expected: &BTreeMap<String, i64>,
 ) -> bool {
-    let losses = losses_told(simulation, received);
+    let losses = lost_counts(simulation, received);
     expected.iter().all(|(topic, &expected)| {
         let lost_at_most = losses.get(topic).copied().unwrap_or(0);
         Arrivals::of(received, topic, expected)

@@ -26,8 +26,8 @@ fn a_year_ends_with_the_storage_and_memory_of_its_second_month() {
             }
             receive(&mut site.simulation, &mut site.received).unwrap();
             assert_eq!(site.received == site.published, day != 15, "month {month}, day {day}");
-            let told = std::mem::take(&mut site.simulation.told);
-            assert_eq!(told.get("nothing-comes-in"), None);
+            let logged = std::mem::take(&mut site.simulation.logged);
+            assert_eq!(logged.get("nothing-comes-in"), None);
             stored_bytes = stored_bytes.max(site.simulation.stored_bytes());
         }
         let memory_percent = std::mem::take(&mut site.simulation.memory_percent_max);

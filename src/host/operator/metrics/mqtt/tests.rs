@@ -97,7 +97,7 @@ impl World {
         let mut events = VecDeque::new();
         self.inbox.take(&mut events);
         let line = |event| match event {
-            Event::Happened { kind, text } => format!("{kind}: {text}"),
+            Event::Alarm { kind, text } => format!("{kind}: {text}"),
             Event::Deliver(Delivery::EveryWorker(Broadcast::Notice(Notice::PlainMetrics))) => {
                 "plain".to_owned()
             }

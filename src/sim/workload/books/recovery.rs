@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use super::unproven::losses_told;
+use super::unproven::lost_counts;
 use super::{SUBSCRIBER, count_of};
 use crate::mqtt::codec::Publish;
 use crate::mqtt::record::MqttRecord;
@@ -21,12 +21,12 @@ use crate::state::key::Key;
 use crate::state::value::{decode_envelope, decode_state, decode_unsent};
 use crate::value::Value;
 
-pub(super) struct Anew {
+pub(super) struct Recovery {
     /// Records published before the recovery, by id.
     before: BTreeMap<String, i64>,
 }
 
-impl Anew {
+impl Recovery {
     /// Loses the majority of boards and recovers a survivor.
     pub(super) fn begin(simulation: &mut Simulation, before: BTreeMap<String, i64>) -> Result<Self, String> {
         if simulation.recover() {
@@ -59,7 +59,7 @@ impl Anew {
         let received = simulation.client(SUBSCRIBER).received().to_vec();
         check_ids(&received)?;
         let received = without_repeats(&received);
-        let told = losses_told(simulation, &received);
+        let logged = lost_counts(simulation, &received);
         let mut repeated = 0;
         for (id, &published) in published {
             let since = published - self.before.get(id).copied().unwrap_or(0);
@@ -70,12 +70,12 @@ impl Anew {
             }
             repeated += (count - published).max(0);
             let topic = format!("out/{id}");
-            check_sequence(&received, &topic, first_under_way(simulation, &topic, kept), count, &told)?;
+            check_sequence(&received, &topic, first_under_way(simulation, &topic, kept), count, &logged)?;
             let mirror = mirror_of(id);
             let kept = kept_count(simulation, "sim/mirror", &mirror);
             let count = count_of(simulation, "sim/mirror", &mirror);
             let topic = format!("mirror/{mirror}");
-            check_sequence(&received, &topic, first_under_way(simulation, &topic, kept), count, &told)?;
+            check_sequence(&received, &topic, first_under_way(simulation, &topic, kept), count, &logged)?;
         }
         let unfinished = simulation
             .kept()
@@ -133,7 +133,7 @@ fn check_sequence(
     topic: &str,
     first: i64,
     count: i64,
-    told: &BTreeMap<String, i64>,
+    logged: &BTreeMap<String, i64>,
 ) -> Result<(), String> {
     let (mut last, mut went_back, mut missing) = (0, false, 0);
     for publish in received.iter().filter(|publish| publish.topic == topic.as_bytes()) {
@@ -146,9 +146,9 @@ fn check_sequence(
         last = now;
     }
     missing += count - last;
-    if missing <= told.get(topic).copied().unwrap_or(0) && last <= count {
+    if missing <= logged.get(topic).copied().unwrap_or(0) && last <= count {
         Ok(())
     } else {
-        Err(format!("{topic}: {missing} of {count} are missing, told are {told:?}"))
+        Err(format!("{topic}: {missing} of {count} are missing, told are {logged:?}"))
     }
 }

@@ -16,9 +16,9 @@ use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::worker::io::{SessionIndex, WorkerInput};
 
 #[derive(Default)]
-pub(super) struct Ways {
+pub(super) struct Outages {
     /// The time until which each board cannot reach the broker.
-    cut: BTreeMap<BoardIndex, Instant>,
+    lost_routes: BTreeMap<BoardIndex, Instant>,
     /// A session that no board can connect, as if it had a broker of its own that is down.
     pub(super) absent: Option<SessionIndex>,
     /// The board that cannot reach the remote functions.
@@ -28,38 +28,38 @@ pub(super) struct Ways {
 impl Simulation {
     /// Takes the broker away from one session, by its index in the module. `None` brings it back.
     pub fn set_absent_broker(&mut self, session: Option<usize>) {
-        self.ways.absent = session.map(SessionIndex);
-        let absent = self.links.iter().filter(|(_, link)| Some(link.session) == self.ways.absent);
+        self.outages.absent = session.map(SessionIndex);
+        let absent = self.links.iter().filter(|(_, link)| Some(link.session) == self.outages.absent);
         for link in absent.map(|(link, _)| *link).collect::<Vec<_>>() {
             self.close_link(link, "the broker is down");
         }
     }
 
     pub(super) fn reaches_broker(&self, board: BoardIndex) -> bool {
-        self.ways.cut.get(&board).is_none_or(|until| *until <= self.now)
+        self.outages.lost_routes.get(&board).is_none_or(|until| *until <= self.now)
     }
 
     /// Restores all routes. If the plan says so, cuts routes of the active board permanently.
-    pub(super) fn mend_ways(&mut self) {
-        self.ways.cut.clear();
-        let cuts_endpoint = self.plan.faults.endpoint_stays_cut && !self.application.endpoints.is_empty();
-        if (self.plan.faults.way_stays_cut || cuts_endpoint)
+    pub(super) fn end_outages(&mut self) {
+        self.outages.lost_routes.clear();
+        let cuts_endpoint = self.plan.faults.endpoint_stays_lost && !self.application.endpoints.is_empty();
+        if (self.plan.faults.route_stays_lost || cuts_endpoint)
             && 1 < self.boards.len()
             // After the loss of a majority, this board may be the only one.
-            && self.anew.mistaken.is_none()
+            && self.recovery.mistaken.is_none()
             && self.is_whole()
             && let Some(board) = self.serving()
         {
-            self.ways.without_endpoint = cuts_endpoint.then_some(board);
-            if self.plan.faults.way_stays_cut {
-                self.cut_way(board, Instant::MAX);
+            self.outages.without_endpoint = cuts_endpoint.then_some(board);
+            if self.plan.faults.route_stays_lost {
+                self.block_route(board, Instant::MAX);
             }
         }
     }
 
-    fn cut_way(&mut self, board: BoardIndex, until: Instant) {
+    fn block_route(&mut self, board: BoardIndex, until: Instant) {
         self.trace.remark(self.now, &format!("until {until} board {} does not reach the broker", board.0));
-        self.ways.cut.insert(board, until);
+        self.outages.lost_routes.insert(board, until);
         let links: Vec<u64> =
             self.links.iter().filter(|(_, link)| link.board == board).map(|(link, _)| *link).collect();
         for link in links {
@@ -83,9 +83,9 @@ impl Simulation {
 
     /// May cut a board's route for a while. Called at each of its rounds of gossip.
     pub(super) fn draw_lost_route(&mut self, index: BoardIndex) {
-        if self.chance(self.plan.faults.ways_cut_one_in) {
-            let time = Duration::from_micros(self.random.u64(0..CUT_US_MAX));
-            self.cut_way(index, self.now + time);
+        if self.chance(self.plan.faults.routes_lost_one_in) {
+            let time = Duration::from_micros(self.random.u64(0..OUTAGE_US_MAX));
+            self.block_route(index, self.now + time);
         }
     }
 
@@ -103,13 +103,13 @@ impl Simulation {
     /// Reports the result of a board's regular probe.
     pub(super) fn note_obstacles(&mut self, index: BoardIndex, with_brokers: bool) {
         let lacks_broker = with_brokers && self.sessions_reached(index) < self.application.sessions.len();
-        let lacks = [(NO_BROKER, lacks_broker), (NO_FUNCTIONS, self.ways.without_endpoint == Some(index))];
+        let lacks = [(NO_BROKER, lacks_broker), (NO_FUNCTIONS, self.outages.without_endpoint == Some(index))];
         let obstacles = lacks.into_iter().filter(|it| it.1).map(|(kind, _)| Fault::new(kind, "no route"));
         self.handle_member(index, MemberInput::Unreachable(obstacles.collect()));
     }
 
     fn sessions_reached(&self, index: BoardIndex) -> usize {
-        let present = self.application.sessions.len() - usize::from(self.ways.absent.is_some());
+        let present = self.application.sessions.len() - usize::from(self.outages.absent.is_some());
         if self.reaches_broker(index) { present } else { 0 }
     }
 
@@ -122,4 +122,4 @@ impl Simulation {
 /// The longest time until an attempt to reach the broker fails, in microseconds.
 const CONNECT_US_MAX: u64 = 10_000_000;
 /// The longest temporary loss of the route to the broker, in microseconds: longer than a handoff takes.
-const CUT_US_MAX: u64 = 30_000_000;
+const OUTAGE_US_MAX: u64 = 30_000_000;
