@@ -17,6 +17,13 @@ pub struct StateFilter {
     pub text: Option<String>,
 }
 
+impl StateFilter {
+    /// Selects the states of one address.
+    pub fn of(function_type: String, id: String) -> Self {
+        Self { function_type: Some(function_type), id: Some(id), ..Self::default() }
+    }
+}
+
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct IdEntry {
     /// The id's position in the list; pass it as `after`.

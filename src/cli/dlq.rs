@@ -94,7 +94,7 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
 fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Result<Option<u64>, Failure> {
     if *letters == DeadLetterFilter::default() {
         let text = "select dead letters by a key, an address, --type, --id or --reason";
-        return Err(Failure(Exit::Usage, text.to_owned()));
+        return Err(Failure::usage(text));
     }
     let count = ask::count(data, &AdminRequest::DeadLetterCount { letters: letters.clone() })?;
     if count == 0 {

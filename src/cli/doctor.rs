@@ -158,8 +158,8 @@ fn disk(data: &Path, board: &crate::module::BoardProfile) -> Vec<Finding> {
 fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
     let of = |http: &crate::http::config::HttpConfig| {
         let name = format!("port {}", http.name);
-        match examine::bind(http.listen) {
-            Ok(()) => Finding::ok(&name, format!("{} is free", http.listen)),
+        match std::net::TcpListener::bind(http.listen) {
+            Ok(_) => Finding::ok(&name, format!("{} is free", http.listen)),
             Err(error) if is_running && error.kind() == std::io::ErrorKind::AddrInUse => {
                 Finding::ok(&name, format!("{} is in use, as expected while the node runs", http.listen))
             }

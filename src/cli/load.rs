@@ -73,13 +73,9 @@ pub(super) fn keep_first_client_ids(application: &mut Application) {
 fn keep_snapshots(arguments: &Run) -> Result<Kept, Failure> {
     let kept = Kept::default();
     if let Some(place) = &arguments.snapshots {
-        let wrong = || {
-            Failure(
-                Exit::Usage,
-                format!("--every {}: expected a duration such as `1h` or `30min`", arguments.every),
-            )
-        };
-        let every = parse_duration(&arguments.every).filter(|every| !every.is_zero()).ok_or_else(wrong)?;
+        let wrong = format!("--every {}: expected a duration such as `1h` or `30min`", arguments.every);
+        let every = parse_duration(&arguments.every).filter(|every| !every.is_zero());
+        let every = every.ok_or(Failure::usage(wrong))?;
         let (data, place) = (arguments.data.clone(), Destination::parse(place)?);
         let task = SnapshotTask { data, place, every, keep: arguments.keep };
         task.spawn(kept.clone()).map_err(|error| format!("cannot start a thread: {error}"))?;
@@ -89,7 +85,7 @@ fn keep_snapshots(arguments: &Run) -> Result<Kept, Failure> {
 
 /// Returns the cluster settings, or `None` for a single board.
 fn others(arguments: &Run, application: &Application, text: &str) -> Result<Option<ClusterOptions>, Failure> {
-    let usage = |text: &str| Failure(Exit::Usage, text.to_owned());
+    let usage = |text: &str| Failure::usage(text);
     let Some(peers) = &arguments.peers else {
         let is_alone = arguments.boards.is_none() && arguments.cluster_key.is_none();
         return if is_alone { Ok(None) } else { Err(usage("a cluster needs --peers NAME,NAME,…")) };
@@ -135,7 +131,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
 fn seconds(option: &str, seconds: u64, least: u64) -> Result<Duration, Failure> {
     if !(least..=SECONDS_MAX).contains(&seconds) {
         let text = format!("{option} {seconds}: must be {least} to {SECONDS_MAX} seconds (one year)");
-        return Err(Failure(Exit::Usage, text));
+        return Err(Failure::usage(text));
     }
     Ok(Duration::from_secs(seconds))
 }
@@ -186,14 +182,13 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
 }
 
 fn metrics_address(text: &str) -> Result<SocketAddr, Failure> {
-    let wrong = || Failure(Exit::Usage, format!("--metrics {text}: expected PORT or ADDRESS:PORT"));
+    let wrong = || Failure::usage(format!("--metrics {text}: expected PORT or ADDRESS:PORT"));
     address(text).ok_or_else(wrong)
 }
 
 /// Parses `--page`. Returns `None` for `off`.
 pub(super) fn page_address(text: &str) -> Result<Option<SocketAddr>, Failure> {
-    let wrong =
-        || Failure(Exit::Usage, format!("--page {text}: expected PORT, ADDRESS, ADDRESS:PORT or `off`"));
+    let wrong = || Failure::usage(format!("--page {text}: expected PORT, ADDRESS, ADDRESS:PORT or `off`"));
     let alone = || text.parse::<IpAddr>().ok().map(|address| SocketAddr::new(address, page::ADDRESS.port()));
     match text {
         "off" => Ok(None),
@@ -284,7 +279,7 @@ pub(super) fn module_text(embedded: Option<&str>, path: Option<&Path>) -> Result
 pub(super) fn board_with(name: &str, workers: Option<u16>) -> Result<BoardProfile, Failure> {
     let board = board(name)?;
     let Some(workers) = workers else { return Ok(board) };
-    board.with_workers(workers).map_err(|errors| Failure(Exit::Usage, errors.to_string()))
+    board.with_workers(workers).map_err(|errors| Failure::usage(errors.to_string()))
 }
 
 pub(super) fn board(name: &str) -> Result<BoardProfile, Failure> {

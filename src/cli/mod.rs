@@ -56,6 +56,12 @@ pub(crate) enum Exit {
 #[derive(Debug)]
 pub(crate) struct Failure(pub(crate) Exit, pub(crate) String);
 
+impl Failure {
+    fn usage(text: impl Into<String>) -> Self {
+        Self(Exit::Usage, text.into())
+    }
+}
+
 impl From<String> for Failure {
     fn from(text: String) -> Self {
         Self(Exit::Failed, text)
@@ -124,10 +130,8 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         #[cfg(feature = "sim")]
         Command::Sim(arguments) => sim::sim(&arguments),
         #[cfg(not(feature = "sim"))]
-        Command::Sim(_) => Err(Failure(
-            Exit::Usage,
-            "this program was built without its simulator: `cargo run --release --features sim --bin fogfun -- sim`"
-                .to_owned(),
+        Command::Sim(_) => Err(Failure::usage(
+            "this program was built without its simulator: `cargo run --release --features sim --bin fogfun -- sim`",
         )),
     };
     ended(done)

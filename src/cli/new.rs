@@ -49,7 +49,7 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
             )
         }
         (true, true) => {
-            return Err(Failure(Exit::Usage, "choose --rust or --javascript, not both".to_owned()));
+            return Err(Failure::usage("choose --rust or --javascript, not both"));
         }
     };
     let shown = directory.display();
@@ -86,7 +86,7 @@ fn name_of(directory: &Path) -> Result<&str, Failure> {
     let rule = "letters, digits, `-` and `_`, starting with a letter; `fogfun` is reserved";
     let invalid =
         || format!("`{}` is not a valid name: use up to {NAME_BYTES_MAX} {rule}", directory.display());
-    if is_valid { Ok(name) } else { Err(Failure(Exit::Usage, invalid())) }
+    if is_valid { Ok(name) } else { Err(Failure::usage(invalid())) }
 }
 
 /// Returns the command for the Python that runs the functions.

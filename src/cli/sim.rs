@@ -87,7 +87,7 @@ struct Cases {
 impl Cases {
     fn new(arguments: &Sim) -> Result<Self, Failure> {
         let usage = |what: &str, name: &str, known: Vec<&str>| {
-            Failure(Exit::Usage, format!("unknown {what} `{name}`; choose from {}", known.join(", ")))
+            Failure::usage(format!("unknown {what} `{name}`; choose from {}", known.join(", ")))
         };
         let workloads = match &arguments.workload {
             None => Workload::ALL.to_vec(),
@@ -117,7 +117,7 @@ impl Cases {
         let boards = arguments.boards;
         if boards.is_some_and(|boards| ![1, 3, 5, MEMBERS_MAX].contains(&boards)) {
             let text = format!("--boards must be 1, 3, 5 or {MEMBERS_MAX}");
-            return Err(Failure(Exit::Usage, text));
+            return Err(Failure::usage(text));
         }
         let (first, compute) = (arguments.seed.unwrap_or(0), arguments.compute);
         Ok(Self { first, seeds, boards, compute, workloads, records: arguments.records, without, sabotage })

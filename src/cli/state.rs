@@ -35,11 +35,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
             let question = match get.name {
                 Some(name) => AdminRequest::StateGet { function_type: get.function_type, id: get.id, name },
                 None => AdminRequest::StateList {
-                    states: StateFilter {
-                        function_type: Some(get.function_type),
-                        id: Some(get.id),
-                        ..StateFilter::default()
-                    },
+                    states: StateFilter::of(get.function_type, get.id),
                     after: None,
                     entries_max: ENTRIES_OF_ADDRESS_MAX,
                 },
@@ -69,7 +65,7 @@ fn set(set: StateSet) -> Result<Exit, Failure> {
             held.ok_or(Failure(Exit::NotFound, text))?.value.typename
         }
     };
-    let value = AdminValue::read(&value, &typename).map_err(|text| Failure(Exit::Usage, text))?;
+    let value = AdminValue::read(&value, &typename).map_err(Failure::usage)?;
     let shown = decode::show(&value);
     let before = entries(ask::reply(
         &data,
@@ -92,7 +88,7 @@ fn full_typename(given: String) -> Result<String, Failure> {
         return Ok(given);
     }
     let known = BUILTIN_NAMES.join(", ");
-    Err(Failure(Exit::Usage, format!("--type {given}: expected {known}, or your own type as namespace/name")))
+    Err(Failure::usage(format!("--type {given}: expected {known}, or your own type as namespace/name")))
 }
 
 fn entries(reply: AdminReply) -> Result<Vec<StateEntry>, Failure> {

@@ -37,10 +37,7 @@ fn named(words: &[String]) -> Result<(Option<String>, Option<String>), Failure> 
             None => (owned(one), None),
         }),
         [function_type, id] => Ok((owned(function_type), owned(id))),
-        _ => Err(Failure(
-            Exit::Usage,
-            "expected a function type and an id: put an id with spaces in quotes".to_owned(),
-        )),
+        _ => Err(Failure::usage("expected a function type and an id: put an id with spaces in quotes")),
     }
 }
 

@@ -38,7 +38,7 @@ pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
     let mut comments = String::new();
     let mut nodes = read.iter().peekable();
     for chunk in chunks(text) {
-        let Some(node) = nodes.next_if(|node| chunk.contains(node.place.line)) else {
+        let Some(node) = nodes.next_if(|node| (chunk.first..=chunk.last).contains(&node.place.line)) else {
             comments.push_str(&chunk.text);
             continue;
         };
@@ -104,12 +104,6 @@ struct Chunk {
     first: usize,
     last: usize,
     text: String,
-}
-
-impl Chunk {
-    fn contains(&self, line: usize) -> bool {
-        (self.first..=self.last).contains(&line)
-    }
 }
 
 /// Splits a file at its document markers. YAML allows none at the start of a line within a scalar.

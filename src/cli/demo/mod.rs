@@ -47,7 +47,7 @@ const KILLS_PER_SECOND_MAX: u64 = 2;
 
 /// Returns [`Exit::Done`] if every event was counted exactly once and in order, and the node stopped cleanly.
 pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {
-    let plan = Plan::new(options).map_err(|error| Failure(Exit::Usage, format!("fogfun demo: {error}")))?;
+    let plan = Plan::new(options).map_err(|error| Failure::usage(format!("fogfun demo: {error}")))?;
     Ok(stage::play(&plan).map_err(|error| format!("fogfun demo: {error}"))?)
 }
 
@@ -56,8 +56,7 @@ pub(super) fn node(arguments: &[&str]) -> Result<Exit, Failure> {
     // Stops the node when the demo dies. If the kernel refuses, the node is left behind only after a SIGKILL
     // of the demo.
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM));
-    let run =
-        Run::from_args(&[NODE_COMMAND], arguments).map_err(|early| Failure(Exit::Usage, early.output))?;
+    let run = Run::from_args(&[NODE_COMMAND], arguments).map_err(|early| Failure::usage(early.output))?;
     load::run(Module::new().function("example/fridge", || fridge::Fridge::new(PATIENCE)), &run)
 }
 

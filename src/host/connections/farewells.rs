@@ -93,13 +93,9 @@ impl Farewells {
 
     /// Lists the sessions that could not be ended yet.
     pub(in crate::host) fn status(&self) -> Vec<FormerSessionStatus> {
-        let failing = self.failing.borrow();
-        let entry = |((name, broker), error): (&(String, String), &String)| FormerSessionStatus {
-            name: name.clone(),
-            broker: broker.clone(),
-            last_error: error.clone(),
-        };
-        failing.iter().map(entry).collect()
+        let failing = self.failing.borrow().clone();
+        let entry = |((name, broker), last_error)| FormerSessionStatus { name, broker, last_error };
+        failing.into_iter().map(entry).collect()
     }
 }
 

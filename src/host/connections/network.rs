@@ -25,7 +25,7 @@ use self::connection::{Connection, READ_BYTES};
 use super::reactor::Reactor;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
-use crate::mqtt::config::SessionConfig;
+use crate::mqtt::config::Broker;
 use crate::mqtt::session::ConnectionNumber;
 use crate::worker::io::SessionIndex;
 
@@ -33,9 +33,8 @@ use crate::worker::io::SessionIndex;
 pub const OUTGOING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub struct Network {
-    sessions: Vec<Arc<SessionConfig>>,
-    /// Reread for each connection, to pick up a corrected password.
-    password_files: Vec<Option<PathBuf>>,
+    /// Each session's broker and password file. The file is read again for every connection.
+    brokers: Vec<(Broker, Option<PathBuf>)>,
     executor: Rc<LocalExecutor<'static>>,
     inbox: Arc<Inbox<Event>>,
     /// The shared read buffer. It holds no data between calls.
@@ -57,14 +56,12 @@ struct Entry {
 
 impl Network {
     pub fn new(
-        sessions: Vec<Arc<SessionConfig>>,
-        password_files: Vec<Option<PathBuf>>,
+        brokers: Vec<(Broker, Option<PathBuf>)>,
         executor: Rc<LocalExecutor<'static>>,
         inbox: Arc<Inbox<Event>>,
     ) -> Self {
         Self {
-            sessions,
-            password_files,
+            brokers,
             executor,
             inbox,
             buffer: vec![0; READ_BYTES],
@@ -76,15 +73,13 @@ impl Network {
     }
 
     pub fn connect(&mut self, session: SessionIndex, number: ConnectionNumber) {
-        let Some(config) = self.sessions.get(session.0) else {
+        let Some((broker, password_file)) = self.brokers.get(session.0).cloned() else {
             unreachable!("a worker knows only sessions of the module")
         };
         let connection = Rc::new(Connection::default());
         let inbox = Arc::clone(&self.inbox);
         let post = move |input| inbox.push(Event::Network { session, input });
-        let password_file = self.password_files.get(session.0).cloned().flatten();
-        let drive =
-            connection::drive(Rc::clone(&connection), config.broker.clone(), password_file, number, post);
+        let drive = connection::drive(Rc::clone(&connection), broker, password_file, number, post);
         let task = self.executor.spawn(drive);
         self.entries.insert((session, number), Entry { connection, _task: task });
     }

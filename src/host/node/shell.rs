@@ -167,10 +167,9 @@ impl Shell {
     ) -> Self {
         let executor = config.member.as_ref().map(|member| Rc::clone(&member.executor)).unwrap_or_default();
         let (application, inbox) = (&config.application, &paths.main);
-        let sessions = application.sessions.iter().map(|session| Arc::clone(&session.config)).collect();
-        let password_files =
-            application.sessions.iter().map(|session| session.password_file().map(Path::to_owned)).collect();
-        let network = Network::new(sessions, password_files, Rc::clone(&executor), Arc::clone(inbox));
+        let brokers =
+            application.sessions.iter().map(|it| (it.broker.clone(), it.password_file().map(Path::to_owned)));
+        let network = Network::new(brokers.collect(), Rc::clone(&executor), Arc::clone(inbox));
         let is_mqtt_only =
             application.endpoints.is_empty() && application.connectors().len() == application.sessions.len();
         let reactor = is_mqtt_only.then(Reactor::new).and_then(Result::ok).map(Rc::new);

@@ -250,18 +250,14 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
                         holds.push_back((store.synced(), reader, answer));
                         hold(&store, &mut holds, &main);
                     }
-                    StoreJob::AcceptDegraded { answer }
-                        if let Some(pause) =
-                            path.pause.as_ref().filter(|_| store.status().damaged.is_some()) =>
-                    {
-                        pause.begin();
-                        let reply = AdminReply::Error { text: PAUSES.to_owned() };
-                        let _gone = answer.try_send(AdminAnswer::Reply(reply));
-                        main.push(Event::Stop);
-                    }
                     StoreJob::AcceptDegraded { answer } if store.status().damaged.is_some() => {
-                        let text = if path.is_embedded { CANNOT_PAUSE } else { GETS_COPY }.to_owned();
+                        let pause = path.pause.as_ref().inspect(|pause| pause.begin());
+                        let unpaused = if path.is_embedded { CANNOT_PAUSE } else { GETS_COPY };
+                        let text = pause.map_or(unpaused, |_| PAUSES).to_owned();
                         let _gone = answer.try_send(AdminAnswer::Reply(AdminReply::Error { text }));
+                        if pause.is_some() {
+                            main.push(Event::Stop);
+                        }
                     }
                     StoreJob::AcceptDegraded { answer } => {
                         let reply = accept_degraded(&mut store);

@@ -123,11 +123,6 @@ pub fn command_line_file() -> Option<&'static str> {
     ["/boot/firmware/cmdline.txt", "/boot/cmdline.txt"].into_iter().find(|path| Path::new(path).exists())
 }
 
-/// Fails if the address is in use or not permitted.
-pub fn bind(address: std::net::SocketAddr) -> io::Result<()> {
-    std::net::TcpListener::bind(address).map(drop)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use super::*;
 use crate::host::connections::tls::fresh_certificates;
 use crate::host::node::shell::test_session;
+use crate::mqtt::config::SessionConfig;
 use crate::mqtt::session::SessionInput;
 use crate::value::credentials::TlsFiles;
 
@@ -69,7 +70,8 @@ fn talk(
     enough: impl Fn(&[u8]) -> bool,
 ) -> (Vec<u8>, Option<String>) {
     let (inbox, executor) = (Arc::new(Inbox::default()), Rc::new(LocalExecutor::new()));
-    let mut network = Network::new(vec![session], vec![None], Rc::clone(&executor), Arc::clone(&inbox));
+    let mut network =
+        Network::new(vec![(session.broker.clone(), None)], Rc::clone(&executor), Arc::clone(&inbox));
     network.connect(CONNECTION.0, CONNECTION.1);
     let mut got = Vec::new();
     let mut events = VecDeque::new();

@@ -106,11 +106,7 @@ impl Shared {
         let mut lacks = Lacks::default();
         let exact = match &question {
             AdminRequest::IdList { ids, after: None, entries_max } if ids.text.is_some() => {
-                let ids = StateFilter {
-                    function_type: ids.function_type.clone(),
-                    id: ids.text.clone(),
-                    ..StateFilter::default()
-                };
+                let ids = StateFilter { id: ids.text.clone(), id_prefix: None, text: None, ..ids.clone() };
                 let exact = AdminRequest::IdList { ids, after: None, entries_max: *entries_max };
                 // The search below meets the same error, or says which key groups it leaves out.
                 self.ask(exact).await.ok()
@@ -163,11 +159,7 @@ impl Shared {
 
     /// Returns the state, timers and waiting messages of one id.
     pub(super) async fn id(&self, function_type: String, id: String) -> Result<Value, Refusal> {
-        let states = StateFilter {
-            function_type: Some(function_type.clone()),
-            id: Some(id.clone()),
-            ..StateFilter::default()
-        };
+        let states = StateFilter::of(function_type.clone(), id.clone());
         let list = AdminRequest::StateList { states, after: None, entries_max: ENTRIES_MAX };
         let why = AdminRequest::Why { function_type: Some(function_type.clone()), id: Some(id.clone()) };
         // A timer is stored in the key group of its sender.
