@@ -69,6 +69,8 @@ pub struct Member {
     clear_suspects_at: Option<Instant>,
     /// When this board last knew that another one leads.
     followed_at: Option<Instant>,
+    /// Since when this board has known no leader.
+    leaderless_since: Option<Instant>,
     /// After [`MemberInput::End`]: how long this board waits for another to take over.
     ends_at: Option<Instant>,
     outputs: VecDeque<MemberOutput>,
@@ -88,6 +90,7 @@ impl Member {
             leaving: Leaving::default(),
             clear_suspects_at: None,
             followed_at: None,
+            leaderless_since: Some(now),
             ends_at: None,
             outputs: VecDeque::new(),
         };
@@ -162,6 +165,11 @@ impl Member {
     /// Whether the process may exit, after [`MemberInput::End`].
     pub fn has_ended(&self, now: Instant) -> bool {
         self.ends_at.is_some_and(|at| at <= now || !self.leads())
+    }
+
+    /// Whether this board has been without a leader for longer than an election takes.
+    pub fn is_leaderless(&self, now: Instant) -> bool {
+        self.leaderless_since.is_some_and(|since| since + ELECTION_TIME_MAX <= now)
     }
 
     pub fn membership(&self) -> &Membership {
@@ -400,6 +408,8 @@ impl Member {
     }
 
     fn advance(&mut self, now: Instant) {
+        self.leaderless_since =
+            self.leaderless_since.or(Some(now)).filter(|_| self.membership.leader().is_none());
         if self.follows() {
             self.followed_at = Some(now);
         }
@@ -481,5 +491,7 @@ impl Member {
 pub const SUSPECTS_LAST: Duration = Duration::from_secs(30);
 /// A longer time without a leader is an outage, in which a broker may have crashed and restarted unnoticed.
 const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(5);
+/// An election on slow disks takes less (chosen).
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long an exiting leader waits for another board to take over.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(2);

@@ -213,6 +213,22 @@ fn boards_that_are_down_since_the_start_are_named_after_their_peers() {
 }
 
 #[test]
+fn a_board_says_that_it_waits_while_the_others_hang_with_open_links() {
+    let (mut boards, _) = three(Default::default());
+    wait_until("a leader", || leader(&boards).is_some());
+    let gate = Arc::new(Mutex::new(()));
+    let closed = gate.lock().unwrap();
+    for board in &boards[1..] {
+        let gate = Arc::clone(&gate);
+        board.inbox.push(Order::Status(Box::new(move |_| drop(gate.lock()))));
+    }
+    wait_until("its reason", || boards[0].status().waits.is_some());
+    drop(closed);
+    wait_until("a leader again", || boards[0].status().waits.is_none());
+    boards.iter_mut().for_each(Board::kill);
+}
+
+#[test]
 fn a_board_stops_when_the_others_can_go_on_and_at_once_if_they_stop_too() {
     let (mut boards, peers) = three(Default::default());
     wait_until("a leader", || leader(&boards).is_some());

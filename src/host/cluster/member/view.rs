@@ -248,13 +248,16 @@ impl<'m> View<'m> {
         self.membership.foreign_peers().iter().map(|board| self.name_of(*board)).collect()
     }
 
-    /// Why no board can become active, if a majority is missing.
+    /// Why no board can become active, if a majority is missing or silent.
     fn waits_for(&self, members: &Members) -> Option<String> {
         let (all, majority) = (members.voters.len(), members.majority());
         let here = members.voters.iter().filter(|board| self.is_here(**board)).count();
         // A joining board does not know the members yet.
-        (here < majority && 0 < all)
-            .then(|| format!("{here} of {all} boards are reachable, and {majority} are needed"))
+        if here < majority && 0 < all {
+            return Some(format!("{here} of {all} boards are reachable, and {majority} are needed"));
+        }
+        let is_silent = members.voters.contains(&self.own()) && self.member.is_leaderless(super::now());
+        is_silent.then(|| "the other boards are connected, but no majority answers".to_owned())
     }
 }
 
