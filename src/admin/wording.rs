@@ -11,6 +11,12 @@ pub fn with_data(command: &str, data: &Path) -> String {
     }
 }
 
+/// Appends `--data` to the repair command that a text advises.
+pub fn with_data_in(text: &impl ToString, data: &Path) -> String {
+    const ACCEPT: &str = "fogfun doctor --accept";
+    text.to_string().replace(&format!("`{ACCEPT}`"), &format!("`{}`", with_data(ACCEPT, data)))
+}
+
 pub(super) fn quoted(word: &str) -> String {
     let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "_./:@%+-".contains(letter));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }

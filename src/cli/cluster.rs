@@ -43,7 +43,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
             let status = with_data("fogfun cluster status", &arguments.data);
             print(&format!(
                 "This board continues from its own copy, without the other {lost}. Their last commits may be missing, and messages \
-                 may be sent twice.\nNow start other boards with empty data directories: they get a copy. `{status}` shows their progress."
+                 may count or be sent twice.\nNow start other boards with empty data directories: they get a copy. `{status}` shows their progress."
             ));
         }
         ClusterCommand::Add(arguments) => {

@@ -6,7 +6,7 @@ use super::arguments::Doctor;
 use super::judge::{self, Finding, Verdict};
 use super::{Exit, Failure, accept, advice, load, print};
 use crate::Module;
-use crate::admin::wording::with_data;
+use crate::admin::wording::{with_data, with_data_in};
 use crate::admin::{AdminRequest, Status};
 use crate::host::node::start;
 use crate::host::operator::{admin, examine};
@@ -127,7 +127,11 @@ fn base(data: &Path) -> Finding {
             Finding::damage("base", format!("damaged: {}", losses.join("; ")), advice)
         }
         Ok(Condition::NeedsCopy) => Finding::damage("base", "damaged", repair::advice_for_member(data)),
-        Ok(Condition::LogLost) => Finding::damage("log", "no segment is left", WITHOUT_LOG),
+        Ok(Condition::LogLost) => Finding::damage(
+            "log",
+            "no segment is left, so all since the last fold is lost",
+            with_data_in(&WITHOUT_LOG, data),
+        ),
         Err(error) => Finding::fail("base", format!("not read: {error}"), RESTORE),
     }
 }

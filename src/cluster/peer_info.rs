@@ -141,7 +141,12 @@ pub struct Fault {
 impl Fault {
     /// Shortens the text, to keep gossip messages small.
     pub fn new(kind: &str, text: &str) -> Self {
-        Self { kind: kind.to_owned(), text: text.chars().take(Self::TEXT_CHARS_MAX).collect() }
+        let mut short: String = text.chars().take(Self::TEXT_CHARS_MAX).collect();
+        if short.len() < text.len() {
+            short.pop();
+            short.push('…');
+        }
+        Self { kind: kind.to_owned(), text: short }
     }
 
     pub const TEXT_CHARS_MAX: usize = 160;

@@ -144,7 +144,10 @@ fn a_directory_without_its_log_continues_from_its_base() {
         lose();
         for (command, words) in [("status", "has lost its log"), ("doctor", "FAIL  log: ")] {
             let (code, said) = worn.command(&[command]);
-            assert!(code == Some(4) && said.contains(words) && said.contains("doctor --accept"), "{said}");
+            assert!(
+                code == Some(4) && said.contains(words) && said.contains("doctor --accept --data"),
+                "{said}"
+            );
         }
         let (said, wrong) = accept(&worn, 1);
         assert!(wrong == 0 && said.contains("lost epochs"), "{said}");

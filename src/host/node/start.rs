@@ -19,6 +19,7 @@ use super::snapshot::{Kept, Source};
 use super::threads::{self, StorePath, Teardown};
 use super::watchdog::Watchdog;
 use crate::admin::status::HostStatus;
+use crate::admin::wording::{with_data, with_data_in};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
 use crate::cluster::BoardId;
 use crate::compute::io::ComputeInput;
@@ -169,7 +170,10 @@ pub(in crate::host) fn assemble(
     };
     let (store, mut recovered, reader) = open_store(&start.board, &start.data, purpose, &mut replay)?;
     if let Some(lost) = store.status().lost() {
-        log::error!("degraded: {lost}; check your data, then run `fogfun doctor --accept`");
+        log::error!(
+            "degraded: {lost}; check your data, then run `{}`",
+            with_data("fogfun doctor --accept", &start.data)
+        );
     }
     let is_embedded = start.embedded.is_some();
     let mut services = Services::new(start, is_served, supervisor)?;
@@ -353,9 +357,10 @@ fn open_store(
     // The log's lock also protects the base, so it is taken first.
     let disk = FileDisk::open_read_only(&data.join("log")).map_err(|error| error.to_string())?;
     let opened = LmdbBase::open_read_only(&data.join("base"), map_bytes(board));
-    let (base, reader) = opened.map_err(|error| error.to_string())?;
+    let (base, reader) = opened.map_err(|error| with_data_in(&error, data))?;
     let opened = Store::open_read_only(disk, base, store_limits(board, &reader), replay);
-    let (store, recovered) = opened.map_err(|error| format!("{}: {error}", data.display()))?;
+    let (store, recovered) =
+        opened.map_err(|error| format!("{}: {}", data.display(), with_data_in(&error, data)))?;
     Ok((store, recovered, reader))
 }
 
@@ -377,12 +382,14 @@ fn open_to_write(
     let base = data.join("base");
     let file = base.join("data.mdb");
     let is_made = std::fs::metadata(&file).map_or(true, |found| found.len() == 0);
-    let (base, reader) = LmdbBase::open(&base, map_bytes(board)).map_err(|error| error.to_string())?;
+    let (base, reader) =
+        LmdbBase::open(&base, map_bytes(board)).map_err(|error| with_data_in(&error, data))?;
     let opened = open(disk, base, store_limits(board, &reader), entropy()?);
     if opened.is_err() && is_made {
         let _not_there = std::fs::remove_file(&file);
     }
-    let (store, recovered) = opened.map_err(|error| format!("{}: {error}", data.display()))?;
+    let (store, recovered) =
+        opened.map_err(|error| format!("{}: {}", data.display(), with_data_in(&error, data)))?;
     Ok((store, recovered, reader))
 }
 
@@ -433,7 +440,7 @@ pub(in crate::host) fn require_data(data: &Path) -> Result<(), String> {
             "permission denied: run this as root, or as the node's user"
         }
         _ if data.join("base").is_dir() => {
-            return Err(format!("{}: {}", data.display(), OpenError::ManifestLost));
+            return Err(format!("{}: {}", data.display(), with_data_in(&OpenError::ManifestLost, data)));
         }
         _ if data.is_dir() => "no node has run in this directory yet: start one, or give another --data",
         _ => "no such directory: give the node's data directory with --data",

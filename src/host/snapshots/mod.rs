@@ -173,7 +173,10 @@ pub fn restore(file: &str, data: &Path) -> Result<Option<String>, String> {
     let incoming = Incoming::open(&mut *input).map_err(of_file)?;
     let (base, log) = (data.join("base"), data.join("log"));
     if base.exists() || log.exists() {
-        return Err(format!("{} has a state already: restore into an empty data directory", data.display()));
+        return Err(format!(
+            "{} has a state already: move its `base` and `log` away, or name another --data",
+            data.display()
+        ));
     }
     create_directory(data).map_err(|error| format!("{}: {error}", data.display()))?;
     files::become_owner(data)?;
