@@ -272,6 +272,13 @@ impl LmdbBase {
             before.zip(thread_bytes_written()).map_or(0, |(before, now)| now.saturating_sub(before));
         committed.map_err(|error| commit_error(error, self.shared.env.path()))?;
         self.audit = audit;
+        // LMDB does not write last pages that it has freed again. A reader would take the file for cut off.
+        if let Ok((length, full_length)) = lengths(&self.shared.env)
+            && length < full_length
+        {
+            let file = File::options().write(true).open(self.shared.env.path().join(DATA));
+            let _next_start_repeats_it = file.and_then(|file| file.set_len(full_length));
+        }
         Ok(())
     }
 

@@ -134,7 +134,7 @@ impl Shared {
         }
         self.check(group, Source::Cache);
         let ended = self.checks.opened.elapsed();
-        let trusted = (ended - begun).saturating_mul(TRUST_PER_CHECK).max(TRUST_MIN);
+        let trusted = (ended - begun).saturating_mul(TRUST_PER_CHECK).clamp(TRUST_MIN, TRUST_MAX);
         trusted_until_ms.store(milliseconds(ended.saturating_add(trusted)), Ordering::SeqCst);
         self.checks.refuse_damaged(group)
     }
@@ -272,6 +272,8 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// take at most 0.2 % of a core (chosen). A larger multiple leaves damage unnoticed for longer.
 const TRUST_PER_CHECK: u32 = 500 * KEY_GROUPS as u32;
 const TRUST_MIN: Duration = Duration::from_secs(1);
+/// Bounds the window after a check that had to wait for the storage (chosen).
+const TRUST_MAX: Duration = Duration::from_secs(600);
 /// Peeks into a group, after which it is checked instead. A start needs about 20, and a peek costs about as
 /// much as ten reads (chosen).
 const PEEKS_MAX: u32 = 64;

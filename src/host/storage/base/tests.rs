@@ -175,3 +175,15 @@ fn a_base_of_another_word_size_says_how_its_data_moves() {
     let error = LmdbBase::open(directory.path(), MAP_BYTES).map(drop).unwrap_err().to_string();
     assert!(!error.contains("bit"), "{error}");
 }
+
+#[test]
+fn a_base_whose_last_pages_were_freed_at_once_is_not_cut_off() {
+    let directory = tempfile::tempdir().unwrap();
+    let (key, long) = (&b"\0\0key"[..], vec![7; 20 * PAGE_BYTES]);
+    for length in (1..=20).map(|pages| pages * PAGE_BYTES) {
+        let (mut base, reader) = LmdbBase::open(directory.path(), MAP_BYTES).unwrap();
+        base.apply(&mut [(key, Some(&long[..length])), (key, None)].into_iter(), None).unwrap();
+        drop((base, reader));
+        LmdbBase::open_read_only(directory.path(), MAP_BYTES).unwrap();
+    }
+}
