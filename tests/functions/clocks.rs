@@ -64,7 +64,7 @@ fn time_does_not_go_back_when_all_idle_boards_restart_and_a_standby_leads() {
 #[test]
 fn a_late_synchronisation_tells_the_downtime_and_leaves_runtime_time_alone() {
     if !support::nightly() {
-        return;
+        return skipped("a late synchronisation takes half a minute: set FOGFUN_NIGHTLY=1");
     }
     let mut node = idle_node();
     let clock = |node: &Node| node.status().0["node"]["control"].clone();

@@ -124,11 +124,18 @@ pub(in crate::host) fn now() -> Instant {
 #[expect(unsafe_code, reason = "rustix has no adjtimex")]
 fn kernel_clock_is_synchronised() -> bool {
     // SAFETY: `timex` holds integers, so all zeros is valid. With `modes` zero, adjtimex changes nothing.
-    let (state, status) = unsafe {
+    let (state, timex) = unsafe {
         let mut timex: libc::timex = std::mem::zeroed();
-        (libc::adjtimex(&raw mut timex), timex.status)
+        (libc::adjtimex(&raw mut timex), timex)
     };
-    0 <= state && state != libc::TIME_ERROR && status & libc::STA_UNSYNC == 0
+    is_synchronised(state, timex.status, timex.maxerror)
+}
+
+/// Some time services keep the flag for "unsynchronised", so that the kernel does not write the RTC. They
+/// still bound the error, which is 16 s in an unsynchronised kernel. systemd judges by that bound too.
+fn is_synchronised(state: libc::c_int, status: libc::c_int, error_us_max: libc::c_long) -> bool {
+    let is_flagged = state == libc::TIME_ERROR || status & libc::STA_UNSYNC != 0;
+    0 <= state && (!is_flagged || (1..16_000_000).contains(&error_us_max))
 }
 
 fn boot_micros() -> u64 {
@@ -201,5 +208,12 @@ mod tests {
         let (first, second) = (clock.now(), clock.now());
         assert!(Instant::from_millis(5_000) <= first && first <= second);
         assert!(second < Instant::from_millis(65_000), "only what went by since the start is added");
+    }
+
+    #[test]
+    fn a_clock_with_a_bounded_error_is_synchronised_whatever_its_flag() {
+        let flagged = |error_us| is_synchronised(libc::TIME_ERROR, libc::STA_UNSYNC, error_us);
+        assert_eq!((flagged(16_000_000), flagged(500)), (false, true));
+        assert_eq!((is_synchronised(0, 0, 500), is_synchronised(-1, 0, 0)), (true, false));
     }
 }
