@@ -36,6 +36,8 @@ def build_wheel(
 ) -> str:
     _find_compilers()
     platform = next(tag for tag in platform_tags() if tag.startswith("linux_"))
+    # A 32-bit system on a 64-bit kernel, whose own name Debian 12's pip does not know.
+    platform = platform.replace("armv8l", "armv7l")
     triple = run("rustc", "-vV").partition("host: ")[2].split()[0]
     time = datetime.now(timezone.utc)
     return wheel.pack(_compile().read_bytes(), triple, platform, time, Path(wheel_directory)).name
