@@ -3,6 +3,7 @@
 
 use std::os::unix::fs::FileExt as _;
 
+use super::page::{ask, page_port};
 use crate::support::node::PATIENCE;
 use crate::support::trouble::Rig;
 use crate::support::wait_until;
@@ -32,6 +33,7 @@ fn a_blank_page_stops_its_ids_alone_through_folds_and_restarts() {
     let file = std::fs::File::options().write(true).open(&path).unwrap();
     file.write_all_at(&vec![0; PAGE_BYTES], at as u64).unwrap();
 
+    rig.node.add_arguments(&["--page", "127.0.0.1:0"]);
     rig.node.start();
     rig.wait_status("degraded", |status| status["node"]["degraded"].is_string());
     let (code, list) = rig.command(&["state", "list", "--max", "1000"]);
@@ -39,6 +41,10 @@ fn a_blank_page_stops_its_ids_alone_through_folds_and_restarts() {
     let spared = ids.iter().filter(|id| list.contains(*id)).count();
     assert!(ids.len() - 20 < spared, "{spared}");
     assert_eq!(rig.command(&["state", "get", "trouble/count", victim, "count"]).0, Some(4));
+    let get = |path: &str| ask(page_port(&rig.node), "GET", path, &["host: localhost"], "");
+    let ids_page = get("/v1/ids");
+    assert!(ids_page.body.contains("\"lacks\""), "{ids_page:?}");
+    assert_eq!(get(&format!("/v1/state/trouble/count/{victim}")).status, 500);
     for round in 1..=2 {
         send_to_all(&rig, "1");
         results(&rig, ids.len() + round * spared);
