@@ -296,24 +296,24 @@ fn a_late_synchronisation_that_ages_fresh_data_is_found() {
 
 #[test]
 fn a_damaged_base_gives_no_wrong_result_and_costs_a_cluster_nothing() {
-    assert!(0 < sick(1, Workload::Damage, seeds(30)).groups_damaged);
-    let of_cluster = sick(3, Workload::Damage, seeds(12));
-    assert!(0 < of_cluster.groups_damaged && 0 < of_cluster.copies);
+    holds_showing(1, Workload::Damage, seeds(30), |counts| 0 < counts.groups_damaged);
+    holds_showing(3, Workload::Damage, seeds(12), |counts| 0 < counts.groups_damaged && 0 < counts.copies);
 }
 
 #[test]
 fn messages_that_hang_a_program_leave_it_to_the_others() {
-    assert!(0 < sick(1, Workload::Hangs, seeds(20)).programs_replaced);
-    assert!(0 < sick(3, Workload::Hangs, seeds(4)).programs_replaced);
+    holds_showing(1, Workload::Hangs, seeds(20), |counts| 0 < counts.programs_replaced);
+    holds_showing(3, Workload::Hangs, seeds(4), |counts| 0 < counts.programs_replaced);
 }
 
-/// Asserts that every seed passes. Returns the counts of the run with the most damage and hangs.
-fn sick(boards: usize, workload: Workload, seeds: std::ops::Range<u64>) -> Counts {
+/// Asserts that every seed passes, and that one of several seeds meets the fault in question.
+fn holds_showing(boards: usize, workload: Workload, seeds: std::ops::Range<u64>, shows: fn(&Counts) -> bool) {
     let run = |seed| {
         let passed = attempt(&Case { boards, ..Case::new(workload, seed) }, None);
         passed.unwrap_or_else(|error| panic!("seed {seed}: {error}")).counts
     };
-    seeds.map(run).max_by_key(|counts| counts.groups_damaged + counts.programs_replaced).unwrap()
+    let runs: Vec<Counts> = seeds.map(run).collect();
+    assert!(runs.len() == 1 || runs.iter().any(shows), "no seed met the fault: nothing was shown");
 }
 
 #[test]
