@@ -226,7 +226,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let bytes_max = self.account.clear_bytes_max().saturating_sub(bytes);
             if !states.prepare_clear(address, self.storage.states(), name, &mut deletes, bytes_max)? {
                 return Err(FunctionError::new(format!(
-                    "state `{name}` has too many entries to clear index once: remove single entries, \
+                    "state `{name}` has too many entries to clear at once: remove single entries, \
                      use `fogfun state delete`, or raise `memory_bytes`"
                 )));
             }
