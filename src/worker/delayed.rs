@@ -104,11 +104,9 @@ impl Timers {
                 break;
             }
         }
-        let is_found = found.is_some();
-        if let Some((timer, delayed)) = found {
-            self.hold(timer, delayed);
-        }
-        Ok(is_found)
+        let Some((timer, delayed)) = found else { return Ok(false) };
+        self.hold(timer, delayed);
+        Ok(true)
     }
 
     fn find(&self, id: &str, token: &str) -> Option<TimerKey> {

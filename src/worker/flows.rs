@@ -13,7 +13,7 @@ pub(crate) struct Flows {
     from_functions: Vec<Row>,
 }
 
-#[derive(Default, Clone, Debug)]
+#[derive(Default, Debug)]
 struct Row {
     to_functions: Vec<u64>,
     to_egresses: Vec<u64>,
@@ -59,8 +59,9 @@ fn add(counts: &mut Vec<u64>, index: usize) {
     *entry(counts, index) += 1;
 }
 
+/// The entry at `index`. The list grows to have one.
 #[inline]
-fn entry<T: Clone + Default>(entries: &mut Vec<T>, index: usize) -> &mut T {
+pub(super) fn entry<T: Default>(entries: &mut Vec<T>, index: usize) -> &mut T {
     if entries.len() <= index {
         grow(entries, index);
     }
@@ -69,6 +70,6 @@ fn entry<T: Clone + Default>(entries: &mut Vec<T>, index: usize) -> &mut T {
 
 /// Kept out of line: it runs once per index, while `entry` runs for every message.
 #[cold]
-fn grow<T: Clone + Default>(entries: &mut Vec<T>, index: usize) {
-    entries.resize(index + 1, T::default());
+fn grow<T: Default>(entries: &mut Vec<T>, index: usize) {
+    entries.resize_with(index + 1, T::default);
 }

@@ -28,6 +28,7 @@ use crate::function::effects::Effects;
 use crate::store::{BaseError, BaseRead};
 
 use super::call_table::CallTable;
+use super::flows::entry;
 use super::instances::{Instance, InstanceIndex, Instances, Status};
 use super::io::ShellRequest;
 use super::memory::{Account, Share};
@@ -96,7 +97,7 @@ impl Offload {
     }
 
     pub(super) fn observe(&mut self, function: FunctionIndex, took_us: u64) {
-        learned(&mut self.types, function).cost.observe(took_us);
+        entry(&mut self.types, function.0).cost.observe(took_us);
     }
 
     pub(super) fn held(&self) -> usize {
@@ -177,7 +178,7 @@ impl Offload {
         function: FunctionIndex,
         bytes: usize,
     ) -> u64 {
-        let usual = &mut learned(&mut self.types, function).response_bytes;
+        let usual = &mut entry(&mut self.types, function.0).response_bytes;
         *usual = (*usual - *usual / 16).max(2 * bytes);
         self.calls.batch(index).last
     }
@@ -195,7 +196,7 @@ impl Offload {
         step: Step,
         effects: &mut Effects,
     ) -> Result<bool, FunctionError> {
-        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.index));
+        let (learned, batch) = (entry(&mut self.types, function.0), self.calls.batch(turn.index));
         match step {
             Step::Invoked(took_us, list) => {
                 learned.cost.observe(took_us);
@@ -231,7 +232,7 @@ impl Offload {
     ) -> Result<Option<(Vec<u8>, usize)>, BaseError> {
         let (account, config) = (turn.account, turn.config);
         let Instance { address, mailbox, states, .. } = turn.instances.at(turn.index);
-        let (learned, batch) = (learned(&mut self.types, function), self.calls.batch(turn.index));
+        let (learned, batch) = (entry(&mut self.types, function.0), self.calls.batch(turn.index));
         let bytes_max = config.limits.effects_bytes_max;
         let usual =
             learned.response_bytes.min(account.share(Share::Call).min(bytes_max) / 4).max(RESPONSE_BYTES_MIN);
@@ -302,13 +303,6 @@ impl Batch {
             *self = Self { first, suspects_until, ends, ..Self::default() };
         }
     }
-}
-
-fn learned(types: &mut Vec<Learned>, function: FunctionIndex) -> &mut Learned {
-    if types.len() <= function.0 {
-        types.resize_with(function.0 + 1, Learned::default);
-    }
-    &mut types[function.0]
 }
 
 /// The calls of one worker: enough to keep seven boards with four cores each busy.

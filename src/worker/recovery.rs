@@ -86,11 +86,9 @@ impl Recovery {
             instances.at(index).mailbox.adopt_spilled(spilled);
         }
         let waiting = instances.iter().filter(|(_, instance)| !instance.mailbox.is_empty());
-        waiting
-            .map(|(index, _)| index)
-            .collect::<Vec<_>>()
-            .into_iter()
-            .for_each(|index| instances.requeue(index));
+        for index in waiting.map(|(index, _)| index).collect::<Vec<_>>() {
+            instances.requeue(index);
+        }
         let mut unfinished = Unfinished { sessions: self.sessions, ..Unfinished::default() };
         for (key, value) in self.pending {
             if group_of(&key).is_none_or(|group| storage.is_sound(group))

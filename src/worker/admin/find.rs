@@ -281,7 +281,8 @@ impl<'s, B: BaseRead> Search<'s, B> {
             };
             let mut from = after.max(&prefix[..]).max(first_wanted.as_deref().unwrap_or_default()).to_vec();
             loop {
-                let (mut go, mut next_state, mut ended, mut damage) = (Go::On, Vec::new(), None, Ok(()));
+                // A seek breaks off with the result of the search, or with the key at which it continues.
+                let (mut result, mut next) = (None, None);
                 let entries = newer.range(from.clone()..);
                 let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
                 let entries = entries.map(|(key, value)| (&key[..], value.as_deref()));
@@ -295,47 +296,40 @@ impl<'s, B: BaseRead> Search<'s, B> {
                         return ControlFlow::Continue(());
                     }
                     if work_max <= work && !last.is_empty() && ends_after.is_between(&last, key) {
-                        ended = Some(last.clone());
+                        result = Some(Ok(Some(last.clone())));
                         return ControlFlow::Break(());
                     }
                     work += wanted.work(value);
                     last.clear();
                     last.extend_from_slice(key);
-                    if let Some(next) = wanted.next_with_prefix(group, id) {
-                        (go, next_state) = (Go::ToNextState, next);
+                    next = wanted.next_with_prefix(group, id);
+                    if next.is_some() {
                         return ControlFlow::Break(());
                     }
                     if !wanted.matches(function_type, id, name) {
                         return ControlFlow::Continue(());
                     }
                     let Some(value) = decode_state(value) else {
-                        damage = Err(format!("the base is damaged at {}", key.escape_ascii()));
+                        result = Some(Err(format!("the base is damaged at {}", key.escape_ascii())));
                         return ControlFlow::Break(());
                     };
                     if value.is_expired(self.now_ms) {
                         return ControlFlow::Continue(());
                     }
-                    go = visit(key, value);
-                    match go {
-                        Go::On => ControlFlow::Continue(()),
-                        Go::ToNextState => {
-                            next_state = after_state(function_type, id, name);
-                            ControlFlow::Break(())
-                        }
-                        Go::Stop => ControlFlow::Break(()),
+                    match visit(key, value) {
+                        Go::On => return ControlFlow::Continue(()),
+                        Go::ToNextState => next = Some(after_state(function_type, id, name)),
+                        Go::Stop => result = Some(Ok(None)),
                     }
+                    ControlFlow::Break(())
                 });
                 if unless_damaged(sought).map_err(|error| error.to_string())?.is_none() {
                     break;
                 }
-                damage?;
-                if ended.is_some() {
-                    return Ok(ended);
-                }
-                match go {
-                    Go::On => break,
-                    Go::ToNextState => from = next_state,
-                    Go::Stop => return Ok(None),
+                match (result, next) {
+                    (Some(result), _) => return result,
+                    (None, Some(next)) => from = next,
+                    (None, None) => break,
                 }
             }
         }

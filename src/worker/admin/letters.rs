@@ -33,12 +33,12 @@ impl<B: BaseRead> Letters<'_, B> {
         entries_max: usize,
     ) -> Result<AdminReply, String> {
         let (mut found, mut is_cut) = (Vec::<DeadLetterEntry>::new(), false);
-        self.visit(letters, after, &mut |key, dead| {
+        self.visit(letters, after, &mut |key, address, dead| {
             is_cut = entries_max <= found.len();
             if is_cut {
                 return ControlFlow::Break(());
             }
-            found.push(shown(key, dead));
+            found.push(shown(key, address, dead));
             ControlFlow::Continue(())
         })?;
         let next = found.last().filter(|_| is_cut).map(|last| last.key.clone());
@@ -48,7 +48,7 @@ impl<B: BaseRead> Letters<'_, B> {
     /// The keys of the matching dead letters, in key order, which for each address is the order of failure.
     pub(super) fn find(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, String> {
         let mut found = Vec::new();
-        self.visit(letters, &[], &mut |key, _| {
+        self.visit(letters, &[], &mut |key, _, _| {
             found.push(key.to_vec());
             ControlFlow::Continue(())
         })?;
@@ -57,11 +57,7 @@ impl<B: BaseRead> Letters<'_, B> {
 
     pub(super) fn group(&self) -> Result<AdminReply, String> {
         let mut groups = BTreeMap::<u64, DeadLetterGroup>::new();
-        self.visit(&DeadLetterFilter::default(), &[], &mut |key, dead| {
-            let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key) else {
-                return ControlFlow::Continue(());
-            };
-
+        self.visit(&DeadLetterFilter::default(), &[], &mut |_, [function_type, id], dead| {
             let number = cause_of(self.application, function_type, id, &dead);
             let topic = topic_of(&dead.letter);
             let letter = DeadLetterGroup {
@@ -87,11 +83,12 @@ impl<B: BaseRead> Letters<'_, B> {
     }
 
     /// Visits the matching dead letters after `after` in key order, in this worker's key groups only.
+    /// `visit` gets the key, the function type and id in it, and the dead letter.
     fn visit(
         &self,
         letters: &DeadLetterFilter,
         after: &[u8],
-        visit: &mut dyn FnMut(&[u8], DeadLetter) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(&[u8], [&str; 2], DeadLetter) -> ControlFlow<()>,
     ) -> Result<(), String> {
         let wanted = WantedLetters::parse(letters)?;
         let mut flow = ControlFlow::Continue(());
@@ -99,10 +96,13 @@ impl<B: BaseRead> Letters<'_, B> {
         {
             let prefix = kind_prefix(group, Kind::DeadLetter);
             let scanned = self.storage.scan(&prefix, after, &mut |key, value| {
-                let dead = if wanted.has_key(key) { decode_dead_letter(value) } else { None };
-                let dead = dead
-                    .filter(|dead| wanted.has_reason(dead) && wanted.has_group(self.application, key, dead));
-                flow = dead.map_or(flow, |dead| visit(key, dead));
+                if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key)
+                    && wanted.has_key(key, function_type, id)
+                    && let Some(dead) = decode_dead_letter(value)
+                    && wanted.has_cause(self.application, function_type, id, &dead)
+                {
+                    flow = visit(key, [function_type, id], dead);
+                }
                 flow
             });
             unless_damaged(scanned).map_err(|error| error.to_string())?;
@@ -145,39 +145,24 @@ impl<'a> WantedLetters<'a> {
         Ok(Self { key: exact, group, function_type, id, reason: reason.as_deref(), letter_group })
     }
 
-    fn has_key(&self, bytes: &[u8]) -> bool {
-        let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(bytes) else {
-            return false;
-        };
+    fn has_key(&self, bytes: &[u8], function_type: &str, id: &str) -> bool {
         self.key.as_deref().is_none_or(|wanted| wanted == bytes)
             && self.function_type.is_none_or(|wanted| wanted == function_type)
             && self.id.is_none_or(|wanted| wanted == id)
     }
 
-    fn has_reason(&self, dead: &DeadLetter) -> bool {
+    fn has_cause(&self, application: &Application, function_type: &str, id: &str, dead: &DeadLetter) -> bool {
         self.reason.is_none_or(|wanted| dead.kind == wanted || dead.reason.contains(wanted))
-    }
-
-    fn has_group(&self, application: &Application, key: &[u8], dead: &DeadLetter) -> bool {
-        self.letter_group.is_none_or(|wanted| match Key::decode(key) {
-            Some(Key::DeadLetter { id, function_type, .. }) => {
-                cause_of(application, function_type, id, dead) == wanted
-            }
-            _ => false,
-        })
+            && self.letter_group.is_none_or(|wanted| wanted == cause_of(application, function_type, id, dead))
     }
 }
 
-fn shown(key: &[u8], dead: DeadLetter) -> DeadLetterEntry {
-    let (function_type, id) = match Key::decode(key) {
-        Some(Key::DeadLetter { id, function_type, .. }) => (function_type.to_owned(), id.to_owned()),
-        _ => Default::default(),
-    };
+fn shown(key: &[u8], [function_type, id]: [&str; 2], dead: DeadLetter) -> DeadLetterEntry {
     let argument = &dead.letter.argument;
     DeadLetterEntry {
         key: HEXLOWER.encode(key),
-        function_type,
-        id,
+        function_type: function_type.to_owned(),
+        id: id.to_owned(),
         caller: dead.letter.caller.as_ref().map(ToString::to_string),
         topic: topic_of(&dead.letter).map(str::to_owned),
         reason: dead.reason,

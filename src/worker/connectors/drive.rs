@@ -149,11 +149,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     pub(in crate::worker) fn handle_connector_timeouts(&mut self, now: Instant) {
         for index in 0..self.connectors.slots.len() {
-            let due = self.connectors.slots[index]
-                .connector
-                .as_ref()
-                .and_then(|connector| connector.poll_timeout());
-            if due.is_some_and(|due| due <= now) {
+            let connector = self.connectors.slots[index].connector.as_deref();
+            if connector.and_then(Connector::poll_timeout).is_some_and(|due| due <= now) {
                 self.drive(now, SessionIndex(index), |connector, _| connector.handle_timeout(now));
             }
         }

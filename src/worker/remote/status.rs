@@ -11,11 +11,7 @@ impl Remote {
                 || self.types.iter().enumerate().filter(|(_, function)| function.breaker == index);
             let for_permits: usize = functions().map(|(_, function)| function.permits.waiting()).sum();
             let failing: Vec<_> = functions().filter_map(|(function, _)| self.failing(function)).collect();
-            let batches = self
-                .calls
-                .iter()
-                .map(|(_, batch)| batch)
-                .filter(|batch| self.types[batch.function.0].breaker == index);
+            let batches = self.batches_at(index);
             let in_flight = |batch: &Batch| batch.is_in_flight.then_some(batch.began);
             let unanswered = batches.filter_map(|batch| batch.timed_out_since.or(in_flight(batch))).min();
             EndpointStatus {
@@ -39,14 +35,11 @@ impl Remote {
     fn failing(&self, index: usize) -> Option<FailingFunction> {
         let function = &self.types[index];
         let since = function.health.fails_since()?;
-        self.calls
-            .iter()
-            .map(|(_, batch)| batch)
-            .any(|batch| batch.function.0 == index && 0 < batch.tries)
-            .then(|| FailingFunction {
-                function_type: function.name.to_string(),
-                since_ms: since.as_millis(),
-                error: function.last_error.clone().unwrap_or_default(),
-            })
+        let has_failed = self.calls.iter().any(|(_, batch)| batch.function.0 == index && 0 < batch.tries);
+        has_failed.then(|| FailingFunction {
+            function_type: function.name.to_string(),
+            since_ms: since.as_millis(),
+            error: function.last_error.clone().unwrap_or_default(),
+        })
     }
 }

@@ -6,7 +6,7 @@ use crate::remote::call::EndpointIndex;
 use crate::worker::instances::Instances;
 use crate::worker::outputs::Outputs;
 
-use super::{Learning, Remote};
+use super::{Batch, Learning, Remote};
 
 impl Remote {
     /// Releases the held addresses whose wait is over.
@@ -60,9 +60,14 @@ impl Remote {
         self.types[function].held.drain(..).for_each(|index| instances.requeue(index));
     }
 
+    /// The batches of the functions behind a circuit breaker.
+    pub(super) fn batches_at(&self, breaker: usize) -> impl Iterator<Item = &Batch> {
+        let batches = self.calls.iter().map(|(_, batch)| batch);
+        batches.filter(move |batch| self.types[batch.function.0].breaker == breaker)
+    }
+
     pub(super) fn report_up(&self, name: &str, breaker: usize, down_for: Duration, outputs: &mut Outputs) {
-        let waited = self.calls.iter().filter(|(_, batch)| self.types[batch.function.0].breaker == breaker);
-        let (seconds, waited) = (down_for.as_secs(), waited.count());
+        let (seconds, waited) = (down_for.as_secs(), self.batches_at(breaker).count());
         outputs.event(
             "endpoint-up",
             format!("{name} answers again after {seconds} s; {waited} addresses waited"),
