@@ -143,19 +143,12 @@ pub(crate) fn text<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
         }
         Value::Text(text) => Some(text),
         other => {
-            let help = match other {
-                Value::Mapping(entries) => match &entries[..] {
-                    [Entry { key, value, .. }] if value.value == Value::Null => {
-                        Some(quotes(&format!("{{{key}}}")))
-                    }
-                    _ => None,
-                },
-                _ => None,
-            };
-            if *other != Value::Broken {
-                report.add(node.place, format!("expected a string, found {}", other.describe()), help);
+            // YAML reads an unquoted `{name}` as a mapping.
+            if let [Entry { key, value: Yaml { value: Value::Null, .. }, .. }] = node.entries() {
+                let message = format!("expected a string, found {}", other.describe());
+                return report.reject(node.place, message, quotes(&format!("{{{key}}}")));
             }
-            None
+            expected(node.place, "a string", other, report)
         }
     }
 }

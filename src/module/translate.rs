@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::error::{LoadErrors, Report, Source, Span};
 use super::yaml::{self, Value, Yaml};
+use crate::state::key::Direction;
 
 mod legacy;
 mod yaml_text;
@@ -80,12 +81,16 @@ pub(super) fn modern(document: &Yaml, report: &mut Report) -> Vec<Yaml> {
 
 /// For an unsupported StateFun kind, returns the error message and a replacement as help.
 pub(super) fn refusal(kind: &str, spec: Option<&Yaml>) -> Option<(String, String)> {
-    let unsupported = Unsupported::of(kind)?;
+    let (system, direction) = System::of(kind)?;
     let help = format!(
         "use this instead; `fogfun check --translate` prints the whole file:\n{}",
-        ours(unsupported, spec, &BTreeSet::new()).trim_end()
+        ours((system, direction), spec, &BTreeSet::new()).trim_end()
     );
-    Some((format!("`{kind}`: {}", unsupported.message), help))
+    let remedy = match direction {
+        Direction::In => "receive records over MQTT with `fogfun.mqtt.v1/ingress`",
+        Direction::Out => "publish records over MQTT with `fogfun.mqtt.v1/egress`",
+    };
+    Some((format!("`{kind}`: {} is not supported; {remedy}", system.name), help))
 }
 
 /// Translates the documents and joins them into one file.
@@ -131,8 +136,8 @@ fn chunks(text: &str) -> Vec<Chunk> {
     chunks
 }
 
-fn unsupported(document: &Yaml) -> Option<&'static Unsupported> {
-    document.find("kind").and_then(Yaml::text).and_then(Unsupported::of)
+fn unsupported(document: &Yaml) -> Option<(&'static System, Direction)> {
+    document.find("kind").and_then(Yaml::text).and_then(System::of)
 }
 
 /// Returns the egress ids. StateFun lets an ingress share one, but FogFun's sessions need unique names.
@@ -145,18 +150,18 @@ fn egress_ids(documents: &[Yaml]) -> BTreeSet<&str> {
         .collect()
 }
 
-fn ours(kind: &Unsupported, spec: Option<&Yaml>, egresses: &BTreeSet<&str>) -> String {
+fn ours((system, direction): (&System, Direction), spec: Option<&Yaml>, egresses: &BTreeSet<&str>) -> String {
     let nothing = Yaml { place: Span::NOWHERE, value: Value::Null };
     let spec = spec.unwrap_or(&nothing);
     let mut yaml = Lines::default();
-    match kind.translation {
-        Translation::Ingress { list, stream } => ingress(spec, list, stream, egresses, &mut yaml),
-        Translation::Egress => egress(kind, spec, &mut yaml),
+    match direction {
+        Direction::In => ingress(system, spec, egresses, &mut yaml),
+        Direction::Out => egress(system, spec, &mut yaml),
     }
     yaml.text
 }
 
-fn ingress(spec: &Yaml, list: &str, stream: &str, egresses: &BTreeSet<&str>, yaml: &mut Lines) {
+fn ingress(&System { list, stream, .. }: &System, spec: &Yaml, egresses: &BTreeSet<&str>, yaml: &mut Lines) {
     yaml.line(0, "kind: fogfun.mqtt.v1/ingress");
     yaml.line(0, "spec:");
     let id = spec.find("id").and_then(Yaml::text).unwrap_or("example/in");
@@ -197,12 +202,12 @@ fn ingress(spec: &Yaml, list: &str, stream: &str, egresses: &BTreeSet<&str>, yam
     }
 }
 
-fn egress(kind: &Unsupported, spec: &Yaml, yaml: &mut Lines) {
+fn egress(system: &System, spec: &Yaml, yaml: &mut Lines) {
     yaml.line(0, "kind: fogfun.mqtt.v1/egress");
     yaml.line(0, "spec:");
     yaml.field(2, "id", spec.find("id").and_then(Yaml::text).unwrap_or("example/out"));
     session(spec, &["id", "deliverySemantic"], yaml);
-    if kind.name.contains("kafka") {
+    if system.name == "Kafka" {
         yaml.comment(2, "A Kafka record is published to its own topic; its key is not used.");
     } else {
         let text = "Functions send Kafka records, or values to the `topic` and `format` set here; Kinesis \
@@ -229,13 +234,10 @@ fn session(spec: &Yaml, translated: &[&str], yaml: &mut Lines) {
     let was = was.map(|was| format!(" It was `{was}`.")).unwrap_or_default();
     yaml.comment(2, &format!("Fill in, or set BROKER: where the MQTT broker is.{was}"));
     yaml.line(2, "address: mqtt://${BROKER:-localhost}");
-    if let Value::Mapping(entries) = &spec.value {
-        let left_out: Vec<&str> = (entries.iter().map(|entry| entry.key.as_str()))
-            .filter(|key| *key != "address" && !translated.contains(key))
-            .collect();
-        if !left_out.is_empty() {
-            yaml.comment(2, &format!("Omitted, because MQTT has no equivalent: {}.", left_out.join(", ")));
-        }
+    let keys = spec.entries().iter().map(|entry| entry.key.as_str());
+    let left_out: Vec<&str> = keys.filter(|key| *key != "address" && !translated.contains(key)).collect();
+    if !left_out.is_empty() {
+        yaml.comment(2, &format!("Omitted, because MQTT has no equivalent: {}.", left_out.join(", ")));
     }
 }
 
@@ -282,47 +284,30 @@ impl Lines {
     }
 }
 
-/// A StateFun kind that FogFun does not support but can translate.
-struct Unsupported {
+/// A system whose ingresses and egresses StateFun has, and FogFun translates to MQTT.
+struct System {
     name: &'static str,
-    message: &'static str,
-    translation: Translation,
+    /// The part of its kinds before `/ingress` or `/egress`.
+    namespace: &'static str,
+    /// The key of an ingress's streams.
+    list: &'static str,
+    /// The key of a stream's name.
+    stream: &'static str,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Translation {
-    /// Becomes `fogfun.mqtt.v1/ingress`. `list` is the key of the streams, and `stream` the key of a stream's
-    /// name.
-    Ingress { list: &'static str, stream: &'static str },
-    /// Becomes `fogfun.mqtt.v1/egress`.
-    Egress,
-}
-
-impl Unsupported {
-    fn of(name: &str) -> Option<&'static Self> {
-        UNSUPPORTED.iter().find(|kind| kind.name == name)
+impl System {
+    fn of(kind: &str) -> Option<(&'static Self, Direction)> {
+        let (namespace, name) = kind.split_once('/')?;
+        let system = SYSTEMS.iter().find(|system| system.namespace == namespace)?;
+        match name {
+            "ingress" => Some((system, Direction::In)),
+            "egress" => Some((system, Direction::Out)),
+            _ => None,
+        }
     }
 }
 
-const UNSUPPORTED: [Unsupported; 4] = [
-    Unsupported {
-        name: "io.statefun.kafka.v1/ingress",
-        message: "Kafka is not supported; receive records over MQTT with `fogfun.mqtt.v1/ingress`",
-        translation: Translation::Ingress { list: "topics", stream: "topic" },
-    },
-    Unsupported {
-        name: "io.statefun.kafka.v1/egress",
-        message: "Kafka is not supported; publish records over MQTT with `fogfun.mqtt.v1/egress`",
-        translation: Translation::Egress,
-    },
-    Unsupported {
-        name: "io.statefun.kinesis.v1/ingress",
-        message: "Kinesis is not supported; receive records over MQTT with `fogfun.mqtt.v1/ingress`",
-        translation: Translation::Ingress { list: "streams", stream: "stream" },
-    },
-    Unsupported {
-        name: "io.statefun.kinesis.v1/egress",
-        message: "Kinesis is not supported; publish records over MQTT with `fogfun.mqtt.v1/egress`",
-        translation: Translation::Egress,
-    },
+const SYSTEMS: [System; 2] = [
+    System { name: "Kafka", namespace: "io.statefun.kafka.v1", list: "topics", stream: "topic" },
+    System { name: "Kinesis", namespace: "io.statefun.kinesis.v1", list: "streams", stream: "stream" },
 ];

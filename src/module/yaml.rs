@@ -44,13 +44,13 @@ pub(crate) struct Entry {
 }
 
 impl Yaml {
+    /// The entries of a mapping; none for another value.
+    pub(crate) fn entries(&self) -> &[Entry] {
+        if let Value::Mapping(entries) = &self.value { entries } else { &[] }
+    }
+
     pub(crate) fn find(&self, key: &str) -> Option<&Self> {
-        match &self.value {
-            Value::Mapping(entries) => {
-                entries.iter().find(|entry| entry.key == key).map(|entry| &entry.value)
-            }
-            _ => None,
-        }
+        self.entries().iter().find(|entry| entry.key == key).map(|entry| &entry.value)
     }
 
     /// The items of the list under a key of a mapping; none if there is no such list.
@@ -70,10 +70,7 @@ impl Yaml {
 
     /// The position for errors about the whole node. For a mapping, that is its first key.
     pub(crate) fn begin(&self) -> Span {
-        match &self.value {
-            Value::Mapping(entries) => entries.first().map_or(self.place, |entry| entry.key_place),
-            _ => self.place,
-        }
+        self.entries().first().map_or(self.place, |entry| entry.key_place)
     }
 }
 
@@ -274,11 +271,8 @@ impl Builder<'_> {
             self.anchors.insert(anchor, Rc::new((node.clone(), size)));
         }
         match self.open.last_mut().map(|open| &mut open.collection) {
-            None => {
-                if node.value != Value::Null {
-                    self.documents.push(node);
-                }
-            }
+            None if node.value == Value::Null => {}
+            None => self.documents.push(node),
             Some(Collection::Sequence(items)) => items.push(node),
             Some(Collection::Mapping { entries, merges, key }) => match key.take() {
                 None => *key = Some(key_of(node, self.report)),
@@ -332,10 +326,7 @@ impl Builder<'_> {
         if !quoted && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
             return Value::Null;
         }
-        if is_key {
-            return Value::Text(text.to_owned());
-        }
-        let Some(environment) = self.environment else {
+        let Some(environment) = self.environment.filter(|_| !is_key) else {
             return Value::Text(text.to_owned());
         };
         match substitute(text, environment) {

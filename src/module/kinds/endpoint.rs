@@ -18,29 +18,20 @@ use crate::remote::config::{
 use crate::value::TypeName;
 use crate::value::credentials::Secret;
 
-pub(super) fn read_v2(spec: &Yaml, report: &mut Report) -> Option<Declared<EndpointConfig>> {
-    read(spec, "`spec` of `io.statefun.endpoints.v2/http`", Version::V2, report)
-}
-
-pub(super) fn read_v1(spec: &Yaml, report: &mut Report) -> Option<Declared<EndpointConfig>> {
-    read(spec, "`spec` of `io.statefun.endpoints.v1/http`", Version::V1, report)
-}
-
 /// The version of the endpoint kind, which determines how the transport is configured.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Version {
+pub(super) enum Version {
     /// The transport is always `okhttp`, and `timeouts` is directly in `spec`.
     V1,
     /// `transport` selects and configures one of two transports.
     V2,
 }
 
-fn read(
-    spec: &Yaml,
-    what: &'static str,
-    version: Version,
-    report: &mut Report,
-) -> Option<Declared<EndpointConfig>> {
+pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option<Declared<EndpointConfig>> {
+    let what = match version {
+        Version::V1 => "`spec` of `io.statefun.endpoints.v1/http`",
+        Version::V2 => "`spec` of `io.statefun.endpoints.v2/http`",
+    };
     let mut fields = Fields::of(spec, what, report)?;
     let mut files = Vec::new();
     let functions = fields.required("functions", "example/*").and_then(|node| served(node, report));
@@ -152,9 +143,8 @@ fn batch(node: Option<&Yaml>, threshold: u32, report: &mut Report) -> BatchLimit
     let Some(mut fields) = node.and_then(|node| Fields::of(node, "`batch`", report)) else {
         return limits;
     };
-    if let Some(invocations) = fields.number("invocations", 1, BATCH_INVOCATIONS_MAX, report) {
-        limits.invocations_max = invocations;
-    }
+    limits.invocations_max =
+        fields.number("invocations", 1, BATCH_INVOCATIONS_MAX, report).unwrap_or(threshold);
     fields.number("bytes", 1, u32::MAX, report);
     fields.finish(report);
     limits
@@ -171,9 +161,7 @@ fn retry(node: Option<&Yaml>, report: &mut Report) -> RetryPolicy {
     let Some(mut fields) = node.and_then(|node| Fields::of(node, "`retry`", report)) else {
         return policy;
     };
-    if let Some(attempts) = fields.number("attempts", 1, ATTEMPTS_MAX, report) {
-        policy.attempts_max = attempts;
-    }
+    policy.attempts_max = fields.number("attempts", 1, ATTEMPTS_MAX, report).unwrap_or(policy.attempts_max);
     let mut backoff = |key| {
         let node = fields.optional(key)?;
         Some((fields::duration(node, BACKOFF_MIN, BACKOFF_MAX, report)?, node.place))

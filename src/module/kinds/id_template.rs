@@ -18,15 +18,11 @@ pub(super) fn read(node: &Yaml, text: &str, pattern: Option<&TopicPattern>, repo
             report_unknown_capture(node, name, pattern, report);
             return IdSource::None;
         }
-        if !before.is_empty() {
-            parts.push(IdPart::Text(before.to_owned()));
-        }
-        parts.push(IdPart::Capture(name.to_owned()));
+        parts.extend([IdPart::Text(before.to_owned()), IdPart::Capture(name.to_owned())]);
         rest = behind;
     }
-    if !rest.is_empty() {
-        parts.push(IdPart::Text(rest.to_owned()));
-    }
+    parts.push(IdPart::Text(rest.to_owned()));
+    parts.retain(|part| *part != IdPart::Text(String::new()));
     IdSource::Captures(parts)
 }
 

@@ -27,6 +27,7 @@ mod program;
 mod transport;
 
 pub use dead_letters::WhenFull;
+use endpoint::Version;
 
 pub(super) struct Kind {
     /// The value of `kind:`.
@@ -52,11 +53,11 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { name: "fogfun.dead-letters.v1/policy", read: Specification::read_dead_letters },
     Kind {
         name: ENDPOINT_V2,
-        read: |spec, module, report| module.endpoints.extend(endpoint::read_v2(spec, report)),
+        read: |spec, module, report| module.endpoints.extend(endpoint::read(spec, Version::V2, report)),
     },
     Kind {
         name: ENDPOINT_V1,
-        read: |spec, module, report| module.endpoints.extend(endpoint::read_v1(spec, report)),
+        read: |spec, module, report| module.endpoints.extend(endpoint::read(spec, Version::V1, report)),
     },
     Kind {
         name: "io.statefun.playground.v1/ingress",

@@ -81,10 +81,7 @@ impl Topic {
         let qos = mqtt::qos(&mut fields, report);
         let retained_words = [("taken", Retained::Taken), ("ignored", Retained::Ignored)];
         let retained = fields.one_of("retained", &retained_words, report);
-        let format = match fields.optional("format") {
-            Some(node) => mqtt::format(node, report),
-            None => Some(Format::Raw),
-        };
+        let format = fields.optional("format").map_or(Some(Format::Raw), |node| mqtt::format(node, report));
         let value_type = value_type(&mut fields, format, report);
         let targets = targets(fields.optional("targets"), report);
         let context = Context { pattern: pattern.as_ref(), format, protocol };
@@ -153,11 +150,8 @@ fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut Repo
         Format::Number => &[f64::TYPENAME, f32::TYPENAME, i32::TYPENAME, i64::TYPENAME],
         Format::Json => &[],
     };
-    if text == RECORD_TYPENAME {
-        return Some(text.into());
-    }
     let is_builtin = text.starts_with(BUILTIN_NAMESPACE);
-    if allowed.contains(&text) || !is_builtin && format != Some(Format::Number) {
+    if text == RECORD_TYPENAME || allowed.contains(&text) || !is_builtin && format != Some(Format::Number) {
         return Some(text.into());
     }
     let (message, help) = match format? {
@@ -229,10 +223,8 @@ fn message_id(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option
         );
     }
     let scope = fields.optional("scope").map_or(Some(Scope::Topic), |node| scope(node, context, report));
-    let remembered = match fields.optional("remembered") {
-        None => Some(MESSAGE_IDS_REMEMBERED),
-        Some(node) => fields::number(node, 1, MESSAGE_IDS_REMEMBERED_MAX, report),
-    };
+    let count = |node| fields::number(node, 1, MESSAGE_IDS_REMEMBERED_MAX, report);
+    let remembered = fields.optional("remembered").map_or(Some(MESSAGE_IDS_REMEMBERED), count);
     fields.finish(report);
     Some(MessageIdSource { source, scope: scope?, remembered: remembered? })
 }

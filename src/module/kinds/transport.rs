@@ -110,15 +110,13 @@ fn tls(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report)
     let certificate = file(certificate_node, FileUse::ClientCertificate, files, report);
     let key = file(key_node, FileUse::ClientKey, files, report);
     file(password_node, FileUse::KeyPassword, files, report);
-    match (certificate_node, key_node) {
-        (Some(node), None) => report.add(node.place, "`client_cert` requires `client_key`", None),
-        (None, Some(node)) => report.add(node.place, "`client_key` requires `client_cert`", None),
-        (None, None) => {
-            if let Some(node) = password_node {
-                report.add(node.place, "`client_key_password` requires `client_key`", None);
-            }
+    match (certificate_node, key_node, password_node) {
+        (Some(node), None, _) => report.add(node.place, "`client_cert` requires `client_key`", None),
+        (None, Some(node), _) => report.add(node.place, "`client_key` requires `client_cert`", None),
+        (None, None, Some(node)) => {
+            report.add(node.place, "`client_key_password` requires `client_key`", None)
         }
-        (Some(_), Some(_)) => {}
+        _ => {}
     }
     TlsFiles { ca, client: certificate.zip(key), key_password: None }
 }

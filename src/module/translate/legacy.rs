@@ -121,9 +121,10 @@ fn ingress_or_egress(part: &Part<'_>, what: &str, version: Version, report: &mut
     meta.finish(report);
     let (kind_node, id) = (kind_node?, id?);
     let written = fields::text(kind_node, report)?;
-    let known = KINDS.iter().filter(|kind| kind.version == version && kind.modern.ends_with(what));
-    let Some(kind) = known.clone().find(|kind| kind.old == written) else {
-        let help = suggest::help(written, known.map(|kind| kind.old));
+    let kinds = if version == Version::V3 { V3_KINDS } else { V2_KINDS };
+    let known = kinds.iter().filter(|(_, modern)| modern.ends_with(what));
+    let Some((_, modern)) = known.clone().find(|(old, _)| *old == written) else {
+        let help = suggest::help(written, known.map(|(old, _)| *old));
         return report.reject(kind_node.place, format!("unknown type `{written}` in a legacy module"), help);
     };
     let mut spec = renamed(part.spec.clone());
@@ -132,7 +133,7 @@ fn ingress_or_egress(part: &Part<'_>, what: &str, version: Version, report: &mut
     {
         entries.insert(0, entry("id", id.clone()));
     }
-    Some(document(part.place, kind_node.place, kind.modern, spec))
+    Some(document(part.place, kind_node.place, modern, spec))
 }
 
 /// Converts a 2.x function into an endpoint.
@@ -177,25 +178,18 @@ fn entry(key: &str, value: Yaml) -> Entry {
     Entry { key: key.to_owned(), key_place: value.place, value }
 }
 
-/// Maps a legacy type to its kind.
-struct OldKind {
-    version: Version,
-    old: &'static str,
-    modern: &'static str,
-}
-
-const KINDS: [OldKind; 9] = [
-    old(Version::V3, "io.statefun.kafka/ingress", "io.statefun.kafka.v1/ingress"),
-    old(Version::V3, "io.statefun.kafka/egress", "io.statefun.kafka.v1/egress"),
-    old(Version::V3, "io.statefun.kinesis/ingress", "io.statefun.kinesis.v1/ingress"),
-    old(Version::V3, "io.statefun.kinesis/egress", "io.statefun.kinesis.v1/egress"),
-    old(Version::V2, "statefun.kafka.io/routable-protobuf-ingress", "io.statefun.kafka.v1/ingress"),
-    old(Version::V2, "statefun.kafka.io/protobuf-ingress", "io.statefun.kafka.v1/ingress"),
-    old(Version::V2, "statefun.kafka.io/generic-egress", "io.statefun.kafka.v1/egress"),
-    old(Version::V2, "statefun.kinesis.io/routable-protobuf-ingress", "io.statefun.kinesis.v1/ingress"),
-    old(Version::V2, "statefun.kinesis.io/generic-egress", "io.statefun.kinesis.v1/egress"),
+/// Each type of 3.0 with its modern kind.
+const V3_KINDS: &[(&str, &str)] = &[
+    ("io.statefun.kafka/ingress", "io.statefun.kafka.v1/ingress"),
+    ("io.statefun.kafka/egress", "io.statefun.kafka.v1/egress"),
+    ("io.statefun.kinesis/ingress", "io.statefun.kinesis.v1/ingress"),
+    ("io.statefun.kinesis/egress", "io.statefun.kinesis.v1/egress"),
 ];
-
-const fn old(version: Version, old: &'static str, modern: &'static str) -> OldKind {
-    OldKind { version, old, modern }
-}
+/// Each type of 2.x with its modern kind.
+const V2_KINDS: &[(&str, &str)] = &[
+    ("statefun.kafka.io/routable-protobuf-ingress", "io.statefun.kafka.v1/ingress"),
+    ("statefun.kafka.io/protobuf-ingress", "io.statefun.kafka.v1/ingress"),
+    ("statefun.kafka.io/generic-egress", "io.statefun.kafka.v1/egress"),
+    ("statefun.kinesis.io/routable-protobuf-ingress", "io.statefun.kinesis.v1/ingress"),
+    ("statefun.kinesis.io/generic-egress", "io.statefun.kinesis.v1/egress"),
+];

@@ -17,11 +17,7 @@ pub(super) fn lines(node: &Yaml) -> Vec<String> {
                 let (key, inner) = (scalar(&entry.key), lines(&entry.value));
                 match inner.as_slice() {
                     [only] if !is_block(&entry.value) => vec![format!("{key}: {only}")],
-                    _ => {
-                        let mut all = vec![format!("{key}:")];
-                        all.extend(indented("  ", inner));
-                        all
-                    }
+                    _ => [vec![format!("{key}:")], indented("  ", inner)].concat(),
                 }
             })
             .collect(),
