@@ -177,7 +177,8 @@ impl Session {
             SessionInput::Connected { connection } => self.on_connected(now, connection),
             SessionInput::Received { connection, bytes } => {
                 if self.connection() == Some(connection) {
-                    self.on_bytes(now, &bytes);
+                    self.reader.push(&bytes);
+                    self.read_packets(now);
                 }
             }
             SessionInput::Disconnected { connection, cause } => {
@@ -324,11 +325,6 @@ impl Session {
             subscriptions_refused: self.subscriptions.refused().map(str::to_owned).collect(),
             last_error: self.wire.last_error.clone(),
         }
-    }
-
-    fn on_bytes(&mut self, now: Instant, bytes: &Bytes) {
-        self.reader.push(bytes);
-        self.read_packets(now);
     }
 
     fn read_packets(&mut self, now: Instant) {

@@ -84,25 +84,16 @@ impl TopicPattern {
                 (None, None) => return true,
                 // `#` also matches its parent level.
                 (None, Some(level)) | (Some(level), None) => return *level == Level::Rest,
-                (Some(Level::Literal(ours)), Some(Level::Literal(theirs))) => {
-                    if ours != theirs {
-                        return false;
-                    }
+                (Some(Level::Literal(ours)), Some(Level::Literal(theirs))) if ours == theirs => {}
+                (Some(Level::Literal(_)), Some(Level::Literal(_))) => return false,
+                // A wildcard in the first level does not match a name that begins with `$`.
+                (Some(Level::Literal(name)), _) | (_, Some(Level::Literal(name)))
+                    if first && name.starts_with('$') =>
+                {
+                    return false;
                 }
-                (Some(Level::Literal(literal)), Some(wildcard))
-                | (Some(wildcard), Some(Level::Literal(literal))) => {
-                    if first && literal.starts_with('$') {
-                        return false;
-                    }
-                    if *wildcard == Level::Rest {
-                        return true;
-                    }
-                }
-                (Some(ours), Some(theirs)) => {
-                    if *ours == Level::Rest || *theirs == Level::Rest {
-                        return true;
-                    }
-                }
+                (Some(Level::Rest), _) | (_, Some(Level::Rest)) => return true,
+                _ => {}
             }
             first = false;
         }
@@ -288,30 +279,19 @@ fn split_share(text: &str) -> Result<(&str, &str), TopicError> {
 }
 
 fn parse_level(part: &str) -> Result<Level, TopicError> {
-    match part {
-        "+" => return Ok(Level::Any),
-        "#" => return Ok(Level::Rest),
-        _ => {}
+    let is_name = |name: &str| {
+        name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_' || letter == '-')
+    };
+    match part.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
+        Some(name) if is_name(name) => Ok(Level::Capture(name.to_owned())),
+        Some(name) if !name.contains(['{', '}']) => Err(TopicError::CaptureName { name: name.to_owned() }),
+        _ if part.contains(['{', '}']) => Err(TopicError::CaptureInLevel { level: part.to_owned() }),
+        _ if part == "+" => Ok(Level::Any),
+        _ if part == "#" => Ok(Level::Rest),
+        _ if part.contains(['+', '#']) => Err(TopicError::WildcardInLevel { level: part.to_owned() }),
+        _ => Ok(Level::Literal(part.to_owned())),
     }
-    if let Some(name) = part.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
-        && !name.contains(['{', '}'])
-    {
-        let mut characters = name.chars();
-        let named = characters.next().is_some_and(|first| first.is_ascii_alphabetic())
-            && characters.all(|other| other.is_ascii_alphanumeric() || other == '_' || other == '-');
-        return if named {
-            Ok(Level::Capture(name.to_owned()))
-        } else {
-            Err(TopicError::CaptureName { name: name.to_owned() })
-        };
-    }
-    if part.contains(['{', '}']) {
-        return Err(TopicError::CaptureInLevel { level: part.to_owned() });
-    }
-    if part.contains(['+', '#']) {
-        return Err(TopicError::WildcardInLevel { level: part.to_owned() });
-    }
-    Ok(Level::Literal(part.to_owned()))
 }
 
 fn check_text(topic: &str) -> Result<(), TopicError> {

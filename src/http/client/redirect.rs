@@ -12,11 +12,9 @@ pub(crate) fn redirect<B>(url: &Url, response: &Response<B>) -> Option<Result<Ur
     let is_redirect = matches!(response.status().as_u16(), 301 | 302 | 307 | 308);
     let location = response.headers().get(LOCATION).filter(|_| is_redirect)?;
     let location = String::from_utf8_lossy(location.as_bytes());
-    Some(
-        target(url, &location).map_err(|text| {
-            Failure::new(CallFailure::Malformed, format!("redirected to `{location}`: {text}"))
-        }),
-    )
+    let malformed =
+        |text| Failure::new(CallFailure::Malformed, format!("redirected to `{location}`: {text}"));
+    Some(target(url, &location).map_err(malformed))
 }
 
 /// Resolves `location` against `base`. An error says why the client does not follow it.

@@ -206,12 +206,9 @@ fn body_type(headers: &HeaderMap) -> Result<BodyType, Refusal> {
             }
         }
         _ => {
-            let typename = named.map(|name| name.to_string());
             let plain = essence.strip_prefix(VENDOR_PREFIX).unwrap_or(essence);
-            match typename.or_else(|| {
-                TypeName::parse(plain).or_else(|_| TypeName::parse(essence)).ok().map(|name| name.to_string())
-            }) {
-                Some(typename) => Ok(BodyType::Bytes(typename)),
+            match named.or_else(|| TypeName::parse(plain).or_else(|_| TypeName::parse(essence)).ok()) {
+                Some(name) => Ok(BodyType::Bytes(name.to_string())),
                 None => unsupported(format!("`{essence}` is not a value type: {TYPE_HELP}")),
             }
         }

@@ -111,21 +111,17 @@ fn from_v4(packet: v4::Packet, reason: u8) -> Result<Packet, CodecError> {
         }),
         v4::Packet::Subscribe(subscribe) => Packet::Subscribe {
             id: subscribe.pkid,
-            filters: subscribe
-                .filters
-                .into_iter()
-                .map(|filter| Filter {
-                    filter: filter.path,
-                    qos: qos_from(filter.qos as u8),
-                    retain_handling: RetainHandling::Always,
-                })
-                .collect(),
+            filters: subscribe.filters.into_iter().map(filter_from_v4).collect(),
         },
         v4::Packet::Unsubscribe(unsubscribe) => {
             Packet::Unsubscribe { id: unsubscribe.pkid, filters: unsubscribe.topics }
         }
         _ => return Err(malformed("an unsupported packet type")),
     })
+}
+
+fn filter_from_v4(filter: v4::SubscribeFilter) -> Filter {
+    Filter { filter: filter.path, qos: qos_from(filter.qos as u8), retain_handling: RetainHandling::Always }
 }
 
 fn qos_from(number: u8) -> Qos {
@@ -229,16 +225,15 @@ fn to_v4(packet: &Packet, will: Option<Will<'_>>) -> Option<v4::Packet> {
         }),
         Packet::Subscribe { id, filters } => v4::Packet::Subscribe(v4::Subscribe {
             pkid: *id,
-            filters: filters
-                .iter()
-                .map(|filter| {
-                    Some(v4::SubscribeFilter::new(filter.filter.clone(), qos_v4(filter.qos as u8).ok()?))
-                })
-                .collect::<Option<_>>()?,
+            filters: filters.iter().map(filter_to_v4).collect::<Option<_>>()?,
         }),
         Packet::Unsubscribe { id, filters } => {
             v4::Packet::Unsubscribe(v4::Unsubscribe { pkid: *id, topics: filters.clone() })
         }
         _ => return None,
     })
+}
+
+fn filter_to_v4(filter: &Filter) -> Option<v4::SubscribeFilter> {
+    Some(v4::SubscribeFilter::new(filter.filter.clone(), qos_v4(filter.qos as u8).ok()?))
 }
