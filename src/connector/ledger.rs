@@ -7,8 +7,8 @@
 //! The frame of the epoch that pushes an entry stores it, under a key of kind `Outbox` or `Accepted`. A
 //! record that needs no stored entry is *passed*: only its commit is tracked.
 //!
-//! - Numbers have no gaps and are never reused within an incarnation. A connector whose peer cannot lose a
-//!   session has only incarnation 0.
+//! - Numbers have no gaps, and ascend from the one that the connector starts the ledger with. A connector
+//!   whose peer cannot lose a session has only incarnation 0.
 //! - Entries leave from the front. The connector decides when their stored copies are deleted.
 
 use std::collections::VecDeque;

@@ -25,8 +25,8 @@ pub trait Port {
     /// Makes a dead letter of this ingress or egress.
     fn bury(&mut self, letter: Envelope, reason: Reason);
 
-    /// Passes a parcel to the kind's server in the shell, as soon as all that has happened is committed. A
-    /// crash before then loses it.
+    /// Passes a parcel to the kind's server in the shell, once all changes so far are committed: at once
+    /// if there are none. A crash before then loses it.
     fn promise(&mut self, parcel: Parcel);
 
     /// Passes a request to the shell at once.
