@@ -4,7 +4,7 @@
 //! accepts a `KafkaProducerRecord`, an [`MqttRecord`], or any value that fits the egress's topic template and
 //! format.
 //!
-//! - A value of type [`RECORD_TYPENAME`] also carries its record's topic and properties.
+//! - A value of type `RECORD_TYPENAME` also carries its record's topic and properties.
 //! - An absent value is published as an empty payload. With the retain flag, that clears the topic.
 
 mod described;

@@ -1,6 +1,6 @@
 //! The MQTT client for everything but records: metrics, `doctor`, `dev`, probes, and ending former sessions.
 //!
-//! A [`Client`] is one connection after its CONNACK. Unlike a [session](crate::mqtt::session) it stores
+//! A `Client` is one connection after its CONNACK. Unlike a [session](crate::mqtt::session) it stores
 //! nothing, acknowledges nothing by itself, and leaves reconnecting to its caller.
 //!
 //! Invariants:
