@@ -259,7 +259,7 @@ fn of_endpoints(status: &Status, clock: &Clock) -> Vec<Need> {
             }
             None if failing.is_none() => {
                 let text = format!("A function has not answered a call yet (at {url})");
-                let advice = "If it is not meant to take this long, restart it. Its messages wait.";
+                let advice = "Its messages wait. If it is not meant to take this long, fix it, and restart its server; the node restarts a `program` by itself.";
                 Need::new("endpoint-slow", text, advice)
             }
             None => {

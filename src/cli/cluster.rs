@@ -49,6 +49,9 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
         ClusterCommand::Add(arguments) => {
             return ask::done(&arguments.data, &AdminRequest::AddBoards, "boards that join");
         }
+        ClusterCommand::Remove(arguments) if arguments.names.is_empty() => {
+            return Err(Failure::usage("name the two boards to remove"));
+        }
         ClusterCommand::Remove(arguments) => {
             let left = copies(&status::of_running(&arguments.data)?.node);
             if let Some(risk) = risk_without(&left, &arguments.names, arguments.yes) {

@@ -254,6 +254,7 @@ fn three_boards_become_five_and_three_again() {
     let boards_told = cluster()["boards"].as_array().unwrap().clone();
     let away: Vec<&str> =
         boards_told.iter().filter(is_away).map(|board| board["name"].as_str().unwrap()).collect();
+    assert_eq!(boards[0].command(&["cluster", "remove"]).status.code(), Some(2), "no names");
     assert!(!change(&boards, &["remove", away[0]]), "four bear no more losses than three");
     assert!(change(&boards, &["remove", away[0], away[1]]));
     let has_three = || cluster()["boards"].as_array().unwrap().len() == 3;
