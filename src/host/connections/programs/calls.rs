@@ -1,9 +1,9 @@
 //! Carries a call to a program across its starts and replacements, and replaces a program that hangs.
 
-use embassy_time::{Duration, Instant};
+use embassy_time::Duration;
 
 use super::{Programs, State};
-use crate::host::process::clock::monotonic_micros;
+use crate::host::process::clock;
 use crate::http::client::Failure;
 use crate::remote::call::{CallFailure, CallOutcome, Trial};
 use crate::remote::config::Transport;
@@ -46,8 +46,7 @@ impl Programs {
                 return result;
             }
             let failure = result.as_ref().err().map(|failure| failure.kind);
-            let now = Instant::from_micros(monotonic_micros());
-            let finding = running.hangs.borrow_mut().judge(now, sent, failure);
+            let finding = running.hangs.borrow_mut().judge(clock::now(), sent, failure);
             let Err(failure) = result else { return result };
             if finding != Finding::Nothing {
                 running.replace_hung(&failure.text);
