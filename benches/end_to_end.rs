@@ -26,7 +26,7 @@ use support::load::Load;
 use support::relay::{Kind, Relay};
 use support::storage::sync_time;
 use support::system_calls::{SystemCalls, switches_per_commit};
-use support::{is_wanted, median, runs};
+use support::{is_wanted, median, milliseconds, runs};
 
 /// Records of a throughput run, after the warm-up.
 const RECORDS: u64 = 20_000;
@@ -40,14 +40,8 @@ const STORAGE_RECORDS: u32 = 16_000;
 const PACES: [(u32, u32); 3] = [(10, 50), (500, 2_000), (2_000, 6_000)];
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    if let [command, port, qos] = arguments.as_slice()
-        && command == "echo"
-    {
-        echo::run(port.parse().unwrap(), rumqttc::v5::mqttbytes::qos(qos.parse().unwrap()).unwrap());
-        return;
-    }
-    let kinds: &[Kind] = if arguments.iter().any(|argument| argument == "--echo-only") {
+    echo::run_if_asked();
+    let kinds: &[Kind] = if std::env::args().any(|argument| argument == "--echo-only") {
         &[Kind::Echo]
     } else {
         &[Kind::Echo, Kind::Node]
@@ -235,8 +229,4 @@ fn cases() -> impl Iterator<Item = (Tuning, Qos)> {
     [Tuning::Tuned, Tuning::Stock]
         .into_iter()
         .flat_map(|tuning| [Qos::AtLeastOnce, Qos::ExactlyOnce].map(|qos| (tuning, qos)))
-}
-
-fn milliseconds(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1e3
 }

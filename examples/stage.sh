@@ -5,6 +5,7 @@
 #
 #   FOGFUN           a ready `fogfun` program instead of the one that cargo builds
 #   FOGFUN_EXAMPLES  a directory of ready example programs instead of those that cargo builds
+#   FOGFUN_FLINK     a document `fogfun.flink.v1/cluster` to add to the module: examples/flink/run then moves the application
 #   FOGFUN_KEEP=1    keeps the directory, with what every process said
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -144,9 +145,17 @@ build() {
 starts=0 active=
 start_node() {
     starts=$((starts + 1))
-    start node "$1" run "$here/module.yaml" --data "$stage/data"
+    local module=$here/module.yaml
+    if [ -n "${FOGFUN_FLINK:-}" ]; then
+        printf '%s\n---\n%s\n' "$(cat "$module")" "$FOGFUN_FLINK" >"$stage/module.yaml"
+        module=$stage/module.yaml PATIENCE=600
+    fi
+    start node "$1" run "$module" --data "$stage/data"
     wait_until "the node is ready" node_is_ready
+    [ -z "${FOGFUN_FLINK:-}" ] || wait_until "the application has moved" has_moved "$1"
 }
+
+has_moved() { sleep 0.5 && "$1" status --json --data "$stage/data" | grep -Eq '"step": ?"moved"'; }
 
 node_is_ready() {
     runs node || fail "the node ended"

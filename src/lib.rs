@@ -65,6 +65,7 @@ pub mod value;
 
 mod backoff;
 mod cli;
+mod compact;
 mod schedule;
 
 // Internals. These modules are public only for this crate's tests, benchmarks and fuzzers. They may change in
@@ -79,6 +80,8 @@ pub mod compute;
 pub mod connector;
 #[doc(hidden)]
 pub mod engine;
+#[doc(hidden)]
+pub mod flink;
 #[doc(hidden)]
 pub mod host;
 #[doc(hidden)]

@@ -93,8 +93,8 @@ pub const ZERO_AHEAD_BYTES: u64 = 128 * 1024;
 /// The log shrinks its buffer to this many bytes after an append, so that one large epoch does not hold
 /// memory.
 pub const APPEND_BUFFER_KEPT_BYTES: usize = 1024 * 1024;
-/// Bytes of superseded values that the store may keep among the unfolded changes, or as many as the newest
-/// values take if that is more. A larger bound costs memory; a smaller one makes appends merge more often.
+/// Bytes of superseded values that the store may keep among the unfolded changes, or up to as many as the
+/// newest values take. A larger bound costs memory; a smaller one makes appends merge more often.
 pub const UNFOLDED_BYTES_KEPT: usize = if cfg!(test) { 8 * 1024 } else { 1024 * 1024 };
 /// How often an unreadable page of the log is read again before it counts as damaged.
 pub const READ_ATTEMPTS_MAX: u32 = 3;

@@ -7,6 +7,7 @@
 
 mod boards;
 mod brokers;
+mod conformance;
 mod crashes;
 mod functions;
 mod limits;

@@ -146,6 +146,15 @@ fn the_worker_only_wires_its_parts() {
     assert!((1..=WORKER_FIELDS_MAX).contains(&fields.len()), "give the data to a part: {fields:#?}");
 }
 
+/// `admin/lenient.rs` reads a struct as the sequence of its names, so an alias would shift all later fields.
+#[test]
+fn no_field_of_a_reply_has_an_alias() {
+    for (path, code) in sources().filter(|(path, _)| module_of(path) == "admin") {
+        let has_alias = |attribute: &str| attribute.split(']').next().is_some_and(|it| it.contains("alias"));
+        assert!(!code.split("#[serde(").skip(1).any(has_alias), "{}", path.display());
+    }
+}
+
 #[test]
 fn files_are_short_enough_to_read() {
     for path in rust_files() {

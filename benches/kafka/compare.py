@@ -5,12 +5,14 @@ import pathlib
 import re
 import statistics
 import sys
-import sysconfig
 import threading
 import time
 
-from bed import JAVA, PATIENCE_SECONDS, TOOLS, Bed, Kafka, Node, kill
+from bed import Kafka
 from confluent_kafka import Consumer, TopicPartition
+from processes import PATIENCE_SECONDS, Bed, Node, kill
+
+from flink import Flink
 
 KEYS, PARTITIONS = 1_000, 2
 WARM_UP_RECORDS, RECORDS = 50_000, 100_000
@@ -45,44 +47,13 @@ def start_fogfun(bed, module):
 
 def start_flink(bed, module):
     """A JobManager and one TaskManager with a slot per core, state on the heap, a checkpoint per second."""
-    ports = ["jobmanager.rpc", "blob.server", "rest", "taskmanager.rpc", "taskmanager.data"]
-    hosts = ["jobmanager.rpc.address", "jobmanager.bind-host", "rest.address", "rest.bind-address"]
-    hosts += ["taskmanager.host", "taskmanager.bind-host"]
-    small = ["framework.heap.size", "framework.off-heap.size", "task.off-heap.size", "managed.size"]
-    small += ["jvm-overhead.min", "jvm-overhead.max", "network.min", "network.max"]
+    parents = "org.apache.flink.statefun;org.apache.kafka;com.google.protobuf"
     settings = {
-        **{f"{name}.port": bed.port() for name in ports},
-        **dict.fromkeys(hosts, "127.0.0.1"),
-        **{f"taskmanager.memory.{name}": "64m" for name in small},
-        "taskmanager.memory.task.heap.size": "256m",
-        "taskmanager.memory.jvm-metaspace.size": "128m",
-        "taskmanager.cpu.cores": PARTITIONS,
-        "taskmanager.numberOfTaskSlots": PARTITIONS,
-        "parallelism.default": PARTITIONS,
-        "classloader.parent-first-patterns.additional": (
-            "org.apache.flink.statefun;org.apache.kafka;com.google.protobuf"
-        ),
-        "statefun.remote.module-name": module.as_uri(),
-        "state.checkpoints.dir": (bed.directory / "checkpoints").as_uri(),
+        "classloader.parent-first-patterns.additional": parents,
         "execution.checkpointing.interval": "1s",
-        "cluster.registration.error-delay": 500,
     }
-    bed.write("flink-conf.yaml", "".join(f"{name}: {value}\n" for name, value in settings.items()))
-    libraries = pathlib.Path(sysconfig.get_path("purelib"), "pyflink/lib")
-    jars = [jar for name in ("flink-dist", "flink-shaded", "log4j") for jar in libraries.glob(f"{name}*")]
-    opened = [
-        f"--add-opens=java.base/java.{name}=ALL-UNNAMED"
-        for name in ("util", "lang", "util.concurrent.atomic")
-    ]
-    java = [*JAVA, *opened, "--add-exports=java.base/sun.net.util=ALL-UNNAMED"]
-    java += ["-cp", ":".join(map(str, [TOOLS / "statefun/*", *jars]))]
-    job = ["--job-classname", "org.apache.flink.statefun.flink.core.StatefulFunctionsJob"]
-    manager = "org.apache.flink.container.entrypoint.StandaloneApplicationClusterEntryPoint"
-    worker = "org.apache.flink.runtime.taskexecutor.TaskManagerRunner"
-    return [
-        bed.start("jobmanager", *java, "-Xmx256m", manager, "--configDir", bed.directory, *job),
-        bed.start("taskmanager", *java, "-Xmx320m", worker, "--configDir", bed.directory),
-    ]
+    flink = Flink(bed, module, last=settings, slots=PARTITIONS)
+    return [flink.manager, *flink.workers]
 
 
 class Load:

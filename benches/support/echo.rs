@@ -15,6 +15,17 @@ use crate::rig::wire::{self, Acknowledge, Publish, Qos, Received, Version};
 pub const CLIENT_ID: &str = "echo";
 pub const FILTER: &str = "in/#";
 
+/// Turns this process into the echo if its arguments are `echo PORT QOS`, and then does not return.
+pub fn run_if_asked() {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if let [command, port, qos] = arguments.as_slice()
+        && command == "echo"
+    {
+        run(port.parse().unwrap(), rumqttc::v5::mqttbytes::qos(qos.parse().unwrap()).unwrap());
+        std::process::exit(0);
+    }
+}
+
 /// Echoes until the broker goes away or the process is ended.
 pub fn run(port: u16, qos: Qos) {
     let Ok((mut connection, _, receive_maximum)) =

@@ -44,7 +44,8 @@ class User:
         await until(lambda: sum(entity.platform == "mqtt" for entity in known.values()), int(expected))
 
     async def call(self, service, entity, *value):
-        data = dict(zip(["entity_id", "value"], [entity, *value], strict=False))
+        key = "option" if service == "select_option" else "value"
+        data = dict(zip(["entity_id", key], [entity, *value], strict=False))
         await self.hass.services.async_call(entity.split(".")[0], service, data, blocking=True)
 
     async def delete(self, entity):

@@ -6,6 +6,7 @@
 //! ```
 //! **Invariant.** A busy driver declines: a cell may name a driver that has just moved and got another offer.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use fogfun::function::{Context, FunctionError, PersistedValue, StatefulFunction};
@@ -16,8 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::words::{Answer, DriverSays, News, Offer, OfferOver, Place, Presence, RIDE, publish, sender};
 
-/// How long an offer stands.
-const OFFER: Duration = Duration::from_millis(500);
+/// How long an offer stands. On Flink an answer takes seconds, so `OFFER_MS` can give it more time.
+static OFFER: LazyLock<Duration> = LazyLock::new(|| {
+    Duration::from_millis(std::env::var("OFFER_MS").ok().and_then(|ms| ms.parse().ok()).unwrap_or(500))
+});
 /// The cancellation token of the offer's timeout. Tokens are scoped to the id.
 const TOKEN: &str = "offer";
 
@@ -98,7 +101,7 @@ impl Driver {
         context.send(place.cell()?, Json(Presence::Leave))?;
         let ride = ride.id().to_owned();
         let own = context.self_address().clone();
-        context.send_after_with_token(OFFER, own, Json(OfferOver { ride: ride.clone() }), TOKEN)?;
+        context.send_after_with_token(*OFFER, own, Json(OfferOver { ride: ride.clone() }), TOKEN)?;
         publish(context, News::Offered { ride: ride.clone(), from: offer.from, to: offer.to })?;
         self.known.set(context, Json(Known { place, duty: Duty::Offered { ride } }))
     }

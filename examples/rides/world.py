@@ -58,6 +58,7 @@ class Books:
         self.driver_of = {}
         self.riding = {}
         self.taken = {}
+        self.dropped = set()
         self.arrived = dict.fromkeys(passengers, 0)
         self.offers = 0
 
@@ -103,7 +104,11 @@ class Books:
 
     def drop_off(self, driver, ride, to):
         """If the ride was had: it may have been accepted too late, or it is not yet known, for the node is down."""
+        if ride in self.dropped:
+            # The ride was offered to this driver more than once.
+            return
         if self.riding.get(driver) == ride:
+            self.dropped.add(ride)
             say(driver, "drop-off", ride=ride, place=to)
         elif ride not in self.taken:
             later(0.1, lambda: self.drop_off(driver, ride, to))

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::AdminValue;
+use crate::compact;
 
 /// Selects the states or ids that match every field that is set.
 #[derive(Serialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -139,7 +140,7 @@ pub struct TimerEntry {
 impl TimerEntry {
     /// Sorts by due time, earliest first.
     pub(crate) fn sort(timers: &mut [Self]) {
-        timers.sort_by(|one, other| one.key.cmp(&other.key));
+        compact::sort_by(timers, |one, other| one.key.cmp(&other.key));
     }
 }
 

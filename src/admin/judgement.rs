@@ -11,10 +11,12 @@ mod boards;
 mod brokers;
 mod damage;
 mod faults;
+mod flink;
 mod former;
 mod functions;
 mod helpers;
 pub mod intake;
+mod listener;
 pub mod obstacles;
 mod programs;
 mod schedules;
@@ -100,11 +102,15 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     let mut needs = of_faults(cluster);
     // Avoids reporting a storage fault twice.
     let has_own_faults = has_own(cluster);
+    // A gap has a need of its own.
+    let is_gap = status.gap().is_some_and(|text| node.degraded.as_ref() == Some(text));
     needs.extend(
         of_storage(node)
             .into_iter()
+            .filter(|need| !is_gap || need.kind != DEGRADED)
             .filter(|need| !has_own_faults || !["latched", DEGRADED].contains(&need.kind)),
     );
+    needs.extend(brokers::of_gaps(status));
     needs.extend(damage::of_stopped_groups(status));
     needs.extend(boards::of_refused(cluster));
     needs.extend(of_other_number(cluster).or_else(|| of_boards(cluster)));
@@ -113,9 +119,11 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     if node.serving {
         needs.extend(of_intake(status, &clock));
         needs.extend(of_brokers(status, &clock));
+        needs.extend(flink::of_flink(status, &clock));
         needs.extend(of_subscriptions(status));
         needs.extend(schedules::of_schedules(status));
         needs.extend(of_problems(status, &clock));
+        needs.extend(listener::of_listener(status));
         needs.extend(former::of_former_sessions(node));
         needs.extend(former::of_removed_egresses(status));
         needs.extend(with_programs(node, of_endpoints(status, &clock)));
@@ -124,6 +132,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     }
     needs.extend(obstacles::of_obstacles(cluster, &needs));
     needs.extend(obstacles::of_other_code(cluster));
+    needs.extend(listener::of_other_users(cluster));
     needs.extend(of_dead_letters(status, &clock));
     needs.extend(of_unbound(status));
     let (mut needs, others): (Vec<_>, Vec<_>) = needs.into_iter().partition(|need| need.halts);
@@ -137,7 +146,10 @@ fn headline(status: &Status, cluster: &ClusterStatus, needs: &[Need], clock: &Cl
     let (idle, but) = match serves {
         Some(name) => (format!("This board is a standby for {name}"), "but"),
         None if cluster.joins => ("This board is waiting to join the cluster".to_owned(), "and"),
-        None if cluster.starting => ("This board is starting and looking for the others".to_owned(), "and"),
+        // A board that loses its majority restarts, so `starting` does not mean that all was well before.
+        None if cluster.serves.is_none() && (cluster.starting || 0 < cluster.majority) => {
+            ("This board knows no active board, and is looking for the others".to_owned(), "but")
+        }
         None => ("The node is starting or stopping".to_owned(), "and"),
     };
     let count = match needs.len() {
@@ -175,12 +187,16 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     let away = || status.sessions().find(|session| !session.is_connected());
     let behind = || status.functions().find(|function| GRACE_MS <= function.lag_seconds.saturating_mul(1000));
     let retried = || status.functions().find(|it| 0 < it.ids_failing && 0 < it.num_backlog);
-    behind()
-        .map(|function| format!("{} to catch up", function.function_type))
+    let moving = status.flink().filter(|flink| !flink.is_here() && !flink.has_moved());
+    let unheard = || status.flink().filter(|flink| flink.has_moved() && flink.round_trip_ms.is_none());
+    moving
+        .map(|_| "the move to Flink".to_owned())
+        .or_else(|| behind().map(|function| format!("{} to catch up", function.function_type)))
         .or_else(|| endpoint.map(|endpoint| format!("an answer from {}", endpoint.url)))
         .or_else(|| retried().map(|function| format!("{} to retry a failed message", function.function_type)))
         .or_else(|| silent().map(|session| format!("an answer from {}", place_of(session))))
         .or_else(|| away().map(|session| format!("a connection to {}", place_of(session))))
+        .or_else(|| unheard().map(|_| "an answer from Flink".to_owned()))
         .or_else(|| board().map(|board| format!("a connection to the board {board}")))
 }
 
@@ -189,7 +205,7 @@ fn of_storage(node: &HostStatus) -> Vec<Need> {
     let control = node.control.as_ref();
     if let Some(why) = node.write_blocked() {
         let text = format!("Cannot write to storage: {}", short(why));
-        let advice = "Check whether the disk is full, read-only or broken. The broker keeps the messages, and the node retries.";
+        let advice = "Check whether the disk is full, read-only or broken. The node retries. Meanwhile brokers or devices must keep their messages; those with QoS 0 may be lost.";
         needs.push(Need::new("latched", text, advice).halting().with_command("journalctl -k"));
     }
     let is_full = control.is_some_and(|control| control.log_full);
@@ -282,6 +298,8 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
             (true, _) => {
                 "The node accepts no messages until there are fewer. Fix the cause, then retry or drop them."
             }
+            // Such a reason from `serve` ends with its remedy.
+            (false, true) if reason.starts_with("Flink's") => "Do that, then retry.",
             (false, true) => "Fix the function, then retry.",
             (false, false) => "Fix the cause, then retry or drop them.",
         },

@@ -1,12 +1,13 @@
 //! The one deserializer for replies and the status, which may come from a node of another version.
 //!
-//! A value of an unexpected type reads as zero or empty, so one changed field does not hide the others. Since
-//! a struct is only ever visited as a map, the compiler also drops much of the code that serde derives.
+//! A value that is missing or of an unexpected type reads as zero or empty, so one changed field does not
+//! hide the others. A struct is only ever visited as the sequence of its fields, so the compiler drops most
+//! of the code that serde derives. That rules out `#[serde(alias)]`, which adds a name to that sequence.
 //!
 //! It supports what those types consist of: unsigned integers, flags, strings, options, lists and maps.
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
+use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, SeqAccess, Visitor};
 use serde_json::{Error, Result, Value};
 
 pub(super) fn read<T: DeserializeOwned>(json: &Value) -> std::result::Result<T, String> {
@@ -48,8 +49,13 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         visitor.visit_map(MapDeserializer::new(fields(self.0)))
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value> {
-        self.deserialize_map(visitor)
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        names: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        visitor.visit_seq(Struct(self.0, names))
     }
 
     serde::forward_to_deserialize_any! {
@@ -66,7 +72,25 @@ impl<'de> IntoDeserializer<'de, Error> for Lenient<'de> {
     }
 }
 
-/// Collected here, so that the walk through the map is not compiled once per struct.
+/// An object, and the names of the fields that are still to be read.
+struct Struct<'a>(&'a Value, &'static [&'static str]);
+
+impl<'a> Struct<'a> {
+    #[inline(never)]
+    fn next_field(&mut self) -> Lenient<'a> {
+        Lenient(self.1.split_off_first().map_or(&Value::Null, |name| &self.0[name]))
+    }
+}
+
+impl<'de> SeqAccess<'de> for Struct<'de> {
+    type Error = Error;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        seed.deserialize(self.next_field()).map(Some)
+    }
+}
+
+/// Collected here, so that the walk through the map is not compiled once per type of map.
 #[inline(never)]
 fn fields(json: &Value) -> std::vec::IntoIter<(&str, Lenient<'_>)> {
     let fields = json.as_object().into_iter().flatten();

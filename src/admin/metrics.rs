@@ -18,7 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::copies::{BoardCopy, copies};
 use super::status::{HostStatus, StoreSummary};
-use super::{EndpointStatus, FunctionStatus, NodeStatus, SessionStatus, Status, WorkerStatus};
+use super::{
+    EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, SessionStatus, Status, WorkerStatus,
+};
 
 /// Upper bounds of a histogram's buckets, in microseconds: from an SSD's sync to a stalling SD card.
 pub const BUCKET_BOUNDS_US: [u64; 14] = [
@@ -35,6 +37,11 @@ pub struct Histogram {
 }
 
 impl Histogram {
+    /// Counts the observations from the bucket of `micros` on.
+    pub(crate) fn count_from(&self, micros: u64) -> u64 {
+        self.counts[BUCKET_BOUNDS_US.partition_point(|&bound| bound < micros)..].iter().sum()
+    }
+
     pub fn observe(&mut self, micros: u64) {
         let bucket = BUCKET_BOUNDS_US.partition_point(|&bound| bound < micros);
         if let Some(count) = self.counts.get_mut(bucket) {
@@ -64,6 +71,7 @@ fn export(status: &Status, board: &HostSensors, sink: &mut dyn Sink) {
     exporter.node(&status.node);
     exporter.board(board);
     exporter.workers(&status.workers);
+    exporter.rows(LISTENER, status.listener().map(|listener| (Vec::new(), listener)).as_slice());
 }
 
 /// The board's sensors. A reading that the operating system does not offer is `None`.
@@ -95,7 +103,7 @@ type Row<T> = (&'static str, fn(&T) -> u64, &'static str);
 #[rustfmt::skip]
 const NODE: &[Row<HostStatus>] = &[
     ("fogfun_serving", |of| of.serving.into(), "1 if the node runs functions; 0 on a standby, and while it starts or stops."),
-    ("fogfun_degraded", |of| of.degraded.is_some().into(), "1 if storage lost data and the loss has not been accepted."),
+    ("fogfun_degraded", |of| of.degraded.is_some().into(), "1 if storage lost data, or Kafka deleted unread records, and the loss has not been accepted."),
     ("fogfun_latched", |of| of.write_blocked().is_some().into(), "1 if a storage failure blocks all writes."),
     ("fogfun_clock_proven", |of| of.is_clock_proven().into(), "1 once the kernel's clock has been synchronised."),
 ];
@@ -160,6 +168,22 @@ const SESSION: &[Row<SessionStatus>] = &[
     ("fogfun_session_accepted_unfinished", |of| of.accepted_unfinished, "Records accepted whose handshake is unfinished."),
     ("fogfun_session_outbox_entries", |of| of.outbox_entries, "Records to publish."),
     ("fogfun_session_outbox_in_flight", |of| of.outbox_in_flight, "Records published whose handshake is unfinished."),
+];
+
+#[rustfmt::skip]
+const LISTENER: &[Row<ListenerStatus>] = &[
+    ("fogfun_listener_connected", |of| of.connected, "Clients that are connected."),
+    ("fogfun_listener_absent", |of| of.absent, "Kept sessions without a connection."),
+    ("fogfun_listener_received_total", |of| of.received, "Records that clients have published."),
+    ("fogfun_listener_sent_total", |of| of.sent, "Records sent to clients."),
+    ("fogfun_listener_queued", |of| of.queued, "Records that wait for clients."),
+    ("fogfun_listener_queued_bytes", |of| of.queued_bytes, "Storage that queues take."),
+    ("fogfun_listener_dropped_total", |of| of.dropped, "Records that full queues or ended sessions have lost, or that were refused."),
+    ("fogfun_listener_discarded_total", |of| of.discarded, "Records that had expired, were too large for a client, ended with its connection, or told a bridge's state."),
+    ("fogfun_listener_unrouted_total", |of| of.unrouted, "Records that reached nothing."),
+    ("fogfun_listener_unheard_total", |of| of.unheard, "Results that reached no subscriber with QoS 1 or 2."),
+    ("fogfun_listener_retained", |of| of.retained, "Retained values."),
+    ("fogfun_listener_memory_bytes", |of| of.memory_bytes, "Memory in use by the listener."),
 ];
 
 #[rustfmt::skip]

@@ -11,19 +11,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::metrics::Histogram;
 
+pub use flink::FlinkStatus;
 pub use ids::{
     CallEntry, ChangeEntry, DeadLetterGroup, IdCalls, IdEntry, IdState, SentEntry, StateFilter, TimerEntry,
     WaitingEntry,
 };
+pub use listener::{ClientStatus, ListenerStatus, ListenerTrouble};
 pub use schedules::ScheduleStatus;
 pub use status::Status;
 pub use value::AdminValue;
 pub use workers::Lacks;
 
 pub mod copies;
+mod flink;
 mod ids;
 pub mod judgement;
 mod lenient;
+mod listener;
 pub mod metrics;
 mod read;
 mod schedules;
@@ -267,6 +271,12 @@ pub struct WorkerStatus {
     /// The egresses of those records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub egresses_without_session: Vec<String>,
+    /// Each id that stores offsets, with a hash of their topic. `doctor` compares a module with them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub offsets: Vec<(String, u64)>,
+    /// The unaccepted gaps of ingresses that do not run: the node is stopped, or the module omits them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<String>,
     pub dead_letters: u64,
     pub dead_letter_piles: Vec<DeadLetterSummary>,
     pub addresses_retrying: u64,
@@ -456,9 +466,15 @@ pub struct SessionStatus {
     /// and while Kafka is away.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
+    /// Only the gateway to Flink has this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flink: Option<FlinkStatus>,
     /// What is wrong with single topics, although the peer may be connected.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<SessionProblem>,
+    /// Set in the entry of the listener.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub listener: Option<Box<ListenerStatus>>,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -470,6 +486,11 @@ pub struct SessionProblem {
     /// Since when, in milliseconds of runtime time.
     pub since_ms: u64,
 }
+
+/// The listener's name in `status` and in the log.
+pub const LISTENER_NAME: &str = "fogfun/listener";
+/// The kind of problem that makes a node degraded: Kafka has deleted records that the node had not read.
+pub const KAFKA_GAP: &str = "kafka-gap";
 
 impl SessionProblem {
     /// The problem of an egress under whose id one of another kind has stored `count` results, if any.

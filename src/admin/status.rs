@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{DeadLetterSummary, FunctionStatus, NodeStatus, SessionStatus, WorkerStatus, lenient};
+use super::{
+    DeadLetterSummary, FunctionStatus, ListenerStatus, NodeStatus, SessionStatus, WorkerStatus, lenient,
+};
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
@@ -21,14 +23,16 @@ pub struct Status {
 
 impl Status {
     pub fn decode(line: &str) -> Result<Self, String> {
-        let json = serde_json::from_str(line).map_err(|error| error.to_string());
+        let json = serde_json::from_slice(line.as_bytes()).map_err(|error| error.to_string());
         json.and_then(|json| lenient::read(&json))
             .map_err(|error| format!("cannot read the node's status: {error}"))
     }
 
     /// Omits the fields that do not apply to the board's current role.
     pub fn encode(&self) -> String {
-        let mut json = json!(self);
+        // By way of text, since replies need that serializer anyway and a second one would take 25 KB.
+        let mut json: Value =
+            serde_json::from_slice(&serde_json::to_vec(self).unwrap_or_default()).unwrap_or_default();
         for worker in json["workers"].as_array_mut().into_iter().flatten() {
             worker["answer"] = if worker["text"].is_null() { "status" } else { "error" }.into();
         }
@@ -51,6 +55,22 @@ impl Status {
 
     pub fn sessions(&self) -> impl Iterator<Item = &SessionStatus> {
         self.workers.iter().flat_map(|worker| &worker.sessions)
+    }
+
+    /// Whether the status is of a running board that is not the active one.
+    pub fn is_standby(&self) -> bool {
+        self.node.cluster.is_some() && self.workers.is_empty()
+    }
+
+    /// Describes records that an ingress has missed, until the operator accepts that loss.
+    pub fn gap(&self) -> Option<&String> {
+        let mut problems = self.sessions().flat_map(|session| &session.problems);
+        let running = problems.find(|problem| problem.kind == super::KAFKA_GAP).map(|problem| &problem.text);
+        running.or_else(|| self.workers.iter().find_map(|worker| worker.gaps.first()))
+    }
+
+    pub fn listener(&self) -> Option<&ListenerStatus> {
+        self.sessions().find_map(|session| session.listener.as_deref())
     }
 
     pub fn functions(&self) -> impl Iterator<Item = &FunctionStatus> {
@@ -316,6 +336,12 @@ pub struct ClusterStatus {
     pub other_number: Option<String>,
     /// Directories with discarded state from a mistaken `cluster recover`.
     pub set_aside: Vec<String>,
+    /// On a standby with the listener: the connections that it is passing on to the active board.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub passed: Option<u64>,
+    /// The connections that this standby could not pass on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_passed: Option<u64>,
     pub links: LinksStatus,
 }
 
@@ -335,6 +361,7 @@ impl ClusterStatus {
             "outside" => !is_founding,
             "brings" => self.brings,
             "number" => self.number.is_some(),
+            "passed" | "not_passed" => self.passed.is_some(),
             _ => is_member,
         }
     }
@@ -361,6 +388,12 @@ pub struct BoardStatus {
     /// The binary and the programs in which this board differs from the one that was asked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_code: Vec<String>,
+    /// Set if this board's module has the listener, and that board is not known to read its keys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_listener: bool,
+    /// Set if that board's file of users for the listener differs from that of the board that was asked.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_other_users: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compute: Option<ComputeStatus>,
 }
@@ -430,6 +463,8 @@ pub struct LinkStatus {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     impl From<Value> for Status {
@@ -458,6 +493,7 @@ mod tests {
         for cluster in [
             json!(null),
             json!({ "waits": "two", "joins": true, "spare": true, "away": ["attic"], "other_number": "5" }),
+            json!({ "spare": true, "passed": 2, "not_passed": 0 }),
             json!({ "majority": 2, "number": 7, "latched": "full", "boards": [{ "faults": [{}] }] }),
             json!({ "outside": "elsewhere", "brings": true, "number": 7 }),
             json!({ "outside": "replaced" }),

@@ -1,6 +1,6 @@
 //! A value as admin answers carry it: its type's name, and its bytes in base64.
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 
 use crate::value::{Builtin, TypedValue, Value};
@@ -21,7 +21,7 @@ pub struct AdminValue {
 
 impl AdminValue {
     pub fn new(typename: &str, bytes: &[u8]) -> Self {
-        Self { typename: typename.to_owned(), bytes: BASE64.encode(bytes), is_cut: false }
+        Self { typename: typename.to_owned(), bytes: BASE64_STANDARD.encode(bytes), is_cut: false }
     }
 
     /// Parses the operator's text as a value of this type. For a type that is not built in, the text's bytes
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn a_long_text_is_cut_between_letters_and_stays_a_text() {
         let long = "ö".repeat(SHOWN_BYTES_MAX);
-        let of = |value: &AdminValue| BASE64.decode(value.bytes.as_bytes()).unwrap();
+        let of = |value: &AdminValue| BASE64_STANDARD.decode(&value.bytes).unwrap();
         let text = AdminValue::short(String::TYPENAME, &long.encode());
         assert!(text.is_cut);
         assert_eq!(String::decode(&of(&text)).unwrap(), "ö".repeat(SHOWN_BYTES_MAX / 2));

@@ -11,13 +11,26 @@ use crate::host::operator::admin;
 use crate::host::repair::{self, Accepted, Rebuilt};
 
 pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
-    let accepted = match ask::running(data, &AdminRequest::Status)? {
-        Some(status) => of_running(data, Status::decode(&status).unwrap_or_default().node.degraded)?,
+    let running =
+        ask::running(data, &AdminRequest::Status)?.map(|it| Status::decode(&it).unwrap_or_default());
+    let Accepted { lost, rebuilt } = match &running {
+        Some(status) => of_running(data, status.node.degraded.clone())?,
         None => repair::accept(data, Duration::ZERO)?,
     };
-    let Accepted { lost, rebuilt } = accepted;
+    // Only the workers of an active node can accept a gap.
+    let at_rest = running.is_none().then(|| ask::line_and_source(data, &AdminRequest::Status).ok()).flatten();
+    if let Some(gap) = at_rest.and_then(|(line, _)| Status::decode(&line).ok()?.gap().cloned()) {
+        lost.inspect(|lost| print(&format!("accepted: {lost}")));
+        rebuilt.map_or(Ok(()), |rebuilt| show(&rebuilt))?;
+        let text = format!("{gap}. To accept that, start the node, and run this on the active board");
+        return Err(Failure(Exit::Degraded, text));
+    }
     if lost.is_none() && rebuilt.is_none() {
-        print("nothing was lost");
+        print(if running.is_some_and(|status| status.is_standby()) {
+            ON_STANDBY
+        } else {
+            "nothing was lost"
+        });
         return Ok(Exit::Done);
     }
     print("accepted: the node is no longer degraded");
@@ -59,6 +72,8 @@ fn show(Rebuilt { kept, list }: &Rebuilt) -> Result<(), Failure> {
     Ok(())
 }
 
+const ON_STANDBY: &str = "this standby's storage has lost nothing. To accept a loss that `fogfun status` shows on \
+                          the active board, run this there";
 /// How long the command waits for a node to stop, and then to start.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The most lines of the list of losses that are printed. Each key group's line is among them.

@@ -1,12 +1,14 @@
 //! The commands and their options. The doc comments are the text of `--help`.
 
 mod data;
+mod flink;
 
 use std::path::PathBuf;
 
 use argh::FromArgs;
 
 pub(super) use self::data::*;
+pub(super) use self::flink::*;
 use crate::compute::Mode;
 
 /// Run stateful functions on small boards, with MQTT in and out, exactly once.
@@ -33,6 +35,8 @@ pub(super) enum Command {
     Messages(Messages),
     Cluster(Cluster),
     Snapshot(Snapshot),
+    Flink(Flink),
+    Serve(Serve),
     Status(Status),
     Top(Top),
     Why(Why),
@@ -159,7 +163,7 @@ pub(super) struct Check {
     /// also start the module's programs, and ask them for the functions in `targets`
     #[argh(switch)]
     pub(super) start: bool,
-    /// only print the module's endpoints, egresses and topics, as JSON
+    /// only print the module's endpoints, egresses, topics and schedules, as JSON
     #[argh(switch)]
     pub(super) describe: bool,
     /// the module file (default: the one built into this program, else module.yaml)
@@ -380,7 +384,7 @@ pub(super) struct Why {
     pub(super) json: bool,
 }
 
-/// List delayed messages in the order in which they are due.
+/// List schedules and delayed messages in the order in which they are due.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "timers", example = "{command_name} example/fridge --id kitchen")]
 pub(super) struct Timers {
@@ -429,7 +433,7 @@ pub(super) struct Doctor {
     pub(super) data: PathBuf,
 }
 
-/// Add a user of the live page, or change a user's password.
+/// Add a user of the live page or the listener, or change a password.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "passwd", example = "{command_name} ada --data /var/lib/fogfun")]
 pub(super) struct Passwd {
@@ -439,6 +443,12 @@ pub(super) struct Passwd {
     /// remove the user
     #[argh(switch)]
     pub(super) delete: bool,
+    /// the listener's `usersFile` (default: the users of the live page)
+    #[argh(option)]
+    pub(super) file: Option<PathBuf>,
+    /// make a password and show it once; it is quick to check
+    #[argh(switch)]
+    pub(super) random: bool,
     /// the data directory (default: data, else the service's)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
@@ -498,7 +508,7 @@ pub(super) struct Sim {
     /// where functions run: leader, all or auto (default: leader)
     #[argh(option)]
     pub(super) compute: Option<Mode>,
-    /// only this workload: counting, trees, growth, timers, damage, hangs, schedules or kafka
+    /// only this workload: counting, trees, growth, timers, damage, hangs, schedules, kafka or listener
     #[argh(option)]
     pub(super) workload: Option<String>,
     /// records per run (default: set by the workload)

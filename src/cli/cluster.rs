@@ -111,7 +111,8 @@ fn recover_warning(boards: &[BoardCopy], links: &LinksStatus) -> String {
     });
     format!(
         "{}Are these boards without power, or broken for good: {away}?\nIf so, this board continues alone, and they are removed from the cluster. But if only the network \
-         is down, they are still active, and whatever this board does alone will be discarded.",
+         is down, they are still active, and whatever this board does alone will be discarded, even records that its listener has \
+         acknowledged.",
         starts.unwrap_or_default()
     )
 }

@@ -7,7 +7,9 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::arguments::{ClusterCommand, Command, DlqCommand, MessagesCommand, SnapshotCommand, StateCommand};
+use super::arguments::{
+    ClusterCommand, Command, DlqCommand, FlinkCommand, MessagesCommand, SnapshotCommand, StateCommand,
+};
 use super::{Exit, Failure};
 
 /// The data directory of the service and of the image.
@@ -65,6 +67,7 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
         Command::Top(top) => (&mut top.data, Use::Keeps),
         Command::Why(why) => (&mut why.data, Use::Keeps),
         Command::Timers(timers) => (&mut timers.data, Use::Keeps),
+        Command::Passwd(passwd) if passwd.file.is_some() => return None,
         Command::Passwd(passwd) => (&mut passwd.data, Use::Keeps),
         Command::Doctor(doctor) => {
             (&mut doctor.data, if doctor.accept { Use::Destroys } else { Use::Optional })
@@ -90,6 +93,12 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
             ClusterCommand::Remove(remove) => (&mut remove.data, Use::Destroys),
             ClusterCommand::Recover(recover) => (&mut recover.data, Use::Destroys),
             ClusterCommand::Key(_) => return None,
+        },
+        Command::Flink(flink) => match &mut flink.command {
+            FlinkCommand::Files(files) => (&mut files.data, Use::Optional),
+            FlinkCommand::Move(order) => {
+                (&mut order.data, if order.cancel { Use::Keeps } else { Use::Destroys })
+            }
         },
         Command::Snapshot(snapshot) => match &mut snapshot.command {
             SnapshotCommand::Create(create) => (&mut create.data, Use::Keeps),

@@ -1,12 +1,12 @@
 //! Displays values: StateFun's built-in types, JSON and text as text, anything else by size and first bytes.
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::admin::AdminValue;
 use crate::value::Value;
 
 pub(super) fn show(value: &AdminValue) -> String {
-    let Ok(bytes) = BASE64.decode(value.bytes.as_bytes()) else {
+    let Ok(bytes) = BASE64_STANDARD.decode(&value.bytes) else {
         return format!("not base64: {}", value.bytes);
     };
     let text = match value.typename.as_str() {
@@ -36,7 +36,7 @@ const FIRST_BYTES: usize = 32;
 
 /// Removes the whitespace between JSON tokens. It does not re-encode, so numbers keep every digit.
 fn compact_json(text: &str) -> Option<String> {
-    serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
+    serde_json::from_slice::<serde::de::IgnoredAny>(text.as_bytes()).ok()?;
     let (mut in_string, mut is_escaped) = (false, false);
     let is_kept = |character: &char| {
         let is_quote = *character == '"' && !is_escaped;
@@ -73,7 +73,10 @@ mod tests {
         assert_eq!(show(&read("a b", "io.statefun.types/string").unwrap()), "\"a b\"");
         assert!(read("4x", "io.statefun.types/long").is_err());
         let shown = |bytes: &[u8]| {
-            show(&AdminValue { bytes: BASE64.encode(bytes), ..read("{}", "example/reading").unwrap() })
+            show(&AdminValue {
+                bytes: BASE64_STANDARD.encode(bytes),
+                ..read("{}", "example/reading").unwrap()
+            })
         };
         assert_eq!(shown(b"{\"Temperature\": nan}"), "{\"Temperature\": nan}");
         assert_eq!(shown(b"21,5 \xb0C"), "7 bytes: 21,5 \\xb0C");

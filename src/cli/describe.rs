@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 
+use crate::kafka::config::Role as KafkaRole;
 use crate::module::Specification;
 use crate::mqtt::config::{Format, Role};
 use crate::remote::config::{Served, UrlTemplate};
 use crate::schedule::SchedulesConfig;
 use crate::state::key::Direction;
+use crate::value::TypeName;
 
 pub(super) fn describe(module: &Specification) -> Value {
     let endpoints = module.endpoints.iter().map(|endpoint| {
@@ -20,21 +22,27 @@ pub(super) fn describe(module: &Specification) -> Value {
         };
         json!({"functions": functions, "server": server, "bodyBytesMax": endpoint.transport.payload_bytes_max})
     });
-    let connectors = module.connectors();
-    let egresses = connectors.iter().filter(|config| config.direction() == Direction::Out);
-    let egresses: Vec<_> = egresses.map(|config| config.name().as_str()).collect();
+    let egresses = module.named(Direction::Out);
+    let egresses: Vec<_> = egresses.iter().map(|(_, config)| config.name().as_str()).collect();
     let (mut subscriptions, mut publishers) = (Vec::new(), Vec::new());
-    for session in &module.sessions {
+    for session in module.mqtt() {
         match &session.role {
-            Role::Ingress { subscriptions: own } => subscriptions.extend(own.iter().map(|subscription| {
-                let targets: Vec<_> = subscription.targets.iter().map(|target| target.as_str()).collect();
-                json!({"topic": subscription.pattern.text, "targets": targets})
-            })),
-            Role::Egress(egress) => publishers.push(json!({
-                "id": session.name.as_str(),
-                "topic": egress.topic.as_ref().map(|topic| &topic.text),
-                "format": name_of(egress.format),
-            })),
+            Role::Ingress { subscriptions: own } => subscriptions.extend(
+                own.iter().map(|subscription| topic_in(&subscription.pattern.text, &subscription.targets)),
+            ),
+            Role::Egress(egress) => {
+                let topic = egress.topic.as_ref().map(|topic| topic.text.as_str());
+                publishers.push(topic_out(&session.name, topic, egress.format));
+            }
+        }
+    }
+    let (mut kafka_topics, mut producers) = (Vec::new(), Vec::new());
+    for kafka in &module.kafka {
+        for topic in kafka.topics_read() {
+            kafka_topics.push(topic_in(&topic.name, &topic.targets));
+        }
+        if let KafkaRole::Egress(egress) = &kafka.role {
+            producers.push(topic_out(&kafka.name, egress.topic.as_deref(), egress.format));
         }
     }
     let mut schedules = Vec::new();
@@ -54,7 +62,17 @@ pub(super) fn describe(module: &Specification) -> Value {
         "egresses": egresses,
         "mqttEgresses": publishers,
         "mqttTopics": subscriptions,
+        "kafkaEgresses": producers,
+        "kafkaTopics": kafka_topics,
     })
+}
+
+fn topic_in(topic: &str, targets: &[TypeName]) -> Value {
+    json!({"topic": topic, "targets": targets.iter().map(|target| target.as_str()).collect::<Vec<_>>()})
+}
+
+fn topic_out(egress: &TypeName, topic: Option<&str>, format: Format) -> Value {
+    json!({"id": egress.as_str(), "topic": topic, "format": name_of(format)})
 }
 
 fn name_of(format: Format) -> &'static str {

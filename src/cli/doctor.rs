@@ -6,10 +6,11 @@ use argh::FromArgs;
 
 use super::arguments::{Command, Doctor, Program};
 use super::judge::{self, Finding, Verdict};
-use super::{Exit, Failure, accept, advice, ask, load, print};
+use super::{Exit, Failure, accept, advice, ask, listener, load, print};
 use crate::Module;
 use crate::admin::wording::{with_data, with_data_in};
-use crate::admin::{AdminRequest, Status};
+use crate::admin::{AdminRequest, FlinkStatus, Status};
+use crate::host::connections::listener::{files_needed, lack_of_files, remedy};
 use crate::host::node::start;
 use crate::host::operator::examine;
 use crate::host::operator::launch::{Launch, as_node};
@@ -52,8 +53,10 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
         Ok(running) => (running, None),
         Err(Failure(_, error)) => (None, Some(error)),
     };
-    let node = |answer: &str, not_serving| {
-        judge::node(&Status::decode(answer).unwrap_or_default(), not_serving, &arguments.data)
+    let mut status = Status::default();
+    let mut node = |answer: &str, not_serving| {
+        status = Status::decode(answer).unwrap_or_default();
+        judge::node(&status, not_serving, &arguments.data)
     };
     // The base comes first, because a request at rest locks the directory until the process ends.
     let has_data = ["log", "base"].iter().any(|name| arguments.data.join(name).is_dir());
@@ -76,7 +79,10 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
         },
     };
     findings.extend(base);
-    findings.extend(running.as_ref().and_then(|answer| advice::compute(&Status::decode(answer).ok()?)));
+    if let Some(status) = running.as_ref().and_then(|answer| Status::decode(answer).ok()) {
+        findings.extend(advice::compute(&status));
+        findings.extend(listener::findings(&status));
+    }
     let is_given = arguments.module.is_some() || module.embedded().is_some();
     let of_node = if is_given { None } else { module_of_node(&arguments.data) };
     let specification = of_node.unwrap_or_else(|| {
@@ -105,16 +111,23 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
     findings.push(judge::power(&sensors));
     findings.push(judge::page_size(examine::page_bytes()));
     let connections = specification.as_ref().map_or(0, connections);
-    findings.push(judge::descriptors(examine::descriptors_max(), connections));
+    let config = specification.as_ref().and_then(|it| it.listener.as_deref());
+    // This raises the limit as the node would, so it comes first.
+    let (lack, for_clients) = (config.and_then(lack_of_files), config.map_or(0, files_needed));
+    findings.push(judge::descriptors(examine::descriptors_max(), connections, for_clients, lack));
     findings.extend(disk(&arguments.data, &board));
     if let Some(specification) = &specification {
+        findings.extend(offsets(specification, &status));
+        findings.extend(for_flink(specification, &status));
         findings.extend(ports(specification, running.is_some()));
         for session in &specification.sessions {
             findings.extend(judge::broker(session, &examine::broker(session)));
         }
-        findings.extend(
-            specification.kafka.iter().map(|kafka| judge::kafka(kafka, examine::kafka(&kafka.config))),
-        );
+        let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
+        let gateway = specification.flink.iter().flat_map(|flink| flink.probes(kept));
+        for kafka in specification.kafka.iter().map(|kafka| kafka.config.clone()).chain(gateway) {
+            findings.push(judge::kafka(&kafka, examine::kafka(&kafka).finish()));
+        }
     }
     Ok(findings)
 }
@@ -192,21 +205,55 @@ fn disk(data: &Path, board: &crate::module::BoardProfile) -> Vec<Finding> {
     ]
 }
 
+/// Finds the stored offsets for which a start with this module would be refused.
+fn offsets(specification: &Specification, status: &Status) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for refusal in
+        status.workers.iter().filter_map(|worker| specification.check_offsets(&worker.offsets).err())
+    {
+        let advice = "the node does not start with this module";
+        refusal.lines().for_each(|text| findings.push(Finding::fail("offsets", text, advice)));
+    }
+    let has_ingress = specification.kafka.iter().any(|kafka| !kafka.topics_read().is_empty());
+    if has_ingress && status.is_standby() {
+        findings
+            .push(Finding::ok("offsets", "not compared with the module: only the active board can do that"));
+    }
+    findings
+}
+
+/// Names what Flink cannot run of a module with its document. Only a running node says if it has moved.
+fn for_flink(specification: &Specification, status: &Status) -> Vec<Finding> {
+    let has_left = status.flink().is_some_and(FlinkStatus::has_left);
+    let obstacles = specification.flink.iter().flat_map(|_| specification.obstacles_in_documents());
+    let finding = |text| match has_left {
+        true => Finding::fail("flink", text, "the node has moved, and does not start with this module"),
+        false => Finding::warn("flink", text, "a move is refused, and a moved node does not start with this"),
+    };
+    obstacles.map(finding).collect()
+}
+
 fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
-    let of = |http: &crate::http::config::HttpConfig| {
-        let name = format!("port {}", http.name);
-        match std::net::TcpListener::bind(http.listen) {
-            Ok(_) => Finding::ok(&name, format!("{} is free", http.listen)),
+    let of = |name: &str, address: std::net::SocketAddr, advice: fn(u16, &std::io::Error) -> String| {
+        let name = format!("port {name}");
+        match std::net::TcpListener::bind(address) {
+            Ok(_) => Finding::ok(&name, format!("{address} is free")),
             Err(error) if is_running && error.kind() == std::io::ErrorKind::AddrInUse => {
-                Finding::ok(&name, format!("{} is in use, as expected while the node runs", http.listen))
+                Finding::ok(&name, format!("{address} is in use, as expected while the node runs"))
             }
-            Err(error) => {
-                let advice = "find the program that uses the port with `ss -ltnp`";
-                Finding::fail(&name, format!("{}: {error}", http.listen), advice)
-            }
+            Err(error) => Finding::fail(&name, format!("{address}: {error}"), advice(address.port(), &error)),
         }
     };
-    specification.http.iter().map(|http| of(http)).collect()
+    let listener =
+        specification.listener.iter().map(|listener| of("listener", listener.addresses()[0], remedy));
+    let advice =
+        |_, _: &_| "stop the program that `ss -ltnp` shows at the port, or choose another `port`".to_owned();
+    specification
+        .http
+        .iter()
+        .map(|http| of(http.name.as_str(), http.listen, advice))
+        .chain(listener)
+        .collect()
 }
 
 /// Sockets that a module may have open at the same time.

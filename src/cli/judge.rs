@@ -9,6 +9,7 @@ use crate::admin::metrics::{HostSensors, THROTTLED_FLAGS};
 use crate::admin::wording::with_data;
 use crate::admin::{Status, judgement};
 use crate::connector::ConnectorConfig;
+use crate::connector::moving::GATEWAY;
 use crate::host::connections::mqtt_client::ClientError;
 use crate::host::operator::examine::{Broker, Storage};
 use crate::kafka::config::KafkaConfig;
@@ -160,7 +161,9 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Findi
             None => need.advice.to_owned(),
         };
         match need.kind {
-            DEGRADED | KEY_GROUPS_STOPPED => Finding::damage(need.kind, need.text, advice),
+            DEGRADED | KEY_GROUPS_STOPPED | crate::admin::KAFKA_GAP => {
+                Finding::damage(need.kind, need.text, advice)
+            }
             kind if need.halts || kind == "not_folded" => Finding::fail(kind, need.text, advice),
             kind => Finding::warn(kind, need.text, advice),
         }
@@ -212,17 +215,27 @@ pub(super) fn power(sensors: &HostSensors) -> Finding {
     }
 }
 
-/// `connections` is what the module may open.
-pub(super) fn descriptors(max: Option<u64>, connections: u64) -> Finding {
-    let name = "file-descriptors";
-    let needed = DESCRIPTORS_OF_A_NODE + connections;
-    match max {
-        Some(max) if max < needed => {
+/// `connections` is what the module may open. `for_clients` is the limit that admits all clients of the
+/// listener, and `lack` says how many a lower one admits.
+pub(super) fn descriptors(
+    max: Option<u64>,
+    connections: u64,
+    for_clients: u64,
+    lack: Option<String>,
+) -> Finding {
+    let (name, least) = ("file-descriptors", DESCRIPTORS_OF_A_NODE + connections);
+    let needed = least.max(for_clients);
+    match (max, lack) {
+        (Some(max), _) if max < least => {
             let advice = "raise `LimitNOFILE=` in the unit, or `ulimit -n`";
             Finding::fail(name, format!("{max}, {needed} are needed"), advice)
         }
-        Some(max) => Finding::ok(name, format!("{max}, {needed} are needed")),
-        None => Finding::ok(name, "no limit"),
+        (_, Some(text)) => {
+            let advice = "raise `LimitNOFILE=` in the unit or `ulimit -n`, or lower `connectionsMax`";
+            Finding::warn(name, text, advice)
+        }
+        (Some(max), None) => Finding::ok(name, format!("{max}, {needed} are needed")),
+        (None, None) => Finding::ok(name, "no limit"),
     }
 }
 
@@ -232,7 +245,12 @@ pub(super) fn kafka(config: &KafkaConfig, probed: Result<usize, String>) -> Find
     match probed {
         Ok(brokers) => Finding::ok(&name, format!("{place}: reached all brokers ({brokers}) and topics")),
         Err(error) => {
-            let advice = "correct module.yaml, or Kafka's listeners, topics or rights. The node waits for it";
+            let advice = match config.name == GATEWAY {
+                true => {
+                    "run create-topics.sh of `fogfun flink files`, or correct module.yaml, or Kafka's listeners or rights"
+                }
+                false => "correct module.yaml, or Kafka's listeners, topics or rights. The node waits for it",
+            };
             Finding::fail(&name, format!("{place}: {error}"), advice)
         }
     }
@@ -248,7 +266,7 @@ pub(super) fn broker(session: &SessionConfig, read: &Result<Broker, ClientError>
             let advice = if error.is_tls() {
                 "correct the certificate, or the files that module.yaml names. The node waits for it"
             } else {
-                "check that the broker is running and listens for other machines (`listener` in mosquitto.conf). The node waits for it"
+                "check that the broker is running and listens for other machines (docs/operating/mosquitto.md). The node waits for it. To do without a broker, write `address: listener` in each ingress and egress"
             };
             // An address that refuses is named already.
             let error = error.to_string();
@@ -373,8 +391,10 @@ mod tests {
         );
         assert_eq!(page_size(Some(16_384)).verdict, Warn);
         assert_eq!(page_size(Some(4_096)).verdict, Good);
-        assert_eq!(descriptors(Some(64), 0).verdict, Fail);
-        assert_eq!(descriptors(Some(1024), 20).verdict, Good);
+        assert_eq!(descriptors(Some(64), 0, 0, None).verdict, Fail);
+        assert_eq!(descriptors(Some(1024), 20, 0, None).verdict, Good);
+        assert_eq!(descriptors(Some(256), 32, 1_280, Some(String::new())).verdict, Warn);
+        assert_eq!(descriptors(Some(2_000), 32, 1_280, None).text, "2000, 1280 are needed");
         assert_eq!(clock(false).verdict, Warn);
         let disabled = memory_groups(Some(false), Some("/boot/cmdline.txt"));
         assert_eq!(disabled.verdict, Warn);

@@ -25,6 +25,7 @@ use crate::host::node::snapshot::Kept;
 use crate::host::node::start::{self, Start};
 use crate::host::operator::page;
 use crate::host::process::clock::wall_ms;
+use crate::host::process::no_thread;
 use crate::host::process::signals::Reload;
 use crate::host::repair::needs_copy;
 use crate::host::snapshots::SnapshotTask;
@@ -84,7 +85,7 @@ fn keep_snapshots(arguments: &Run) -> Result<Kept, Failure> {
         let every = every.ok_or(Failure::usage(wrong))?;
         let (data, place) = (arguments.data.clone(), Destination::parse(place)?);
         let task = SnapshotTask { data, place, every, keep: arguments.keep };
-        task.spawn(kept.clone()).map_err(|error| format!("cannot start a thread: {error}"))?;
+        task.spawn(kept.clone()).map_err(no_thread)?;
     }
     Ok(kept)
 }
@@ -104,7 +105,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let boards = boards.ok_or_else(|| usage("--peers needs --boards 3, 5 or 7, the size of the cluster"))?;
     let peers: Vec<String> = peers.split(',').map(|peer| peer.trim().to_owned()).collect();
     let mqtt = application.sessions.iter().map(|session| (&session.broker.host, session.broker.place()));
-    let kafka = application.kafka.iter().flat_map(|kafka| &kafka.cluster.bootstrap);
+    let kafka = application.kafka_clusters().into_iter().flat_map(|(_, cluster)| &cluster.bootstrap);
     let mut brokers = mqtt.chain(kafka.map(|address| (&address.host, address.to_string())));
     if let Some((_, place)) = brokers.find(|(host, _)| is_this_machine(host))
         && !peers.iter().all(|peer| is_this_machine(peer))
@@ -112,6 +113,13 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
         return Err(usage(&format!(
             "{place} would be a different broker on each board; use an address that all boards can reach"
         )));
+    }
+    if application.listener.as_ref().is_some_and(|it| it.is_loopback())
+        && !peers.iter().all(|it| is_this_machine(it))
+    {
+        return Err(usage(
+            "the listener would be reachable only on the active board; give it `address: 0.0.0.0`",
+        ));
     }
     let port = arguments.cluster_port;
     let replace_after = seconds("--replace-after", arguments.replace_after, 1)?;
@@ -173,7 +181,8 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     print_warnings(&application);
     let sessions =
         application.sessions.iter().map(|session| (session.name.as_str(), session.broker.tls.as_ref()));
-    let kafka = application.kafka.iter().map(|kafka| (kafka.name.as_str(), kafka.cluster.tls.as_ref()));
+    let kafka =
+        application.kafka_clusters().into_iter().map(|(name, cluster)| (name.as_str(), cluster.tls.as_ref()));
     let metrics = application.metrics.iter().map(|metrics| ("metrics", metrics.broker.tls.as_ref()));
     let endpoints = application.endpoints.iter().map(|endpoint| {
         (
@@ -194,6 +203,9 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         count(application.endpoints.len() as u64, "endpoint"),
         count(application.function_types().count() as u64, "function type"),
     ));
+    for obstacle in application.flink.iter().flat_map(|flink| &flink.outline.obstacles) {
+        print(&format!("It cannot move to Flink: {obstacle}"));
+    }
     print_next_ticks(&application);
     if !application.endpoints.is_empty() && !arguments.start {
         print("Remote functions were not started or called, so their names and code are not checked.");
@@ -234,7 +246,7 @@ pub(super) fn page_address(text: &str) -> Result<Option<SocketAddr>, Failure> {
 }
 
 /// Parses `ADDRESS:PORT`, or a port on the loopback interface.
-fn address(text: &str) -> Option<SocketAddr> {
+pub(super) fn address(text: &str) -> Option<SocketAddr> {
     let on_loopback = text.parse::<u16>().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
     on_loopback.ok().or_else(|| text.parse().ok())
 }

@@ -4,7 +4,6 @@ mod accept;
 mod advice;
 mod arguments;
 mod ask;
-mod broker;
 mod cluster;
 mod data;
 mod decode;
@@ -14,8 +13,10 @@ mod dev;
 mod dlq;
 mod doctor;
 pub(crate) mod embed;
+mod flink;
 mod install;
 mod judge;
+mod listener;
 mod load;
 mod messages;
 mod new;
@@ -127,6 +128,8 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         Command::Messages(messages) => messages::messages(messages.command),
         Command::Cluster(cluster) => cluster::cluster(&cluster.command),
         Command::Snapshot(snapshot) => snapshot::snapshot(&snapshot.command),
+        Command::Flink(arguments) => flink::flink(module, &arguments.command),
+        Command::Serve(serve) => flink::serve(module, &serve),
         Command::Status(status) => status::status(&status),
         Command::Top(top) => top::top(&top),
         Command::Why(why) => why::why(why),

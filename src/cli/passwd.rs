@@ -1,23 +1,35 @@
-//! The command `passwd`: users of the live page.
+//! The command `passwd`: users of the live page or of the listener.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::process::{Command, Stdio};
 
 use super::arguments::Passwd;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure, print, print_error};
 use crate::host::operator::page;
+use crate::host::storage::users;
+use crate::value::users::Strength;
 
 pub(super) fn passwd(arguments: &Passwd) -> Result<Exit, Failure> {
-    let Passwd { name, delete, data } = arguments;
+    let Passwd { name, delete, file, random, data } = arguments;
+    let file = file.clone().map_or_else(|| page::users_file(data), Ok)?;
     if *delete {
-        if !page::remove_user(data, name)? {
+        if !users::remove(&file, name)? {
             return Err(Failure(Exit::NotFound, format!("there is no user `{name}`")));
         }
         print(&format!("Removed the user {name}."));
-        return Ok(Exit::Done);
+    } else if *random {
+        let password = users::random_password()?;
+        users::set(&file, name, &password, Strength::Random)?;
+        print(&password);
+        print_error(&format!("This is the password of {name}. It cannot be shown again."));
+    } else {
+        users::set(&file, name, &password()?, Strength::Chosen)?;
+        let others =
+            arguments.file.as_ref().map_or("", |_| "; on several boards, once you have copied it to all");
+        print(&format!(
+            "Set the password of {name}. A node that reads this file accepts it at once{others}."
+        ));
     }
-    page::set_user(data, name, &password()?)?;
-    print(&format!("Set the password of {name}. A running node accepts it at once."));
     Ok(Exit::Done)
 }
 

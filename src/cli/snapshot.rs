@@ -5,10 +5,11 @@ use super::ask::table;
 use super::words::{bytes, clock, count, grouped};
 use super::{Exit, Failure, print};
 use crate::admin::wording::with_data;
+use crate::connector::moving::{Phase, is_phase_key};
 use crate::host::node::snapshot::Incoming;
 use crate::host::process::clock::{LocalTime, wall_ms};
-use crate::host::snapshots;
 use crate::host::snapshots::place::Destination;
+use crate::host::snapshots::{self, Restored};
 use crate::state::frame::take_record;
 use crate::state::key::Key;
 
@@ -26,8 +27,15 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         SnapshotCommand::List(arguments) => list(&Destination::parse(&arguments.place)?)?,
         SnapshotCommand::Inspect(arguments) => return inspect(&arguments.file),
         SnapshotCommand::Restore(arguments) => {
-            let lacks = snapshots::restore(&arguments.file, &arguments.data)?;
+            let Restored { lacks, has_moved } = snapshots::restore(&arguments.file, &arguments.data)?;
             print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
+            if has_moved {
+                let go_on = with_data("fogfun flink move --yes", &arguments.data);
+                print(&format!(
+                    "the application runs on Flink, whose state is not restored: results since the snapshot will \
+                     repeat, and records may count twice\nthe node passes no messages until you run `{go_on}`"
+                ));
+            }
             if let Some(lacks) = lacks {
                 let accept = with_data("fogfun doctor --accept", &arguments.data);
                 print(&format!(
@@ -66,13 +74,16 @@ fn inspect(file: &str) -> Result<Exit, Failure> {
     let (when, identity) = (made(incoming.head.made_ms), incoming.head.identity);
     let (entry, epoch) = (grouped(incoming.mark.entry), incoming.mark.epoch);
     print(&format!("made   {when}\nnode   {identity:016x}\nindex  {entry}, epoch {epoch}"));
-    let mut size = 0;
+    let (mut size, mut phase) = (0, Phase::Here);
     let (mut functions, mut last) = (std::collections::BTreeMap::<String, u64>::new(), Vec::new());
     let lacks = incoming
         .read(&mut |block, part| {
             size += block.len() as u64;
             let mut records = &part.records[..];
-            while let Some((key, _)) = take_record(&mut records) {
+            while let Some((key, value)) = take_record(&mut records) {
+                if is_phase_key(key) {
+                    phase = Phase::decode(value.unwrap_or_default());
+                }
                 // The states of one address are adjacent.
                 if let Some(Key::State { id, function_type, .. }) = Key::decode(key)
                     && last != [id, function_type]
@@ -84,6 +95,13 @@ fn inspect(file: &str) -> Result<Exit, Failure> {
             Ok(())
         })
         .map_err(|error| format!("{file}: {error}"))?;
+    match phase {
+        Phase::Here => {}
+        Phase::Resting => print("flink  a move was under way; a restore ends it"),
+        Phase::Leaving | Phase::Away => {
+            print("flink  moved: Flink has state and timers, and this state is outdated")
+        }
+    }
     for (function, ids) in functions {
         print(&format!("state  {function}: {}", count(ids, "id")));
     }

@@ -12,7 +12,7 @@ use crate::admin::copies::{BoardCopy, computes, copies};
 use crate::admin::judgement::{Judgement, Need, judge};
 use crate::admin::status::ClusterStatus;
 use crate::admin::wording::with_data;
-use crate::admin::{AdminRequest, Status};
+use crate::admin::{AdminRequest, FlinkStatus, Status};
 use crate::host::process::clock::{LocalTime, wall_ms};
 use crate::host::process::logger::printable;
 
@@ -51,7 +51,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     }
     put(&format!("{}\n", lines.join("\n")));
     if arguments.all {
-        print_all(&serde_json::from_str(&line).unwrap_or_default());
+        print_all(&serde_json::from_slice(line.as_bytes()).unwrap_or_default());
     }
     Ok(exit)
 }
@@ -118,7 +118,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     let own = own.or_else(|| node.compute.as_ref().map(computes));
     let boards = boards.chain(own.map(|words| ("Computes", words)));
     if !node.serving && node.cluster.is_some() {
-        return boards.collect();
+        return boards.chain(super::listener::standby_row(status)).collect();
     }
     let mqtt = || status.sessions().filter(|session| session.peer.is_none());
     let connected = mqtt().filter(|session| session.is_connected()).count();
@@ -140,12 +140,14 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         ("Memory", format!("{memory} of {}", bytes(status.sum(|worker| worker.memory_bytes_max)))),
         ("Storage", format!("{written} written since the start")),
     ];
+    rows.extend(super::listener::rows(status));
     rows.extend(status.sessions().find_map(|session| Some(("Clock", session.clock.clone()?))));
     rows.extend(status.schedules().next().and_then(|first| {
         let (time, name) = (first.sending.as_ref().or(first.next.as_ref())?, printable(&first.name, &[]));
         let is_under_way = first.sending.is_some() || first.next_ms.is_some_and(|at_ms| at_ms < wall_ms());
         Some(("Next tick", format!("{time} (`{name}`){}", if is_under_way { ", under way" } else { "" })))
     }));
+    rows.extend(status.flink().map(|flink| ("Flink", flink.words())));
     rows.extend(boards);
     rows
 }
@@ -168,7 +170,9 @@ fn waiting(status: &Status) -> String {
     ];
     let kinds = kinds.iter().filter(|(number, ..)| 0 < *number);
     let words: Vec<_> = kinds.map(|&(number, what, tail)| count(number, what) + tail).collect();
-    if words.is_empty() { "nothing".to_owned() } else { words.join(", ") }
+    let words = if words.is_empty() { "nothing".to_owned() } else { words.join(", ") };
+    let has_left = status.flink().is_some_and(FlinkStatus::has_left);
+    words + if has_left { " on this node; Flink's messages and timers are not counted" } else { "" }
 }
 
 /// Summarises how current the boards' copies are; `None` outside a cluster.

@@ -3,7 +3,7 @@
 use super::arguments::Timers;
 use super::words::duration;
 use super::{Exit, Failure, ask, decode, print};
-use crate::admin::{AdminReply, AdminRequest, ScheduleStatus, Status, TimerEntry};
+use crate::admin::{AdminReply, AdminRequest, FlinkStatus, ScheduleStatus, Status, TimerEntry};
 use crate::host::operator::admin::to_line;
 use crate::host::process::clock::wall_ms;
 
@@ -17,6 +17,11 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
             && (id.is_none() || schedule.id.is_none() || id == schedule.id)
     };
     let schedules: Vec<_> = status.schedules().filter(is_wanted).collect();
+    if !json && status.flink().is_some_and(FlinkStatus::has_left) {
+        print_schedules(&schedules);
+        print("the application has moved to Flink, which has its delayed messages and cannot list them");
+        return Ok(Exit::Done);
+    }
     let (mut timers, mut next, mut lacks) = (Vec::new(), after, ask::Lacks::default());
     // The node scans a limited number of timers per request, and may find no match among them.
     let now_ms = loop {
@@ -42,10 +47,7 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         print(&line);
         return ask::whole(&lacks, Exit::Done);
     }
-    if !schedules.is_empty() {
-        let rows: Vec<_> = schedules.iter().copied().map(schedule_row).collect();
-        print(&format!("{}\n", ask::table(&["DUE", "FUNCTION TYPE", "ID", "SCHEDULE", "TIME"], &rows)));
-    }
+    print_schedules(&schedules);
     if timers.is_empty() {
         print(ask::whole(
             &lacks,
@@ -59,6 +61,13 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         print(&format!("there may be more: --after {next}"));
     }
     ask::whole(&lacks, Exit::Done)
+}
+
+fn print_schedules(schedules: &[&ScheduleStatus]) {
+    if !schedules.is_empty() {
+        let rows: Vec<_> = schedules.iter().copied().map(schedule_row).collect();
+        print(&format!("{}\n", ask::table(&["DUE", "FUNCTION TYPE", "ID", "SCHEDULE", "TIME"], &rows)));
+    }
 }
 
 fn row(timer: &TimerEntry, now_ms: u64) -> Vec<String> {

@@ -14,6 +14,7 @@ use minicbor::{Decode, Encode};
 
 use super::log::Position;
 use super::members::{BoardId, Members};
+use crate::compact::Gather;
 
 /// The digest of a board's base at one log entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -92,7 +93,7 @@ impl Checkpoints {
         let whole = self.whole(members).map_or(Position::default(), |whole| whole.checkpoint.position);
         let later = self.positions().into_iter().rev().take_while(|position| whole < *position);
         let different = later.map(|position| self.at(position, members)).find(|reports| {
-            let digests: BTreeSet<u64> = reports.values().map(|of| of.digest).collect();
+            let digests: BTreeSet<u64> = reports.values().map(|of| of.digest).gather();
             let is_missing = |board: &BoardId| is_here(*board) && !reports.contains_key(board);
             1 < digests.len() && !members.voters.iter().any(is_missing)
         });
@@ -100,7 +101,7 @@ impl Checkpoints {
     }
 
     fn positions(&self) -> BTreeSet<Position> {
-        self.reports.values().flatten().map(|checkpoint| checkpoint.position).collect()
+        self.reports.values().flatten().map(|checkpoint| checkpoint.position).gather()
     }
 
     /// The voters' reports for this entry.
@@ -110,7 +111,7 @@ impl Checkpoints {
                 self.reports.get(board)?.iter().find(|checkpoint| checkpoint.position == position)?;
             Some((*board, *reports))
         };
-        members.voters.iter().filter_map(of).collect()
+        members.voters.iter().filter_map(of).gather()
     }
 }
 

@@ -112,6 +112,7 @@ impl Member {
             MemberInput::Unreachable(obstacles) => self.fitness.handle_probed(now, obstacles),
             MemberInput::Seen(obstacles) => self.fitness.handle_seen(obstacles),
             MemberInput::Code(code) => self.about.code = Some(code),
+            MemberInput::Users(hash) => self.about.users = Some(hash),
             MemberInput::Load(load) => self.about.compute = Some(load),
             MemberInput::Copied { wall_ms } => {
                 self.emit(MemberOutput::Restart(Restart::Copied(self.repair.handle_copied(wall_ms))));
@@ -315,6 +316,8 @@ impl Member {
             row.synced = status.synced.get(&self.own).copied().unwrap_or(0);
             (row.folded, row.checkpoint) = (status.folded, status.checkpoint);
             row.is_log_damaged = status.is_log_damaged.then_some(true);
+            let has_listener = row.listener_port.is_some_and(|port| 0 < port);
+            row.leads_in = (has_listener && status.leader == Some(self.own)).then_some(status.term);
             row.faults = faults::of(now, store, status);
             row.obstacles = Some(self.obstacles(store, &status.members));
         }

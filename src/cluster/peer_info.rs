@@ -15,6 +15,7 @@
 //! The shell supplies this board's own row, and the links.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
 
 use embassy_time::{Duration, Instant};
 use minicbor::{Decode, Encode};
@@ -75,6 +76,19 @@ pub struct PeerInfo {
     /// Set while the board's log may lack entries that it has acknowledged, which restricts its vote.
     #[n(15)]
     pub is_log_damaged: Option<bool>,
+    /// The port of the module's listener, or 0 if it has none. `None` if the board cannot read the listener's
+    /// keys.
+    #[n(16)]
+    pub listener_port: Option<u16>,
+    /// The listener's address, if it has one of the board's addresses and not all of them.
+    #[n(17)]
+    pub listener_address: Option<IpAddr>,
+    /// A fingerprint of the listener's file of users.
+    #[n(18)]
+    pub users: Option<u64>,
+    /// The term in which the board leads, if it has the listener. A spare gets no Raft messages that say so.
+    #[n(19)]
+    pub leads_in: Option<u64>,
 }
 
 impl PeerInfo {

@@ -46,7 +46,7 @@ pub enum ReachOutput {
 
 /// Each process has one. After each call, drain [`poll_output`](Self::poll_output).
 pub struct Reach {
-    /// The number of MQTT sessions in the module.
+    /// The number of the module's MQTT sessions and Kafka connectors.
     sessions: usize,
     lead: Option<Lead>,
     info: ReachInfo,

@@ -12,6 +12,7 @@ use smol_str::SmolStr;
 use super::cost::BATCH_US;
 use super::request::{Fact, Read, Request};
 use super::response::{Effect, MALFORMED, Step};
+use crate::compact::Gather;
 use crate::function::effects::{Change, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{Context, Directory, FunctionError, StatefulFunction, panicked};
 use crate::limits::TABLE_KEY_BYTES_MAX;
@@ -30,7 +31,7 @@ pub(crate) trait Provider: Directory {
 #[derive(Default)]
 pub(crate) struct Helper {
     functions: BTreeMap<TypeName, Box<dyn StatefulFunction>>,
-    effects: Effects,
+    pub(crate) effects: Effects,
 }
 
 impl Helper {
@@ -74,14 +75,36 @@ impl Helper {
         &mut self,
         from: &dyn Provider,
         address: &Address,
-        Envelope { caller, argument, headers }: &Envelope,
+        envelope: &Envelope,
         state: &mut StateCopy,
         clock_us: &dyn Fn() -> u64,
     ) -> Step {
+        let result = self.run(from, address, envelope, state, clock_us);
+        // The function may have ignored the failed read, so its result does not count.
+        match (state.missed.take(), result) {
+            (Some(read), _) => Step::Needs(read),
+            (None, Ok(took_us)) => Step::Invoked(took_us, Effect::all_of(&self.effects)),
+            (None, Err(error)) => {
+                let mut text = error.to_string();
+                text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
+                Step::Failed(text)
+            }
+        }
+    }
+
+    /// Invokes the function once, and leaves its effects in `effects`. Returns the microseconds it took.
+    pub(crate) fn run(
+        &mut self,
+        from: &dyn Provider,
+        address: &Address,
+        Envelope { caller, argument, headers }: &Envelope,
+        state: &mut StateCopy,
+        clock_us: &dyn Fn() -> u64,
+    ) -> Result<u64, FunctionError> {
         let function_type = address.function_type();
         let Some(mut function) = self.functions.remove(function_type).or_else(|| from.provide(function_type))
         else {
-            return Step::Failed(format!("the helper process has no function `{function_type}`"));
+            return Err(format!("the helper process has no function `{function_type}`").into());
         };
         self.effects.clear();
         let (caller, headers, now_ms) = (caller.as_ref(), headers.as_deref(), state.now_ms);
@@ -92,16 +115,7 @@ impl Helper {
         if result.is_ok() {
             self.functions.insert(function_type.clone(), function);
         }
-        // The function may have ignored the failed read, so its result does not count.
-        match (state.missed.take(), result.unwrap_or_else(|panic| Err(panicked(&*panic)))) {
-            (Some(read), _) => Step::Needs(read),
-            (None, Ok(())) => Step::Invoked(took_us, Effect::all_of(&self.effects)),
-            (None, Err(error)) => {
-                let mut text = error.to_string();
-                text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
-                Step::Failed(text)
-            }
-        }
+        result.unwrap_or_else(|panic| Err(panicked(&*panic))).map(|()| took_us)
     }
 }
 
@@ -109,7 +123,7 @@ impl Helper {
 fn unpack(request: Request) -> Option<(Address, Vec<Envelope>, StateCopy, usize)> {
     let address = Address::new(TypeName::parse(&request.function_type).ok()?, &request.id).ok()?;
     let envelopes = request.envelopes.iter().map(|bytes| decode_envelope(bytes)).collect::<Option<_>>()?;
-    let mut state = StateCopy { now_ms: request.now_ms, states: BTreeMap::new(), missed: None };
+    let mut state = StateCopy { is_whole: false, ..StateCopy::whole(request.now_ms) };
     for fact in request.facts {
         match fact {
             Fact::Entry(name, subkey, value) => {
@@ -132,14 +146,17 @@ fn unpack(request: Request) -> Option<(Address, Vec<Envelope>, StateCopy, usize)
 }
 
 /// The part of an address's state that a request carries.
-struct StateCopy {
-    now_ms: u64,
+#[derive(Clone)]
+pub(crate) struct StateCopy {
+    pub(crate) now_ms: u64,
+    /// Whether the address has no other states.
+    is_whole: bool,
     states: BTreeMap<SmolStr, Known>,
     /// The first read of the running invocation that the copy could not answer.
     missed: Option<Read>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Known {
     /// `None` is an entry that is known to be absent.
     entries: BTreeMap<Payload, Option<StateValue>>,
@@ -150,7 +167,27 @@ struct Known {
 }
 
 impl StateCopy {
-    fn apply(&mut self, Mutation { name, change }: Mutation) {
+    /// An empty state of which nothing is missing.
+    pub(crate) fn whole(now_ms: u64) -> Self {
+        Self { now_ms, is_whole: true, states: BTreeMap::new(), missed: None }
+    }
+
+    pub(crate) fn get(&self, name: &str, subkey: &[u8]) -> Option<&StateValue> {
+        self.states.get(name)?.entries.get(subkey)?.as_ref()
+    }
+
+    /// The entries that have not expired, each with its state's name and its subkey.
+    pub(crate) fn live(&self) -> impl Iterator<Item = (&str, &[u8], &StateValue)> {
+        let all = self.states.iter().flat_map(|(name, known)| {
+            known
+                .entries
+                .iter()
+                .filter_map(move |(subkey, value)| Some((&**name, &**subkey, value.as_ref()?)))
+        });
+        all.filter(|(.., value)| !value.is_expired(self.now_ms))
+    }
+
+    pub(crate) fn apply(&mut self, Mutation { name, change }: Mutation) {
         let known = self.known(&name);
         match change {
             Change::Put { subkey, value } => drop(known.entries.insert(subkey, Some(value))),
@@ -160,7 +197,9 @@ impl StateCopy {
     }
 
     fn known(&mut self, name: &str) -> &mut Known {
-        self.states.entry(name.into()).or_default()
+        self.states
+            .entry(name.into())
+            .or_insert_with(|| Known { is_whole: self.is_whole, ..Known::default() })
     }
 
     fn miss(&mut self, read: Read) -> BaseError {
@@ -191,7 +230,7 @@ impl StateAccess for StateCopy {
                 .filter(|value| !value.is_expired(now_ms))
                 .map(|value| (subkey.clone(), value.clone()))
         };
-        Ok(self.known(name).entries.iter().filter_map(live).collect())
+        Ok(self.known(name).entries.iter().filter_map(live).gather())
     }
 
     fn last(&mut self, name: &str) -> Result<Option<Payload>, BaseError> {

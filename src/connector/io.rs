@@ -133,7 +133,7 @@ impl fmt::Debug for Parcel {
     }
 }
 
-/// News for all connectors of a node, which workers pass on unread.
+/// News for all connectors of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Notice {
     /// The metrics broker refuses topics that begin with `$`, so the node's status moves from `$fogfun/…` to
@@ -142,6 +142,12 @@ pub enum Notice {
     /// Comes at the start and then each second, if a connector
     /// [follows the clock](super::ConnectorConfig::follows_clock).
     Clock(WallClock),
+    /// The operator has run `doctor --accept`.
+    LossAccepted,
+    /// The intake has closed or opened for the records that connectors post to an ingress, or from an egress.
+    Intake { of: SessionIndex, is_closed: bool },
+    /// The engine to which the functions have moved has fallen silent, or answers again.
+    Functions { are_away: bool },
 }
 
 /// A reading of the wall clock.

@@ -26,6 +26,7 @@ pub mod id;
 pub mod io;
 pub mod ledger;
 mod message_id;
+pub mod moving;
 mod port;
 pub(crate) mod queue;
 
@@ -39,7 +40,7 @@ use crate::admin::SessionStatus;
 use crate::remote::config::Served;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
-use crate::state::key::Direction;
+use crate::state::key::{Direction, Key};
 use crate::state::value::Envelope;
 use crate::value::TypeName;
 use io::{Parcel, SessionInput, SessionStart};
@@ -65,6 +66,16 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Residence::Owner
     }
 
+    /// The id of the connector's address, which decides its key group.
+    fn home_id(&self) -> &str {
+        self.name().as_str()
+    }
+
+    /// Whether functions and routers may name the connector. If not, only other connectors reach it.
+    fn is_addressable(&self) -> bool {
+        true
+    }
+
     /// What the live page shows under the name.
     fn detail(&self) -> Option<String> {
         Some(self.place())
@@ -85,10 +96,36 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         self.name().as_str()
     }
 
+    /// Whether the application can [move](moving) through this connector.
+    fn is_gateway(&self) -> bool {
+        false
+    }
+
     /// The configured pattern that matches a record's topic. Dead letters are grouped by it.
     fn pattern_of(&self, _topic: &str) -> Option<&str> {
         None
     }
+
+    /// Whether the connector gets this entry of its home id. Another connector with that id may get the rest.
+    fn uses(&self, _key: &[u8], _value: &[u8]) -> bool {
+        true
+    }
+
+    /// The numbers by which the connector's keys name the topics in which it keeps offsets.
+    fn topic_numbers(&self) -> Vec<u64> {
+        Vec::new()
+    }
+}
+
+/// The stored offsets that no ingress of the module uses.
+#[derive(Default, Debug)]
+pub struct UnusedOffsets {
+    /// Each id with the number of a topic in which it has offsets.
+    pub topics: Vec<(String, u64)>,
+    /// Describes the records that each id has missed, until the operator accepts that loss.
+    pub gaps: Vec<String>,
+    /// The entries to write then.
+    pub accepted: Stored,
 }
 
 /// The workers on which a connector runs.
@@ -140,12 +177,14 @@ pub trait Connector {
     /// Passes all pending outputs to the worker.
     fn flush(&mut self, now: Instant, port: &mut dyn Port) {}
 
-    /// Formats a function's value, and adds it to the outbox in the working epoch.
+    /// Formats a function's value, or a [posted](Port::post) one, and adds it to the outbox in the working
+    /// epoch.
     fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
         Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()))
     }
 
-    /// Accepts a record again that this ingress has given to [`Port::accept`] undecoded.
+    /// Accepts a record that this ingress has given to [`Port::accept`] undecoded, or that another connector
+    /// has [posted](Port::post) to it.
     fn accept_again(&mut self, undecoded: &Envelope, port: &mut dyn Port) {}
 
     /// Writes the changes since the last cut into the frame of `epoch`.
@@ -201,6 +240,8 @@ pub struct Condition {
     /// Whether the peer is out of reach. `status` then raises an alarm, and values beyond the outbox's share
     /// of memory enter the backlog.
     pub is_away: bool,
+    /// Whether the connector takes no values yet. They enter the backlog, and stay there.
+    pub is_closed: bool,
     /// Whether a stopping node must still wait for the connector.
     pub delays_stop: bool,
 }
@@ -215,14 +256,44 @@ pub struct MemoryUse {
     pub outbox: usize,
 }
 
+/// The keys that one [kind](crate::state::key::Writer) has stored under a name which `module.yaml` lacks.
+pub struct Leftover<'a> {
+    pub name: &'a str,
+    pub stored: Stored,
+    /// A number that is unique to the data directory.
+    pub identity: u64,
+    /// The settings of all connectors of the module.
+    pub module: &'a [Arc<dyn ConnectorConfig>],
+}
+
 /// What becomes of a stored session that `module.yaml` no longer names.
+#[derive(Default)]
 pub struct Retired {
     /// The number of records in its outbox. While there are any, the session stays as it is.
     pub unsent: u64,
-    /// Whether it is an ingress that has stored how far it has read.
-    pub has_offsets: bool,
     /// The value for its `Session` key, if that must change now.
     pub marked: Option<Vec<u8>>,
     /// What the shell must end at the peers, and the value for the `Session` key afterwards.
     pub farewell: Option<(Parcel, Vec<u8>)>,
+}
+
+impl Retired {
+    /// Retires a connector that has nothing at its peer: only its outbox matters.
+    pub fn of_outbox(leftover: Leftover<'_>) -> Self {
+        let keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
+        Self {
+            unsent: keys.filter(|key| matches!(key, Key::Outbox { .. })).count() as u64,
+            ..Self::default()
+        }
+    }
+
+    /// Adds what another kind has left under the same name.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            unsent: self.unsent + other.unsent,
+            marked: self.marked.or(other.marked),
+            farewell: self.farewell.or(other.farewell),
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! What a connector may ask of its worker.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use embassy_time::Instant;
@@ -7,7 +8,9 @@ use smol_str::SmolStr;
 
 use super::format::DecodeError;
 use super::id::RepeatKey;
-use super::io::{IdQuery, Parcel, SocketRequest};
+use super::io::{IdQuery, Notice, Parcel, SessionIndex, SocketRequest};
+use super::moving::GatewayRequest;
+use crate::state::epoch::Epoch;
 use crate::state::key::Key;
 use crate::state::value::Envelope;
 use crate::value::message::Headers;
@@ -25,6 +28,16 @@ pub trait Port {
     /// Asks for a page of addresses. `Ids` answers once the functions have taken most of the messages that
     /// were sent to the page before.
     fn list_ids(&mut self, query: IdQuery);
+
+    /// The number of messages that wait for the worker's functions, in memory or on storage.
+    fn messages_waiting(&self) -> u64 {
+        0
+    }
+
+    /// Takes a request of the gateway, which no other connector makes.
+    fn for_gateway(&mut self, _: GatewayRequest) {
+        unreachable!("only a worker runs a gateway")
+    }
 
     /// Makes a dead letter of this ingress or egress.
     fn bury(&mut self, letter: Envelope, reason: Reason);
@@ -55,6 +68,41 @@ pub trait Port {
 
     /// Counts an event under `kind`, a short kebab-case name, and logs it at a limited rate.
     fn event(&mut self, kind: &'static str, text: &str);
+
+    /// Passes a parcel to the kind's server in the shell at once.
+    fn tell(&mut self, parcel: Parcel);
+
+    /// Sends a value to another connector with a home, as a message without a caller. An egress gets it in
+    /// `send`, an ingress in `accept_again`; on this worker perhaps before this call returns.
+    fn post(&mut self, to: SessionIndex, value: TypedValue);
+
+    /// Passes news to all connectors of the node. A crash loses it.
+    fn notify(&mut self, notice: Notice);
+
+    /// Writes or deletes a key that the worker does not hand over at the start. It goes into the next frame,
+    /// but causes none without [`commit`](Self::commit).
+    fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>);
+
+    /// Visits, in order, the newest values of the written keys that have `prefix` and are greater than
+    /// `after`.
+    fn scan(
+        &self,
+        prefix: &[u8],
+        after: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> Result<(), String>;
+
+    /// Asks for a commit of the working epoch.
+    fn commit(&mut self);
+
+    /// The epoch whose commit makes all that has happened so far durable; `None` if it is durable.
+    fn uncommitted(&self) -> Option<Epoch>;
+
+    /// Whether the worker has room for another record right now. A commit or an `Intake` follows if not.
+    fn is_intake_open(&self) -> bool;
+
+    /// Whether memory, epoch and log have room for writes that finish work which is already accepted.
+    fn has_room(&self) -> bool;
 }
 
 /// A record that is ready to be routed.

@@ -6,6 +6,7 @@
 //!                    └──▶ Blueprint::workers ────────────────────────┘    on the worker's thread
 //! ```
 //! The number of workers may change between starts: each entry goes to the current owner of its key group.
+//! Only the phase of a move goes to all of them.
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use embassy_time::{Duration, Instant};
 use super::node::{NodeConfig, NodeMachine};
 use crate::compute::Mode;
 use crate::connector::io::SessionStart;
+use crate::connector::moving::is_phase_key;
 use crate::module::Application;
 use crate::state::frame;
 use crate::state::key::group_of;
@@ -39,20 +41,35 @@ pub struct Blueprint {
 /// The log entries that are not in the base yet, grouped by owning worker.
 pub struct Replay {
     placement: Placement,
-    /// For each worker, as [`frame::encode_record`] writes it.
-    records: Vec<Vec<u8>>,
+    /// By worker.
+    records: Vec<Chunks>,
 }
+
+/// Records as [`frame::encode_record`] writes them. A worker frees each chunk that it has replayed, so that a
+/// start does not hold the whole log beside all that is built from it.
+#[derive(Clone, Default)]
+struct Chunks(Vec<Vec<u8>>);
 
 impl Replay {
     pub fn new(placement: Placement) -> Self {
-        Self { placement, records: vec![Vec::new(); placement.worker_count()] }
+        Self { placement, records: vec![Chunks::default(); placement.worker_count()] }
     }
 
     /// Takes an entry that [`Store::open`](crate::store::Store::open) hands out.
     pub fn take(&mut self, key: &[u8], value: Option<&[u8]>) {
-        if let Some(group) = group_of(key) {
-            frame::encode_record(&mut self.records[self.placement.owner(group).0], key, value);
+        if is_phase_key(key) {
+            self.records.iter_mut().for_each(|records| records.push(key, value));
+        } else if let Some(group) = group_of(key) {
+            self.records[self.placement.owner(group).0].push(key, value);
         }
+    }
+}
+
+impl Chunks {
+    fn push(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let mut chunk = self.0.pop_if(|last| last.len() < CHUNK_BYTES).unwrap_or_default();
+        frame::encode_record(&mut chunk, key, value);
+        self.0.push(chunk);
     }
 }
 
@@ -108,7 +125,7 @@ pub struct WorkerSeed {
     awaits_downtime: bool,
     config: WorkerConfig,
     start: WorkerStart,
-    records: Vec<u8>,
+    records: Chunks,
 }
 
 impl WorkerSeed {
@@ -123,19 +140,45 @@ impl WorkerSeed {
         notes: N,
     ) -> Result<Worker<B, N>, BaseError> {
         let mut worker = Worker::new(self.config, base, notes);
-        let mut replayed = Ok(());
-        let read = frame::read_records(&self.records, |key, value| {
-            if replayed.is_ok() {
-                replayed = worker.replay(key, value);
+        for chunk in self.records.0 {
+            let mut rest = &chunk[..];
+            while let Some((key, value)) = frame::take_record(&mut rest) {
+                worker.replay(key, value)?;
             }
-            Ok(())
-        });
-        assert!(read.is_ok(), "what was encoded a moment ago can be decoded");
-        replayed?;
+            assert!(rest.is_empty(), "what was encoded a moment ago can be decoded");
+        }
         worker.start(now, self.start)?;
         if self.awaits_downtime {
             worker.await_downtime();
         }
         Ok(worker)
+    }
+}
+
+/// The bytes at which a chunk ends (chosen: large enough that the allocator returns it to the kernel).
+const CHUNK_BYTES: usize = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chunks_hold_whole_records_in_their_order() {
+        let value = vec![7; CHUNK_BYTES / 4];
+        let records: Vec<_> = (0..12_u8).map(|key| (key, (key % 4 != 3).then_some(value.len()))).collect();
+        let mut chunks = Chunks::default();
+        for (key, bytes) in &records {
+            chunks.push(&[*key], bytes.map(|_| &value[..]));
+        }
+        let mut read = Vec::new();
+        for chunk in &chunks.0 {
+            let mut rest = &chunk[..];
+            while let Some((key, value)) = frame::take_record(&mut rest) {
+                read.push((key[0], value.map(<[u8]>::len)));
+            }
+            assert!(rest.is_empty());
+        }
+        assert_eq!(read, records);
+        assert_eq!(chunks.0.len(), 3, "four of the nine values fill a chunk");
     }
 }

@@ -45,6 +45,11 @@ pub enum Event {
         group: KeyGroup,
         parcel: Parcel,
     },
+    /// A server's parcel for a connector on worker 0, which waits until a majority has confirmed the leader.
+    Confirm {
+        session: SessionIndex,
+        parcel: Parcel,
+    },
     /// A server has finished with a client. Sent only while the node is stopping.
     Served,
     /// An event outside the state machines, which the shell counts and logs at a limited rate.

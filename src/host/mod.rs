@@ -21,6 +21,7 @@ pub mod cluster;
 pub mod compute;
 pub mod connections;
 pub mod event;
+pub mod flink;
 pub mod node;
 pub mod operator;
 pub mod process;

@@ -88,6 +88,11 @@ impl Fetched {
         }
     }
 
+    /// Whether the record that was read last belongs to a transaction.
+    pub fn is_transactional(&self) -> bool {
+        self.open.as_ref().is_some_and(|batch| batch.attributes & TRANSACTIONAL != 0)
+    }
+
     pub fn memory_bytes(&self) -> usize {
         self.bytes.0 + self.bytes.1
     }

@@ -16,7 +16,7 @@ use super::wire::{Action, Part, Request, Response, TopicMetadata, TopicPartition
 use crate::admin::{SessionProblem, SessionStatus};
 use crate::backoff::Backoff;
 use crate::connector::Port;
-use crate::connector::io::{ConnectionNumber, SessionInput};
+use crate::connector::io::{ConnectionNumber, SessionInput, SocketRequest};
 
 pub(super) struct Brokers {
     pub(super) sockets: Sockets,
@@ -35,6 +35,8 @@ pub(super) struct Brokers {
     paused_until: Option<Instant>,
     /// Why the last connection has failed, until metadata arrives.
     failure: Option<String>,
+    /// What the shell was last told: whether there is no [`failure`](Self::failure).
+    is_reached: bool,
     /// Each with whether it is logged. A topic's has the partition -1, and the cluster's has no topic.
     problems: BTreeMap<TopicPartition, (SessionProblem, bool)>,
     answers: VecDeque<Answer>,
@@ -67,6 +69,7 @@ impl Brokers {
             coordinator: None,
             paused_until: None,
             failure: Some(String::new()),
+            is_reached: false,
             problems: BTreeMap::new(),
             answers: VecDeque::new(),
             events: Vec::new(),
@@ -129,7 +132,7 @@ impl Brokers {
         self.paused_until.take_if(|until| *until <= now);
         let is_due = |link: &Link| link.poll_timeout().is_some_and(|at| at <= now);
         while let Some((&id, link)) = self.links.iter_mut().find(|(_, link)| is_due(link)) {
-            if let Err(cause) = link.handle_timeout() {
+            if let Err(cause) = link.handle_timeout(&mut self.sockets) {
                 self.fail(now, id, &cause);
             }
         }
@@ -154,8 +157,17 @@ impl Brokers {
 
     /// Passes the pending requests and events to the worker.
     pub(super) fn flush(&mut self, port: &mut dyn Port) {
+        let is_reached = self.failure().is_none();
+        if std::mem::replace(&mut self.is_reached, is_reached) != is_reached {
+            port.request(SocketRequest::Reached { is_reached });
+        }
         self.sockets.requests.drain(..).for_each(|request| port.request(request));
         self.events.drain(..).for_each(|(kind, text)| port.event(kind, &text));
+    }
+
+    pub(super) fn close(mut self, port: &mut dyn Port) {
+        self.links.values_mut().for_each(|link| _ = link.close(&mut self.sockets));
+        self.sockets.requests.drain(..).for_each(|request| port.request(request));
     }
 
     /// Keeps the metadata of this topic from now on.
@@ -204,6 +216,10 @@ impl Brokers {
     /// Reports the error of a partition, which then has no leader until the next metadata.
     pub(super) fn retry(&mut self, now: Instant, part: &Part) {
         let Part { of, error, .. } = part;
+        // The broker holds the next request back until the quota allows it.
+        if *error == code::THROTTLED {
+            return;
+        }
         if *error != code::NETWORK {
             let text = format!("partition {} of `{}`: {}", of.partition, of.topic, describe(*error));
             self.report(now, of, WAITS, text);
@@ -253,8 +269,12 @@ impl Brokers {
         self.problems.contains_key(&TopicPartition::default())
     }
 
+    /// The error of a whole topic stands for the problems of its partitions.
     pub(super) fn problems(&self) -> impl Iterator<Item = &SessionProblem> {
-        self.problems.values().map(|(problem, _)| problem)
+        let is_shown = |of: &TopicPartition| {
+            of.partition < 0 || self.topics.get(&of.topic).is_none_or(|topic| topic.error == 0)
+        };
+        self.problems.iter().filter(move |(of, _)| is_shown(of)).map(|(_, (problem, _))| problem)
     }
 
     /// Why no broker or one of the leaders cannot be reached. It is empty before the first attempt has ended.

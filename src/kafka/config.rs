@@ -16,6 +16,13 @@ pub struct KafkaConfig {
     pub role: Role,
 }
 
+impl Cluster {
+    /// The addresses to begin with, as Kafka's clients take them.
+    pub fn place(&self) -> String {
+        self.bootstrap.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    }
+}
+
 impl KafkaConfig {
     /// The topics that the document names. Functions may send to others.
     pub fn topics(&self) -> Vec<&str> {
@@ -23,6 +30,16 @@ impl KafkaConfig {
             Role::Ingress(ingress) => ingress.topics.iter().map(|topic| topic.name.as_str()).collect(),
             Role::Egress(egress) => egress.topic.as_deref().into_iter().collect(),
         }
+    }
+
+    /// The topics of an ingress; none for an egress.
+    pub fn topics_read(&self) -> &[Topic] {
+        if let Role::Ingress(ingress) = &self.role { &ingress.topics } else { &[] }
+    }
+
+    /// The id under which the connector's keys are stored.
+    pub fn stored_id(&self) -> &TypeName {
+        if let Role::Ingress(Ingress { stored_as: Some(id), .. }) = &self.role { id } else { &self.name }
     }
 }
 
@@ -92,6 +109,8 @@ pub struct Ingress {
     pub group: Option<String>,
     /// Where reading begins in a topic that has no stored offsets.
     pub start: Start,
+    /// The id under which the ingress stores its offsets and dead letters, if that is not its own.
+    pub stored_as: Option<TypeName>,
     /// Where reading begins if the group has no offset: [`EARLIEST`] or [`LATEST`].
     pub reset: i64,
     /// Whether reading continues at the end, not at the beginning, after Kafka has deleted unread records.
@@ -108,6 +127,8 @@ pub struct Topic {
     pub format: Format,
     pub value_type: Option<SmolStr>,
     pub targets: Vec<TypeName>,
+    /// The ids whose unused offsets in this topic do not stop the start.
+    pub ignored: Vec<TypeName>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

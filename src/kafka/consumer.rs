@@ -13,35 +13,45 @@ use std::collections::{BTreeMap, VecDeque};
 use embassy_time::{Duration, Instant};
 use smol_str::SmolStr;
 
-use super::batch::{BatchError, Fetched};
+use super::batch::{BatchError, Fetched, Record};
 use super::brokers::{Answer, Brokers};
-use super::config::{EARLIEST, Ingress, LATEST, Start};
-use super::values::{Position, partition_key, topic_number};
+use super::config::{EARLIEST, Ingress, LATEST, Start, Topic};
+use super::offsets::describe_gap;
+use super::values::{Position, partition_key, position_of, topic_number};
 use super::wire::{Action, Part, TopicPartition, code};
-use crate::admin::{SessionProblem, SessionStatus};
-use crate::connector::io::{Intake, SessionInput};
+use crate::admin::{KAFKA_GAP, SessionProblem, SessionStatus};
+use crate::connector::io::{Intake, Notice, SessionInput};
 use crate::connector::{Condition, Connector, MemoryUse, Port, Stored};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
-use crate::state::key::Key;
 use crate::state::value::{Envelope, encode};
 use crate::value::TypeName;
 
+mod pace;
 mod records;
 #[cfg(test)]
 mod tests;
 
+use pace::{Pace, Turns};
+
+/// Gets a record with its topic and partition, and whether it is transactional. Returns the memory it takes.
+type Take<'a> = dyn FnMut(&Topic, i32, &Record, bool, &mut dyn Port) -> usize + 'a;
+
 pub(super) struct Consumer {
+    /// The id under which the offsets are stored.
     name: TypeName,
     config: Ingress,
     brokers: Brokers,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The partitions that no longer exist, whose offsets the next frame deletes.
     removed: Vec<TopicPartition>,
-    queue: VecDeque<(TopicPartition, Fetched)>,
+    /// Each answer with the position of its topic in the module.
+    queue: VecDeque<(TopicPartition, Fetched, usize)>,
     /// The offsets in frames that are not committed yet.
     cuts: VecDeque<(Epoch, TopicPartition, i64)>,
     intake: Intake,
+    pace: Pace,
+    turns: Turns,
     /// The time of the last flush.
     now: Instant,
     /// The earliest time at which the group gets offsets again; `None` once it has passed.
@@ -51,8 +61,8 @@ pub(super) struct Consumer {
     /// Draws the partition with which a fetch begins.
     random: fastrand::Rng,
     stop_deadline: Option<Instant>,
-    /// The offsets that were skipped since the start because Kafka no longer had them, and the last report.
-    gap: Option<(i64, SessionProblem)>,
+    /// The last report of records that Kafka deleted before they were read.
+    gap: Option<SessionProblem>,
     /// The last report of a partition that has lost records which the ingress had read.
     shrinkage: Option<SessionProblem>,
 }
@@ -67,6 +77,8 @@ struct Partition {
     topic_id: u64,
     /// The leader epoch of the record before `next`, by which a broker notices that it has lost that record.
     last_epoch: Option<i32>,
+    /// The offsets that were skipped because Kafka no longer had them, until the operator accepts that.
+    missed: Option<i64>,
     /// The offset at which an open transaction holds up reading, and since when.
     held_up: Option<(i64, Instant)>,
     /// I2: the first offsets of a topic are stored together, and none of its partitions is read before.
@@ -113,20 +125,23 @@ impl Consumer {
     ) -> Self {
         let mut partitions = BTreeMap::new();
         for (key, value) in stored {
-            if let Some(Key::Accepted { incarnation, number, .. }) = Key::decode(&key)
-                && let Some(topic) =
-                    config.topics.iter().find(|topic| topic_number(&topic.name) == incarnation)
-                && let (Ok(partition), Ok(Position { next, topic_id, last_epoch })) =
-                    (number.try_into(), minicbor::decode(&value))
+            if let Some((number, partition, Position { next, topic_id, last_epoch, missed })) =
+                position_of(&key, &value)
+                && let Some(topic) = config.topics.iter().find(|topic| topic_number(&topic.name) == number)
             {
                 let committed = (0 <= next).then_some(next);
                 let of = TopicPartition { topic: topic.name.clone(), partition };
-                partitions.insert(of, Partition { topic_id, last_epoch, committed, ..Partition::at(next) });
+                partitions
+                    .insert(of, Partition { topic_id, last_epoch, missed, committed, ..Partition::at(next) });
             }
         }
-        let (queue, cuts, report_at, measure_at, stop_deadline, gap) = Default::default();
+        let (queue, cuts, report_at, measure_at, stop_deadline) = Default::default();
+        let gap = missed(&partitions).map(describe_gap);
+        let gap =
+            gap.map(|text| SessionProblem { kind: KAFKA_GAP.to_owned(), text, since_ms: now.as_millis() });
         let (intake, random) = (Intake::Open, fastrand::Rng::with_seed(0));
         Self {
+            turns: Turns::new(config.topics.len()),
             name,
             config,
             brokers,
@@ -135,6 +150,7 @@ impl Consumer {
             queue,
             cuts,
             intake,
+            pace: Pace::default(),
             now,
             report_at,
             measure_at,
@@ -145,9 +161,46 @@ impl Consumer {
         }
     }
 
+    pub(super) fn flush_into(&mut self, now: Instant, port: &mut dyn Port, take: &mut Take<'_>) {
+        self.now = now;
+        while let Some(answer) = self.brokers.poll_answer() {
+            match answer {
+                Answer::Metadata => self.discover(port),
+                Answer::Part { action, asked, part } => self.on_part(&action, asked, part, port),
+                Answer::ProducerId(..) => {}
+            }
+        }
+        self.accept_slice(port, take);
+        self.brokers.advance(now);
+        self.ask_coordinator();
+        if self.stop_deadline.is_none() {
+            self.ask_leaders();
+        }
+        self.brokers.flush(port);
+    }
+
+    /// Whether each partition is read to its end, or no topic exists.
+    pub(super) fn has_read_all(&self) -> bool {
+        let is_read = |partition: &Partition| partition.end.is_some_and(|end| end <= partition.next);
+        self.brokers.topics.values().all(|topic| topic.error == code::UNKNOWN_TOPIC)
+            || !self.partitions.is_empty() && self.partitions.values().all(is_read)
+    }
+
+    /// Closes the connections, and returns the keys that the ingress may have stored.
+    pub(super) fn close(self, port: &mut dyn Port) -> Vec<Vec<u8>> {
+        self.brokers.close(port);
+        let all = self.partitions.keys().chain(&self.removed);
+        all.map(|of| partition_key(self.name.as_str(), of).to_vec()).collect()
+    }
+
     /// Adds the partitions that the metadata shows. I2: only those that a topic has when it is first seen
     /// begin at the start position. Any other was created while the ingress existed, and is read whole.
     fn discover(&mut self, port: &mut dyn Port) {
+        if let Some(id) = self.config.stored_as.as_ref().filter(|_| self.partitions.is_empty()) {
+            let text =
+                format!("`storedAs` names `{id}`, which has no offsets; reading begins at `startupPosition`");
+            port.event("kafka-no-offsets", &text);
+        }
         for topic in self.forget_replaced_topics() {
             let text =
                 format!("`{topic}` is not the topic of the stored offsets; it is read from its beginning");
@@ -184,11 +237,14 @@ impl Consumer {
             {
                 continue;
             }
-            self.queue.retain(|(of, _)| of.topic != *topic);
+            let before = missed(&self.partitions).unwrap_or(0);
+            self.queue.retain(|(of, ..)| of.topic != *topic);
             self.cuts.retain(|(_, of, _)| of.topic != *topic);
             self.removed.extend(self.partitions.keys().filter(|of| of.topic == *topic).cloned());
             self.partitions.retain(|of, _| of.topic != *topic);
-            self.partitions.insert(first, Partition { topic_id, is_dirty: true, ..Partition::at(EARLIEST) });
+            let missed = Some(before - missed(&self.partitions).unwrap_or(0)).filter(|count| 0 < *count);
+            self.partitions
+                .insert(first, Partition { topic_id, missed, is_dirty: true, ..Partition::at(EARLIEST) });
             replaced.push(topic.clone());
         }
         self.removed.iter().for_each(|of| self.brokers.mend(of));
@@ -261,9 +317,12 @@ impl Consumer {
                     self.brokers.report(now, &part.of, "kafka-transaction", text);
                 } else if part.records.is_empty() {
                     self.brokers.mend(&part.of);
-                } else if self.intake != Intake::Closed && self.stop_deadline.is_none() {
+                } else if self.intake != Intake::Closed
+                    && self.stop_deadline.is_none()
+                    && let Some(index) = self.config.topics.iter().rposition(|it| it.name == part.of.topic)
+                {
                     partition.is_busy = true;
-                    self.queue.push_back((part.of, Fetched::new(part.records, part.aborted)));
+                    self.queue.push_back((part.of, Fetched::new(part.records, part.aborted), index));
                 }
             }
             (Action::Fetch { .. }, code::OFFSET_OUT_OF_RANGE, _) => {
@@ -281,11 +340,14 @@ impl Consumer {
         }
     }
 
-    /// Ends a seek. I5: if the partition had an offset, Kafka no longer has it, and that is reported.
+    /// Ends a seek. I5: if Kafka no longer has the offset that the partition had, that is reported.
     fn move_to(&mut self, of: &TopicPartition, offset: i64, port: &mut dyn Port) {
         let Some(partition) = self.partitions.get_mut(of) else { return };
-        let from = std::mem::replace(&mut partition.next, offset);
-        (partition.seek, partition.is_dirty) = (None, !partition.is_new);
+        let (from, is_new) = (std::mem::replace(&mut partition.next, offset), partition.is_new);
+        (partition.seek, partition.is_dirty) = (None, !is_new);
+        let has_skipped = self.config.skips_after_gap && 0 <= from;
+        // I2: a partition that was created later had to be read whole.
+        let from = if is_new { from } else { from.max(0) };
         if offset < from {
             let text = format!(
                 "partition {} of `{}` has shrunk: the node was at offset {from}, and continues at {offset}",
@@ -295,24 +357,25 @@ impl Consumer {
             self.shrinkage =
                 Some(SessionProblem { kind: SHRUNK.to_owned(), text, since_ms: self.now.as_millis() });
         } else if 0 <= from && from < offset {
-            let skipped = offset - from;
-            let place = if self.config.skips_after_gap {
+            partition.missed = Some(partition.missed.unwrap_or(0).saturating_add(offset - from));
+            let place = if has_skipped {
                 "its end, by `autoOffsetResetPosition`"
+            } else if self.config.skips_after_gap {
+                "its beginning"
             } else {
                 "its beginning, unless `autoOffsetResetPosition` is `latest`"
             };
-            let (earlier, since_ms) =
-                self.gap.as_ref().map_or((0, self.now.as_millis()), |it| (it.0, it.1.since_ms));
-            let all = earlier.saturating_add(skipped);
+            let since_ms = self.gap.as_ref().map_or(self.now.as_millis(), |it| it.since_ms);
+            let all = missed(&self.partitions).unwrap_or(0);
             let text = format!(
                 "partition {} of `{}` no longer has offset {from}, so reading continues at {offset} ({place}); \
-                 up to {all} records were missed since the start",
+                 up to {all} records were missed in all",
                 of.partition, of.topic
             );
-            port.event(GAP, &text);
-            self.gap = Some((all, SessionProblem { kind: GAP.to_owned(), text, since_ms }));
+            port.event(KAFKA_GAP, &text);
+            self.gap = Some(SessionProblem { kind: KAFKA_GAP.to_owned(), text, since_ms });
         }
-        if partition.is_new {
+        if is_new {
             self.store_starts();
         }
     }
@@ -328,20 +391,24 @@ impl Consumer {
     }
 
     /// Passes a slice of the queue to the worker, which then decides whether the intake stays open.
-    fn accept_slice(&mut self, port: &mut dyn Port) {
+    fn accept_slice(&mut self, port: &mut dyn Port, take: &mut Take<'_>) {
         let bytes_max = self.brokers.sockets.answer_bytes_max;
         let mut room = (bytes_max / 4).min(SLICE_BYTES_MAX);
+        self.pace.update(self.now, port.messages_waiting());
         while self.intake == Intake::Open
+            && self.pace.held_until().is_none()
             && 0 < room
-            && let Some((of, mut fetched)) = self.queue.pop_front()
+            && let Some(position) = self.turns.take(self.now, self.queue.iter().map(|it| it.2))
+            && let Some((of, mut fetched, index)) = self.queue.remove(position)
             && let Some(partition) = self.partitions.get_mut(&of)
-            && let Some(topic) = self.config.topics.iter().rfind(|topic| topic.name == of.topic)
+            && let Some(topic) = self.config.topics.get(index)
         {
             let before = partition.next;
             let end = loop {
                 match fetched.read(&mut partition.next, bytes_max) {
                     Ok(Some(record)) => {
-                        room = room.saturating_sub(records::accept(topic, of.partition, &record, port))
+                        let bytes = take(topic, of.partition, &record, fetched.is_transactional(), port);
+                        room = room.saturating_sub(bytes);
                     }
                     end => break Some(end),
                 }
@@ -355,7 +422,7 @@ impl Consumer {
             (partition.is_busy, partition.is_dirty) =
                 (end.is_none(), partition.is_dirty || before != partition.next);
             match end {
-                None => self.queue.push_front((of, fetched)),
+                None => self.queue.push_front((of, fetched, index)),
                 Some(Ok(_)) => self.brokers.mend(&of),
                 Some(Err(error)) => self.stop_partition(&of, &error),
             }
@@ -363,7 +430,7 @@ impl Consumer {
     }
 
     fn clear_queue(&mut self) {
-        for (of, _) in self.queue.drain(..) {
+        for (of, ..) in self.queue.drain(..) {
             self.partitions.entry(of).and_modify(|partition| partition.is_busy = false);
         }
     }
@@ -396,7 +463,8 @@ impl Consumer {
         }
     }
 
-    /// Gives each idle leader one request: for offsets if any are missing, else for records.
+    /// Gives each idle leader one request: for offsets if any are missing, else for records. A fetch waits
+    /// until the leader's last answer is used up. If the ingress is held, it goes on with the other topics.
     fn ask_leaders(&mut self) {
         let mut led = BTreeMap::<i32, Vec<(&TopicPartition, &mut Partition)>>::new();
         for (of, partition) in &mut self.partitions {
@@ -409,7 +477,7 @@ impl Consumer {
         // The leaders share a quarter of the bound. Only a single batch makes an answer larger.
         let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(FETCH_BYTES_MAX)
             / self.brokers.links.range(0..).count().max(1);
-        let has_room = self.queue.iter().map(|(_, fetched)| fetched.memory_bytes()).sum::<usize>()
+        let has_room = self.queue.iter().map(|it| it.1.memory_bytes()).sum::<usize>()
             < self.brokers.sockets.answer_bytes_max / 2;
         for (id, mut partitions) in led {
             let time_of = |partition: &Partition| match partition.seek {
@@ -418,6 +486,7 @@ impl Consumer {
                 Some(Seek::Back) => Some(LATEST),
                 seek => (measures && seek.is_none()).then_some(LATEST),
             };
+            let is_partial = partitions.iter().any(|(_, partition)| partition.is_busy);
             let action = if partitions.iter().any(|(_, partition)| time_of(partition).is_some()) {
                 partitions.retain(|(_, partition)| time_of(partition).is_some());
                 self.measure_at = Some(self.now + REPORT_EVERY);
@@ -426,7 +495,7 @@ impl Consumer {
                 Action::ListOffsets { is_read_committed: is_read_committed && seeks }
             } else if self.intake != Intake::Closed
                 && has_room
-                && partitions.iter().all(|(_, it)| !it.is_busy)
+                && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
             {
                 partitions.retain(|(_, partition)| partition.is_readable());
                 let suspect = partitions.iter().position(|(_, partition)| partition.is_suspect);
@@ -434,7 +503,13 @@ impl Consumer {
                 let turn = self.random.u32(..) as usize % partitions.len().max(1);
                 partitions.rotate_left(suspect.unwrap_or(turn));
                 partitions.truncate(if suspect.is_some() { 1 } else { usize::MAX });
-                let wait_ms = if suspect.is_some() { 0 } else { FETCH_WAIT_MS };
+                // All topics' partial fetches together are no larger than a whole one.
+                let (wait_ms, bytes_max) = if is_partial {
+                    (PARTIAL_FETCH_WAIT_MS, bytes_max / self.config.topics.len())
+                } else {
+                    (FETCH_WAIT_MS, bytes_max)
+                };
+                let wait_ms = if suspect.is_some() { 0 } else { wait_ms };
                 let partition_bytes_max = self.config.partition_bytes_max.min(bytes_max);
                 Action::Fetch { wait_ms, bytes_max, partition_bytes_max, is_read_committed }
             } else {
@@ -459,6 +534,18 @@ impl Consumer {
         }
         (!self.partitions.is_empty() && self.brokers.failure().is_none()).then_some(lag)
     }
+}
+
+/// Removes the topics that have a busy partition. Returns whether any other is left.
+fn keep_idle_topics(partitions: &mut Vec<(&TopicPartition, &mut Partition)>) -> bool {
+    while let Some(&(busy, _)) = partitions.iter().find(|(_, partition)| partition.is_busy) {
+        partitions.retain(|(of, _)| of.topic != busy.topic);
+    }
+    !partitions.is_empty()
+}
+
+fn missed(partitions: &BTreeMap<TopicPartition, Partition>) -> Option<i64> {
+    partitions.values().filter_map(|partition| partition.missed).reduce(i64::saturating_add)
 }
 
 /// The part of a topic's id that is stored.
@@ -487,6 +574,10 @@ impl Connector for Consumer {
                     self.partitions.entry(of).and_modify(|partition| partition.committed = Some(next));
                 }
             }
+            SessionInput::Notice(Notice::LossAccepted) => {
+                self.partitions.values_mut().for_each(|it| it.is_dirty |= it.missed.take().is_some());
+                (self.gap, self.shrinkage) = (None, None);
+            }
             SessionInput::Intake(intake) => self.intake = intake,
             SessionInput::Stop { deadline } => (self.stop_deadline, self.report_at) = (Some(deadline), None),
             input => self.brokers.handle_input(now, input),
@@ -497,7 +588,8 @@ impl Connector for Consumer {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let slice = (self.intake == Intake::Open && !self.queue.is_empty()).then_some(self.now);
+        let slice = (self.intake == Intake::Open && !self.queue.is_empty())
+            .then(|| self.pace.held_until().unwrap_or(self.now));
         let stop = self.stop_deadline.filter(|deadline| self.now < *deadline);
         let own = [slice, stop, self.report_at, self.measure_at, self.brokers.poll_timeout()];
         self.partitions.values().map(|partition| partition.stopped_until).chain(own).flatten().min()
@@ -512,21 +604,9 @@ impl Connector for Consumer {
     }
 
     fn flush(&mut self, now: Instant, port: &mut dyn Port) {
-        self.now = now;
-        while let Some(answer) = self.brokers.poll_answer() {
-            match answer {
-                Answer::Metadata => self.discover(port),
-                Answer::Part { action, asked, part } => self.on_part(&action, asked, part, port),
-                Answer::ProducerId(..) => {}
-            }
-        }
-        self.accept_slice(port);
-        self.brokers.advance(now);
-        self.ask_coordinator();
-        if self.stop_deadline.is_none() {
-            self.ask_leaders();
-        }
-        self.brokers.flush(port);
+        self.flush_into(now, port, &mut |topic, partition, record, _, port| {
+            records::accept(topic, partition, record, port)
+        });
     }
 
     fn accept_again(&mut self, undecoded: &Envelope, port: &mut dyn Port) {
@@ -542,6 +622,7 @@ impl Connector for Consumer {
                 next: partition.next,
                 topic_id: partition.topic_id,
                 last_epoch: partition.last_epoch,
+                missed: partition.missed,
             };
             frame.put(&partition_key(self.name.as_str(), of), |out| encode(&position, out));
             self.cuts.extend((0 <= position.next).then(|| (epoch, of.clone(), position.next)));
@@ -560,6 +641,7 @@ impl Connector for Consumer {
             bytes: MemoryUse { all: held, held, outbox: 0 },
             is_dirty: self.partitions.values().any(|partition| partition.is_dirty),
             is_away,
+            is_closed: false,
             delays_stop: self.stop_deadline.is_some_and(|deadline| self.now < deadline)
                 && may_report
                 && self.partitions.values().any(is_unreported),
@@ -568,14 +650,11 @@ impl Connector for Consumer {
 
     fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
         let mut status = self.brokers.status(SessionStatus { lag: self.lag(), ..general });
-        status
-            .problems
-            .extend(self.gap.iter().map(|(_, problem)| problem.clone()).chain(self.shrinkage.clone()));
+        status.problems.extend(self.gap.iter().chain(&self.shrinkage).cloned());
         Some(status)
     }
 }
 
-const GAP: &str = "kafka-gap";
 const SHRUNK: &str = "kafka-shrunk";
 /// How long a transaction may hold up a partition without an alarm: the default timeout of Java's producer.
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
@@ -585,6 +664,8 @@ const SLICE_BYTES_MAX: usize = 64 * 1024;
 const FETCH_BYTES_MAX: usize = 1024 * 1024;
 /// How long a leader holds a fetch back while it has no records. Other requests wait as long for its link.
 const FETCH_WAIT_MS: i32 = 500;
+/// A fetch for only some topics must free the link before the functions have emptied their mailboxes.
+const PARTIAL_FETCH_WAIT_MS: i32 = 100;
 /// How often the group's offsets, and the lag behind a closed intake, are brought up to date.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 const LAST_REPORT_EVERY: Duration = Duration::from_millis(100);

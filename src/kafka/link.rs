@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
-use data_encoding::HEXLOWER;
 use embassy_time::{Duration, Instant};
 use ring::digest::{SHA256, digest};
 
@@ -36,6 +35,8 @@ struct Connection {
     versions: Vec<(i16, i16, i16)>,
     sasl: Option<Sasl>,
     is_ready: bool,
+    /// When to replace the connection. The broker closes it at the first request after its login has expired.
+    renew_at: Option<Instant>,
     /// The correlation id of the last request, which counts the requests.
     correlation: i32,
     asked: Option<Asked>,
@@ -98,16 +99,18 @@ impl Link {
         match &self.state {
             State::Closed => None,
             State::Waiting(until) => Some(*until),
-            State::Open(connection) => connection.asked.as_ref().map(|asked| asked.deadline),
+            State::Open(connection) => {
+                connection.asked.as_ref().map(|asked| asked.deadline).or(connection.renew_at)
+            }
         }
     }
 
     /// Handles the timeout that is due. An error ends the connection, here and in the other methods.
-    pub(super) fn handle_timeout(&mut self) -> Result<(), String> {
-        match self.state {
-            State::Open(_) => return Err(self.explain("the broker does not answer")),
-            _ => self.state = State::Closed,
+    pub(super) fn handle_timeout(&mut self, sockets: &mut Sockets) -> Result<(), String> {
+        if self.asked().is_some() {
+            return Err(self.explain("the broker does not answer"));
         }
+        self.close(sockets);
         Ok(())
     }
 
@@ -147,9 +150,6 @@ impl Link {
         let Some(connection) = self.connection() else { return cause.to_owned() };
         match (self.asked(), connection.correlation) {
             (Some(Request::ApiVersions), _) => format!("{cause}; is it Kafka's port, and does it need TLS?"),
-            (None, 0) if cause.contains("TLS: ") && !cause.contains("certificate") => {
-                format!("{cause}; is the port one without TLS?")
-            }
             (Some(Request::Metadata { .. }), 2) => format!("{cause}; does it need a login (SASL)?"),
             _ => cause.to_owned(),
         }
@@ -226,9 +226,12 @@ impl Link {
         let asked = connection.asked.take();
         if connection.is_ready {
             self.failures = 0;
+            if connection.renew_at.is_some_and(|at| at <= now) {
+                self.close(sockets);
+            }
             return Ok(asked.map(|asked| (asked.request, error, Some(response))));
         }
-        match connection.greet(error, response, sockets)? {
+        match connection.greet(now, error, response, sockets)? {
             Some(request) => self.ask(now, request, sockets)?,
             None => (connection.is_ready, self.failure) = (true, None),
         }
@@ -247,6 +250,7 @@ impl Connection {
     /// Takes an answer of the greeting. Returns the next request, or `None` if the connection is ready.
     fn greet(
         &mut self,
+        now: Instant,
         error: i16,
         response: Response,
         sockets: &Sockets,
@@ -260,7 +264,7 @@ impl Connection {
             (Response::Mechanisms(_), Some(login), sasl) if error == 0 => {
                 // The seed is random at each start. The hash keeps it from being guessed from a nonce.
                 let unique = format!("{} {} {}", sockets.seed, self.number.0, sockets.config.name);
-                let nonce = HEXLOWER.encode(digest(&SHA256, unique.as_bytes()).as_ref());
+                let nonce = hex::encode(digest(&SHA256, unique.as_bytes()).as_ref());
                 let (begun, message) = Sasl::begin(login.mechanism, &login.user, password, nonce);
                 *sasl = Some(begun);
                 Ok(Some(Request::SaslAuthenticate(message)))
@@ -269,10 +273,12 @@ impl Connection {
                 let offered = if offered.is_empty() { "no login".to_owned() } else { offered.join(", ") };
                 Err(format!("the port offers {offered}, not {}", login.mechanism.name()))
             }
-            (Response::Login(message), _, Some(sasl)) if error == 0 => {
+            (Response::Login(message, lifetime_ms), _, Some(sasl)) if error == 0 => {
+                let lifetime_ms = u32::try_from(lifetime_ms).ok().filter(|ms| 0 < *ms);
+                self.renew_at = lifetime_ms.map(|ms| now + Duration::from_millis(ms.into()) * 3 / 4);
                 Ok(sasl.answer(&message, password)?.map(Request::SaslAuthenticate))
             }
-            (Response::Login(refusal), ..) => {
+            (Response::Login(refusal, _), ..) => {
                 let refusal = String::from_utf8_lossy(&refusal[..refusal.len().min(200)]);
                 Err(format!("the broker refuses the login: {}", refusal.escape_debug()))
             }
@@ -290,3 +296,55 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 const GREETING_TIME_MAX: Duration = Duration::from_secs(10);
 /// The slowest uplink over which a request still arrives in time: 32 kbit/s (chosen).
 const UPLOAD_BYTES_PER_MS: u64 = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::module::Specification;
+
+    /// A link whose login holds for four seconds.
+    fn logged_in() -> (Link, Sockets) {
+        let yaml =
+            "kind: io.statefun.kafka.v1/egress\nspec: {id: a/b, address: 'k:1', user: u, passwordFile: p}";
+        let config = Arc::clone(&Specification::parse("m", yaml, &|_| None).unwrap().kafka[0].config);
+        let mut link = Link::new(config.cluster.bootstrap[0].clone());
+        let mut sockets = Sockets {
+            config,
+            password: None,
+            answer_bytes_max: 99,
+            seed: 0,
+            connections: 0,
+            requests: Vec::new(),
+        };
+        link.open(&mut sockets);
+        link.ask(Instant::MIN, Request::ApiVersions, &mut sockets).unwrap();
+        // The versions of SaslHandshake, InitProducerId and SaslAuthenticate; no mechanisms; the lifetime.
+        let versions = [0, 0, 3, 17, 1, 1, 22, 0, 0, 36, 1, 1];
+        for words in [&versions[..], &[0; 3], &[0, 0, 0, 0, 0, 0, 0, 4_000]] {
+            answer(&mut link, 0, words, &mut sockets);
+        }
+        (link, sockets)
+    }
+
+    fn answer(link: &mut Link, at_secs: u64, words: &[u16], sockets: &mut Sockets) -> Option<Outcome> {
+        let head =
+            [0, 4 + 2 * words.len() as u64, 0, link.connection().unwrap().correlation.try_into().unwrap()];
+        let all = head.iter().map(|word| u16::try_from(*word).unwrap()).chain(words.iter().copied());
+        let bytes: Vec<u8> = all.flat_map(u16::to_be_bytes).collect();
+        link.receive(Instant::from_secs(at_secs), &bytes, sockets).unwrap()
+    }
+
+    #[test]
+    fn a_connection_is_replaced_before_its_login_expires() {
+        let (mut idle, mut sockets) = logged_in();
+        assert_eq!((idle.is_idle(), idle.poll_timeout()), (true, Some(Instant::from_secs(3))));
+        assert!(idle.handle_timeout(&mut sockets).is_ok() && idle.is_closed());
+
+        let (mut busy, mut sockets) = logged_in();
+        for at_secs in [2, 3] {
+            busy.ask(Instant::from_secs(2), Request::InitProducerId, &mut sockets).unwrap();
+            assert!(answer(&mut busy, at_secs, &[0; 8], &mut sockets).is_some());
+        }
+        assert!(busy.is_closed() && busy.failure.is_none());
+    }
+}

@@ -16,6 +16,8 @@ mod brokers;
 pub mod config;
 mod consumer;
 mod link;
+pub(crate) mod offsets;
+pub(crate) mod pair;
 mod probe;
 mod producer;
 mod sasl;
@@ -34,7 +36,7 @@ use brokers::Brokers;
 use config::{KafkaConfig, Role};
 
 pub use probe::Probe;
-pub use values::has_offsets;
+pub(crate) use producer::producer_record;
 
 impl ConnectorConfig for KafkaConfig {
     fn name(&self) -> &TypeName {
@@ -49,7 +51,7 @@ impl ConnectorConfig for KafkaConfig {
     }
 
     fn place(&self) -> String {
-        self.cluster.bootstrap.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+        self.cluster.place()
     }
 
     fn detail(&self) -> Option<String> {
@@ -65,9 +67,13 @@ impl ConnectorConfig for KafkaConfig {
         let batch_bytes_max = (memory_bytes / 8).clamp(BATCH_BYTES_LEAST, BATCH_BYTES_MOST);
         let brokers = Brokers::new(now, Arc::clone(&self), batch_bytes_max, seed);
         match &self.role {
-            Role::Ingress(ingress) => {
-                Box::new(consumer::Consumer::new(now, self.name.clone(), ingress.clone(), brokers, stored))
-            }
+            Role::Ingress(ingress) => Box::new(consumer::Consumer::new(
+                now,
+                self.stored_id().clone(),
+                ingress.clone(),
+                brokers,
+                stored,
+            )),
             Role::Egress(egress) => {
                 Box::new(producer::Producer::new(now, self.name.clone(), egress.clone(), brokers, stored))
             }
@@ -79,12 +85,23 @@ impl ConnectorConfig for KafkaConfig {
     }
 
     fn targets(&self) -> Vec<Served> {
-        let Role::Ingress(ingress) = &self.role else { return Vec::new() };
-        ingress.topics.iter().flat_map(|topic| &topic.targets).cloned().map(Served::Function).collect()
+        self.topics_read().iter().flat_map(|topic| &topic.targets).cloned().map(Served::Function).collect()
     }
 
     fn pattern_of(&self, topic: &str) -> Option<&str> {
         self.topics().into_iter().find(|name| *name == topic)
+    }
+
+    fn home_id(&self) -> &str {
+        self.stored_id().as_str()
+    }
+
+    fn uses(&self, key: &[u8], value: &[u8]) -> bool {
+        values::position_of(key, value).is_none_or(|(topic, ..)| self.read(topic).is_some())
+    }
+
+    fn topic_numbers(&self) -> Vec<u64> {
+        self.topics_read().iter().map(|topic| values::topic_number(&topic.name)).collect()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tries the settings of a Kafka ingress or egress once, for `fogfun doctor`. It changes nothing at Kafka.
+//! Tries the settings of a Kafka ingress or egress once, for `fogfun doctor` and for the boards of a cluster.
+//! It changes nothing at Kafka.
 
 use std::sync::Arc;
 
@@ -35,6 +36,11 @@ impl Probe {
 
     pub fn awaits(&self, connection: ConnectionNumber) -> bool {
         self.0.links.values().any(|link| link.number() == Some(connection) && link.asked().is_some())
+    }
+
+    /// Why a broker does not answer, or refuses the login. A missing topic is no failure.
+    pub fn failure(&self) -> Option<&String> {
+        self.0.failure()
     }
 
     /// Returns the number of brokers, or all that is wrong.

@@ -20,8 +20,11 @@ use super::config::{Egress, LATEST};
 use super::values::{OUTBOX, StoredBatch, partition_key};
 use super::wire::{Action, Part, TopicPartition, code, describe};
 use crate::admin::{SessionProblem, SessionStatus};
+use crate::compact::Gather;
 use crate::connector::io::{ClockSource, Notice, SessionInput, WallClock};
-use crate::connector::{Condition, Connector, MemoryUse, Outgoing, Port, Reason, SendError, Stored};
+use crate::connector::{
+    Condition, Connector, MemoryUse, MessageId, Outgoing, Port, Reason, SendError, Stored,
+};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
@@ -33,6 +36,7 @@ mod record;
 
 use lane::{Lane, Need};
 use record::Record;
+pub(crate) use record::producer_record;
 
 pub(super) struct Producer {
     name: TypeName,
@@ -132,6 +136,27 @@ impl Producer {
         self.stranded = SessionProblem::of_other_kind(stranded, self.now.as_millis());
     }
 
+    /// Adds a record that no function has made.
+    pub(super) fn push(&mut self, topic: SmolStr, key: &[u8], value: Vec<u8>, message_id: MessageId) {
+        self.enqueue(topic, Record::new(self.next, key, value, message_id));
+    }
+
+    fn enqueue(&mut self, topic: SmolStr, record: Record) {
+        self.next += 1;
+        self.add(&topic, &record);
+        self.sort(topic, record);
+    }
+
+    /// Closes the connections, and returns the keys that the egress may have stored.
+    pub(super) fn close(mut self, port: &mut dyn Port) -> Vec<Vec<u8>> {
+        self.brokers.close(port);
+        self.lanes.values_mut().for_each(Lane::dissolve);
+        let records = self.lanes.values().map(|lane| &lane.queue).chain(self.unsorted.values()).flatten();
+        let (id, numbers) = (self.name.as_str(), records.map(|record| record.number).chain(self.finished));
+        let keys = numbers.map(|number| Key::Outbox { id, incarnation: OUTBOX, number });
+        keys.chain(self.lanes.keys().map(|of| partition_key(id, of))).map(|key| key.to_vec()).collect()
+    }
+
     fn add(&mut self, topic: &SmolStr, record: &Record) {
         self.brokers.watch(topic);
         self.count += 1;
@@ -202,7 +227,7 @@ impl Producer {
             for (_, lane) in self.lanes.iter_mut().filter(|(of, _)| of.topic == topic) {
                 records.append(&mut lane.queue);
             }
-            let by_number: BTreeMap<_, _> = records.drain(..).map(|record| (record.number, record)).collect();
+            let by_number: BTreeMap<_, _> = records.drain(..).map(|record| (record.number, record)).gather();
             records.extend(by_number.into_values());
         }
     }
@@ -274,8 +299,8 @@ impl Producer {
         }
         if let Some(count) = self.lanes.get_mut(of).and_then(Lane::take_doubt) {
             let text = format!(
-                "cannot read back whether partition {} of `{}` has a batch of {count} results. They are sent \
-                 again, and arrive twice if Kafka has them and has forgotten their producer",
+                "partition {} of `{}` may get a batch of {count} results twice: reading back has not ruled out \
+                 that an earlier attempt has arrived, and Kafka may have forgotten their producer",
                 of.partition, of.topic
             );
             port.event("kafka-doubt", &text);
@@ -377,9 +402,7 @@ impl Connector for Producer {
         if !value.has_room {
             return Err(SendError::NoRoom);
         }
-        self.next += 1;
-        self.add(&topic, &record);
-        self.sort(topic, record);
+        self.enqueue(topic, record);
         Ok(())
     }
 
@@ -417,6 +440,7 @@ impl Connector for Producer {
             bytes: MemoryUse { all: self.bytes + held, held, outbox: self.bytes },
             is_dirty: self.cut < self.next || self.has_lane_changes,
             is_away,
+            is_closed: false,
             delays_stop: 0 < self.count
                 && !is_away
                 && self.stop_deadline.is_some_and(|deadline| self.now < deadline),

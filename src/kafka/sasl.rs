@@ -3,7 +3,7 @@
 
 use std::num::NonZeroU32;
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::{digest, hmac, pbkdf2};
 
 use super::config::Mechanism;
@@ -64,7 +64,7 @@ fn prove(
         _ => (pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256),
     };
     let nonces = field(challenge, "r=").filter(|nonces| nonces.starts_with(nonce))?;
-    let salt = BASE64.decode(field(challenge, "s=")?.as_bytes()).ok()?;
+    let salt = BASE64_STANDARD.decode(field(challenge, "s=")?.as_bytes()).ok()?;
     let iterations = field(challenge, "i=")?.parse().ok().filter(|count| ITERATIONS.contains(count))?;
     let mut salted = vec![0; algorithm.digest_algorithm().output_len()];
     pbkdf2::derive(derivation, NonZeroU32::new(iterations)?, &salt, password.as_bytes(), &mut salted);
@@ -77,7 +77,7 @@ fn prove(
     let proof: Vec<u8> =
         key.as_ref().iter().zip(signature.as_ref()).map(|(one, other)| one ^ other).collect();
     let expected = sign(sign(&salted, "Server Key").as_ref(), &signed);
-    Some((format!("{last},p={}", BASE64.encode(&proof)), BASE64.encode(expected.as_ref())))
+    Some((format!("{last},p={}", BASE64_STANDARD.encode(&proof)), BASE64_STANDARD.encode(expected.as_ref())))
 }
 
 fn field<'a>(message: &'a str, prefix: &str) -> Option<&'a str> {

@@ -1,15 +1,14 @@
 //! What Kafka's connectors store in frames (docs/formats/keys.md).
 //!
 //! They use kinds of keys that every released version knows, and share no key with an MQTT session of the
-//! same name: the field `incarnation` has its highest bit set.
+//! same name: see [`Writer`](crate::state::key::Writer).
 
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::wire::TopicPartition;
-use crate::connector::Stored;
-use crate::state::key::Key;
+use crate::state::key::{HASHED_INCARNATIONS, Key};
 
 /// The incarnation in the keys of an outbox.
 pub(super) const OUTBOX: u64 = u64::MAX;
@@ -20,15 +19,13 @@ pub(super) fn partition_key<'a>(id: &'a str, of: &TopicPartition) -> Key<'a> {
 }
 
 pub(super) fn topic_number(topic: &str) -> u64 {
-    xxh3_64(topic.as_bytes()) | 1 << 63
+    xxh3_64(topic.as_bytes()) | HASHED_INCARNATIONS
 }
 
-/// Whether these stored values have offsets of an ingress.
-pub fn has_offsets(stored: &Stored) -> bool {
-    stored.iter().any(|(key, value)| {
-        matches!(Key::decode(key), Some(Key::Accepted { incarnation, .. }) if incarnation >> 63 == 1)
-            && minicbor::decode::<Position>(value).is_ok()
-    })
+/// Returns the topic's number, the partition and the position, if this entry is an ingress's offset.
+pub(super) fn position_of(key: &[u8], value: &[u8]) -> Option<(u64, i32, Position)> {
+    let Key::Accepted { incarnation, number, .. } = Key::decode(key)? else { return None };
+    Some((incarnation, number.try_into().ok()?, minicbor::decode(value).ok()?))
 }
 
 #[derive(Encode, Decode)]
@@ -42,6 +39,9 @@ pub(super) struct Position {
     /// The leader epoch of the record before `next`.
     #[n(2)]
     pub(super) last_epoch: Option<i32>,
+    /// The offsets that Kafka deleted before they were read, until the operator accepts that.
+    #[n(3)]
+    pub(super) missed: Option<i64>,
 }
 
 #[derive(Encode, Decode)]
@@ -80,17 +80,21 @@ mod tests {
     #[test]
     fn offsets_are_told_from_batches() {
         let key = partition_key("a/b", &TopicPartition::default()).to_vec();
-        let position = minicbor::to_vec(Position { next: 1, topic_id: 0, last_epoch: None }).unwrap();
-        assert!(has_offsets(&vec![(key.clone(), position)]));
-        assert!(!has_offsets(&vec![(key, b"\x86\x61t\x01\x02\x03\x04\x82\x05\x06".to_vec())]));
+        let position =
+            minicbor::to_vec(Position { next: 1, topic_id: 0, last_epoch: None, missed: None }).unwrap();
+        assert!(position_of(&key, &position).is_some());
+        assert!(position_of(&key, b"\x86\x61t\x01\x02\x03\x04\x82\x05\x06").is_none());
     }
 
     #[test]
     fn stored_values_have_golden_bytes() {
-        let position =
-            |last_epoch| minicbor::to_vec(Position { next: 300, topic_id: 7, last_epoch }).unwrap();
+        let position = |last_epoch| {
+            minicbor::to_vec(Position { next: 300, topic_id: 7, last_epoch, missed: None }).unwrap()
+        };
         assert_eq!(position(None), b"\x82\x19\x01\x2c\x07");
         assert_eq!(position(Some(2)), b"\x83\x19\x01\x2c\x07\x02");
+        let missed = Position { next: 1, topic_id: 7, last_epoch: None, missed: Some(9) };
+        assert_eq!(minicbor::to_vec(missed).unwrap(), b"\x84\x01\x07\xf6\x09");
         let record = StoredRecord { topic: "t", key: None, value: Some(b"v"[..].into()), message_id: "m" };
         assert_eq!(minicbor::to_vec(record).unwrap(), b"\x84\x61t\xf6\x41v\x61m");
         let batch =

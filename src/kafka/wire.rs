@@ -85,8 +85,9 @@ pub(super) enum Response {
     /// Key, oldest and newest version of each request that the broker knows.
     Versions(Vec<(i16, i16, i16)>),
     Mechanisms(Vec<String>),
-    /// The broker's next message of a login, or why it refuses.
-    Login(Bytes),
+    /// The broker's next message of a login, or why it refuses; and for how many milliseconds the login
+    /// holds, 0 if for ever.
+    Login(Bytes, i64),
     Metadata {
         brokers: Vec<(i32, BrokerAddress)>,
         topics: Vec<(SmolStr, TopicMetadata)>,
@@ -197,9 +198,12 @@ impl Request {
             Self::SaslAuthenticate(_) => {
                 let answer = kafka::SaslAuthenticateResponse::decode(bytes, version).ok()?;
                 let refusal = answer.error_message.filter(|_| answer.error_code != 0);
-                (answer.error_code, Response::Login(refusal.map_or(answer.auth_bytes, StrBytes::into_bytes)))
+                let message = refusal.map_or(answer.auth_bytes, StrBytes::into_bytes);
+                (answer.error_code, Response::Login(message, answer.session_lifetime_ms))
             }
-            Self::Metadata { .. } => (0, metadata(kafka::MetadataResponse::decode(bytes, version).ok()?)?),
+            Self::Metadata { .. } => {
+                (0, metadata(kafka::MetadataResponse::decode(bytes, version).ok()?, version)?)
+            }
             Self::InitProducerId => {
                 let answer = kafka::InitProducerIdResponse::decode(bytes, version).ok()?;
                 (answer.error_code, Response::ProducerId(answer.producer_id.0, answer.producer_epoch))
@@ -333,7 +337,9 @@ impl Action {
                         });
                     }
                 }
-                return Some(answer.error_code);
+                // A client that is over its quota gets an answer without partitions.
+                let is_throttled = parts.is_empty() && 0 < answer.throttle_time_ms;
+                return Some(if is_throttled { code::THROTTLED } else { answer.error_code });
             }
             Self::ListOffsets { .. } => {
                 for topic in &kafka::ListOffsetsResponse::decode(bytes, version).ok()?.topics {
@@ -363,7 +369,7 @@ impl Action {
     }
 }
 
-fn metadata(answer: kafka::MetadataResponse) -> Option<Response> {
+fn metadata(answer: kafka::MetadataResponse, version: i16) -> Option<Response> {
     let (mut brokers, mut topics) = (Vec::new(), Vec::new());
     for broker in answer.brokers.iter().filter(|broker| 0 <= broker.node_id.0) {
         let address =
@@ -373,7 +379,9 @@ fn metadata(answer: kafka::MetadataResponse) -> Option<Response> {
     for topic in &answer.topics {
         let mut leaders = vec![(-1, -1); topic.partitions.len()];
         for it in &topic.partitions {
-            *leaders.get_mut(usize::try_from(it.partition_index).ok()?)? = (it.leader_id.0, it.leader_epoch);
+            // Before Kafka 2.4 the epoch is stale during a reassignment, and the leader would refuse it.
+            let epoch = if 9 <= version { it.leader_epoch } else { -1 };
+            *leaders.get_mut(usize::try_from(it.partition_index).ok()?)? = (it.leader_id.0, epoch);
         }
         let metadata = TopicMetadata { error: topic.error_code, id: topic.topic_id.as_u128(), leaders };
         topics.push((topic.name.as_ref()?.as_str().into(), metadata));
@@ -397,6 +405,8 @@ pub(super) mod code {
     pub(in crate::kafka) const TOPIC_FORBIDDEN: i16 = 29;
     pub(in crate::kafka) const INVALID_TIMESTAMP: i16 = 32;
     pub(in crate::kafka) const DUPLICATE_SEQUENCE: i16 = 46;
+    /// Also stands for a fetch that is over its quota.
+    pub(in crate::kafka) const THROTTLED: i16 = 89;
     /// The batch is corrupt, too large (twice), for an invalid topic, or has an invalid record.
     pub(in crate::kafka) const UNFIT: [i16; 5] = [2, MESSAGE_TOO_LARGE, 18, 17, 87];
     /// The sequence number, the producer's epoch or its id is refused.
@@ -440,6 +450,26 @@ mod tests {
             let bytes = request.encode(version, 1, "").unwrap();
             let has = |text| String::from_utf8_lossy(&bytes).contains(text);
             assert_eq!(["names", "the id of topics", "EPOC"].map(has), expected, "{version}");
+        }
+    }
+
+    #[test]
+    fn leader_epochs_of_brokers_before_kafka_2_4_are_ignored() {
+        use kafka::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+        let partition = MetadataResponsePartition::default().with_leader_id(1.into()).with_leader_epoch(5);
+        let topic = MetadataResponseTopic::default().with_partitions(vec![partition]);
+        let answer = kafka::MetadataResponse::default().with_topics(vec![topic]);
+        for (version, epoch) in [(8, -1), (9, 5)] {
+            let Some(Response::Metadata { topics, .. }) = metadata(answer.clone(), version) else { panic!() };
+            assert_eq!(topics[0].1.leaders, [(1, epoch)]);
+        }
+    }
+
+    #[test]
+    fn an_empty_answer_to_a_fetch_is_told_from_a_throttled_one() {
+        for (throttle_ms, expected) in [(0, 0), (9, code::THROTTLED)] {
+            let frame = vec![0, 0, 0, 1, 0, 0, 0, throttle_ms, 0, 0, 0, 0];
+            assert_eq!(fetch(0).decode(4, frame.into()).unwrap().0, expected);
         }
     }
 }

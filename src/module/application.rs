@@ -6,20 +6,21 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::error::{LoadErrors, Report, Span, help_or};
-use super::kinds::Specification;
+use super::kinds::{RETIRERS, Specification};
 use super::{RESERVED_NAMESPACE, suggest};
 use crate::compute::helper::Provider;
-use crate::connector::{REPLY_TYPE, Retired, Stored};
+use crate::connector::{Leftover, REPLY_TYPE, Retired, Stored};
 use crate::function::router::Router;
 use crate::function::{AsyncOperation, Directory, StatefulFunction};
 use crate::http::config::{HttpRole, Targets};
 use crate::http::server::request::Functions;
 use crate::mqtt::config::Role;
-use crate::mqtt::connector::CurrentSessions;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::Served;
 use crate::state::key::{Direction, Key};
 use crate::value::TypeName;
+
+mod flink;
 
 /// The Rust part of an application: functions, routers and operations. Its `module.yaml` declares the
 /// ingresses and egresses.
@@ -170,6 +171,10 @@ impl Application {
         application.check_ingresses(&mut report);
         application.check_targets(&mut report);
         application.egresses = application.connectors_of(Direction::Out);
+        let outline = application.flink.is_some().then(|| application.outline());
+        if let Some((flink, outline)) = application.specification.flink.as_mut().zip(outline) {
+            Arc::make_mut(&mut flink.config).outline = outline;
+        }
         report.finish(application)
     }
 
@@ -221,16 +226,15 @@ impl Application {
         self.egresses.iter().find(|(name, _)| name == egress).map(|(_, session)| *session)
     }
 
-    /// Decides how to end a stored session that the module no longer names. Only MQTT stores a `Session`
-    /// key; of any other kind only the outbox matters.
-    pub fn retire(&self, name: &str, stored: Stored, identity: u64) -> Retired {
-        let has_offsets = crate::kafka::has_offsets(&stored);
-        let keys = || stored.iter().filter_map(|(key, _)| Key::decode(key));
-        if !keys().any(|key| matches!(key, Key::Session { .. })) {
-            let unsent = keys().filter(|key| matches!(key, Key::Outbox { .. })).count() as u64;
-            return Retired { unsent, has_offsets, marked: None, farewell: None };
+    /// Decides how to end a stored session that the module no longer names. Each kind judges its own keys.
+    pub fn retire(&self, name: &str, mut stored: Stored, identity: u64) -> Retired {
+        let (module, mut retired) = (&self.connectors(), Retired::default());
+        for (writer, retire) in RETIRERS {
+            let is_own = |key: &[u8]| Key::decode(key).and_then(|key| key.writer()) == Some(writer);
+            let stored = stored.extract_if(.., |(key, _)| is_own(key)).collect();
+            retired = retired.and(retire(Leftover { name, stored, identity, module }));
         }
-        Retired { has_offsets, ..CurrentSessions::of(&self.connectors(), identity).retire(name, stored) }
+        retired
     }
 
     /// Returns the individually bound function types, embedded or remote, sorted by name.
@@ -324,12 +328,13 @@ impl Application {
     }
 
     fn check_ingresses(&self, report: &mut Report) {
-        if self.connectors_of(Direction::In).is_empty() {
-            let help =
-                "add a document of kind `fogfun.mqtt.v1/ingress` or `fogfun.http.v1/ingress`".to_owned();
+        if self.connectors_of(Direction::In).is_empty() && self.listener.is_none() {
+            let help = "add a document of kind `fogfun.mqtt.v1/ingress`, `fogfun.http.v1/ingress` or \
+                        `io.statefun.kafka.v1/ingress`"
+                .to_owned();
             report.add(Span::NOWHERE, "the module has no ingress, so it cannot receive records", help);
         }
-        for session in &self.sessions {
+        for session in self.mqtt() {
             let Role::Ingress { subscriptions } = &session.role else { continue };
             let is_routed = self.routers.contains_key(&session.name);
             for (subscription, topic) in subscriptions.iter().zip(session.spec.items_of("topics")) {
@@ -399,9 +404,7 @@ impl Application {
 
     /// The name and index of each ingress, or of each egress.
     fn connectors_of(&self, direction: Direction) -> Vec<(TypeName, usize)> {
-        let all = self.connectors().into_iter().enumerate();
-        let wanted = all.filter(|(_, config)| config.direction() == direction);
-        wanted.map(|(index, config)| (config.name().clone(), index)).collect()
+        self.named(direction).into_iter().map(|(index, config)| (config.name().clone(), index)).collect()
     }
 }
 

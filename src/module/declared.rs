@@ -83,6 +83,7 @@ pub(super) enum FileUse {
     ClientCertificate,
     ClientKey,
     KeyPassword,
+    Users,
     /// The value of the endpoint's header with this index.
     Header(usize),
 }
@@ -95,7 +96,14 @@ impl NamedFile {
         report: &mut Report,
     ) -> Option<Vec<u8>> {
         let add_error = |error: io::Error| {
-            report.add(self.place, format!("cannot read `{}`: {error}", self.path.display()), None)
+            let path = self.path.display();
+            let help = (self.used_as == FileUse::Users).then(|| match error.kind() {
+                io::ErrorKind::PermissionDenied => {
+                    format!("give it to the node's user, for the service with `sudo chown fogfun {path}`")
+                }
+                _ => format!("`fogfun passwd --file {path} NAME` creates it"),
+            });
+            report.add(self.place, format!("cannot read `{path}`: {error}"), help)
         };
         read(&self.path).map_err(add_error).ok()
     }

@@ -113,7 +113,11 @@ pub(super) fn read_files(
                     *secret = Secret(value);
                 }
             }
-            FileUse::Password | FileUse::Ca | FileUse::ClientCertificate | FileUse::ClientKey => {
+            FileUse::Users
+            | FileUse::Password
+            | FileUse::Ca
+            | FileUse::ClientCertificate
+            | FileUse::ClientKey => {
                 file.check_pem(&bytes, report);
             }
         }

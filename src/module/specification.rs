@@ -20,6 +20,7 @@ use crate::mqtt::config::{Broker, EgressConfig, Level, Role};
 use crate::mqtt::metrics::status_topic;
 use crate::remote::config::Served;
 use crate::value::credentials::Secret;
+use crate::value::users::Users;
 
 impl Specification {
     /// Reads a `module.yaml`. Paths in it are relative to the directory of `file_name`.
@@ -46,11 +47,13 @@ impl Specification {
         separate_ids(&mut documents, &mut report);
         documents.iter().for_each(|document| module.read(document, &mut report));
         module.check_ids(&mut report);
-        module.check_client_ids(&mut report);
         module.check_entities(&mut report);
         module.check_echoes(&mut report);
+        module.gather_at_listener(&mut report);
+        module.check_client_ids(&mut report);
         module.check_ports(&mut report);
         module.check_endpoints(&mut report);
+        module.check_stored_ids(&mut report);
         module.warnings = report.take_warnings();
         // Use the default board until `with_board`. Its warnings are discarded, since it may not apply.
         let unheard = &mut Report::new(Arc::clone(&module.source));
@@ -104,6 +107,7 @@ impl Specification {
         if let Some(metrics) = &self.metrics {
             check_keep_alive(metrics.keep_alive, metrics.place(&["keepAlive"]), board, &mut report);
         }
+        self.fit_listener(board);
         self.fit_endpoints(board, &mut report);
         self.warnings.extend(report.take_warnings());
         report.finish(self)
@@ -122,15 +126,38 @@ impl Specification {
         {
             Arc::make_mut(&mut metrics.config).password = Some(password);
         }
-        for kafka in &self.kafka {
+        for file in self.listener.iter().flat_map(|listener| &listener.files) {
+            // Only checks the file: the node reads it again when it changes.
+            let Some(bytes) = file.read(read, &mut report) else { continue };
+            let path = file.path.display();
+            match Users::read(&bytes) {
+                Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
+                Ok(users) if users.is_empty() => {
+                    let help = format!("`fogfun passwd --file {path} NAME` adds one");
+                    report.warn(file.place, format!("`{path}` has no user"), help);
+                }
+                Ok(_) => {}
+            }
+        }
+        for files in self.kafka.iter().map(|it| &it.files).chain(self.flink.iter().map(|it| &it.files)) {
             // Only checks the files: each connection reads its own.
-            read_password(&kafka.files, read, &mut report);
+            read_password(files, read, &mut report);
         }
         for endpoint in &mut self.endpoints {
             endpoint::read_files(endpoint, read, &mut report);
         }
         self.others.iter_mut().for_each(|other| read_zone_file(other, read, &mut report));
         self.warnings.extend(report.take_warnings());
+        report.finish(self)
+    }
+
+    /// Reads only the files that calls to remote functions need.
+    pub(crate) fn with_files_of_endpoints(
+        mut self,
+        read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+    ) -> Result<Self, LoadErrors> {
+        let mut report = Report::new(Arc::clone(&self.source));
+        self.endpoints.iter_mut().for_each(|endpoint| endpoint::read_files(endpoint, read, &mut report));
         report.finish(self)
     }
 

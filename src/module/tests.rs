@@ -34,6 +34,37 @@ fn every_mistake_is_reported_with_its_position_and_a_remedy() {
     }
 }
 
+#[test]
+fn mistakes_at_the_listener_are_reported() {
+    let listener = |spec| format!("kind: fogfun.mqtt.v1/listener\nspec: {{{spec}}}\n");
+    let ingress = "kind: fogfun.mqtt.v1/ingress\n\
+                   spec: {id: a/in, address: listener, topics: [{topic: '$share/g/{id}', targets: [a/f]}]}";
+    for (yaml, text) in [
+        (listener("address: 0.0.0.0"), "every device in the network"),
+        (listener("anonymous: false"), "requires `usersFile`"),
+        (listener("port: 1") + "---\n" + &listener("port: 2"), "only one listener"),
+        (listener("port: 81") + "---\nkind: fogfun.http.v1/ingress\nspec: {id: a/b, port: 81}", "same port"),
+        (ingress.to_owned(), "no shared subscriptions"),
+        (ingress.replace("listener", "listner"), "did you mean `listener`?"),
+        (ingress.replace("listener", "'Listener:1884'"), "did you mean `listener`?"),
+    ] {
+        let errors = parse(&yaml).unwrap_err();
+        assert!(errors.contains(text), "{errors}");
+    }
+    assert!(parse(&listener("address: 0.0.0.0, anonymous: true")).is_ok());
+}
+
+#[test]
+fn the_users_of_the_listener_are_checked() {
+    let with = |text: &str| {
+        let module = parse("kind: fogfun.mqtt.v1/listener\nspec: {usersFile: users}").unwrap();
+        let module = module.with_files(&|_| Ok(text.into())).map_err(|errors| errors.to_string())?;
+        Ok::<_, String>(module.warnings.len())
+    };
+    assert!(with("bob:$7$101$a$b").unwrap_err().contains("Mosquitto's format"));
+    assert_eq!(with("\u{feff}\n"), Ok(1), "a byte order mark is no line, so there is no user");
+}
+
 const FULL: &str = "\
 kind: fogfun.mqtt.v1/ingress
 spec:
@@ -306,6 +337,7 @@ fn the_reference_shows_what_loads() {
         recipes,
         include_str!("../../docs/schedules.md"),
         include_str!("../../docs/kafka.md"),
+        include_str!("../../docs/listener.md"),
     ]
     .iter()
     .flat_map(|page| page.split("```yaml\n").skip(1))

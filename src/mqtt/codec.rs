@@ -18,7 +18,8 @@ mod translate;
 
 use publish::read_publish;
 pub use publish::{
-    MESSAGE_ID_PROPERTY, Publish, PublishHead, PublishRef, publish_bytes, read_publish_head, write_publish,
+    MESSAGE_ID_PROPERTY, Publish, PublishHead, PublishRef, message_id_of, publish_bytes, read_publish_head,
+    write_publish,
 };
 
 /// An MQTT packet, with only the fields that a session or the simulator's broker uses.

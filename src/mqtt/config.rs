@@ -86,9 +86,17 @@ pub struct Broker {
 impl Broker {
     /// Formats the address as `host:port`, for logs and `status`.
     pub fn place(&self) -> String {
-        format!("{}:{}", self.host, self.port)
+        if self.is_listener() { LISTENER.to_owned() } else { format!("{}:{}", self.host, self.port) }
+    }
+
+    /// Whether this stands for the node's own listener. No broker has the port 0.
+    pub fn is_listener(&self) -> bool {
+        self.port == 0 && self.host == LISTENER
     }
 }
+
+/// The `address` of an ingress or egress at the listener.
+pub const LISTENER: &str = "listener";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {

@@ -7,6 +7,8 @@ use embassy_time::{Duration, Instant};
 
 use super::config::{Qos, Role, SessionConfig};
 use super::format::outbox_of;
+use super::home_assistant::BIRTH;
+use super::listener::record::Record;
 use super::session::{RecoveredSession, Session, SessionOutput};
 use crate::admin::SessionStatus;
 use crate::connector::io::{Notice, Parcel, SessionInput, SocketRequest};
@@ -21,12 +23,13 @@ use crate::value::TypeName;
 
 mod announced;
 mod former;
+mod local;
 pub(crate) mod records;
 mod round;
 
-use announced::Announced;
-pub use former::CurrentSessions;
-use round::Round;
+use announced::Announcer;
+use former::CurrentSessions;
+pub use former::retire;
 
 impl ConnectorConfig for SessionConfig {
     fn name(&self) -> &TypeName {
@@ -52,17 +55,18 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+        if self.broker.is_listener() {
+            return local::open(self, opening);
+        }
         let Opening { stored, start, identity, seed, module, .. } = opening;
         let config = Self { client_id: self.client_id_of(identity), ..Self::clone(&self) };
         let mut session = Session::new(Arc::new(config.clone()), RecoveredSession::of(stored), start, seed);
         session.start(now);
-        let has_entities = matches!(&config.role, Role::Egress(egress) if !egress.home_assistant.is_empty());
         Box::new(MqttConnector {
-            round: has_entities.then(|| Round::new(config.name.clone(), session.incarnation())),
+            announcer: Announcer::of(&config, session.incarnation()),
             config,
             session,
             current: CurrentSessions::of(module, identity),
-            announced: Announced::default(),
             is_read: true,
             reached_since: None,
             is_stopped: false,
@@ -78,9 +82,7 @@ struct MqttConnector {
     config: SessionConfig,
     session: Session,
     current: CurrentSessions,
-    announced: Announced,
-    /// `None` unless the connector is an egress with entities.
-    round: Option<Round>,
+    announcer: Option<Box<Announcer>>,
     /// Whether the shell reads the session's sockets.
     is_read: bool,
     /// Since when the session reaches its broker, as last reported to the shell.
@@ -91,14 +93,16 @@ struct MqttConnector {
 impl Connector for MqttConnector {
     fn handle_input(&mut self, now: Instant, input: SessionInput) {
         match input {
-            SessionInput::Notice(Notice::PlainMetrics) => self.move_availability(),
+            SessionInput::Notice(Notice::PlainMetrics) => {
+                self.announcer.iter_mut().for_each(|it| it.move_availability())
+            }
             input => self.session.handle_input(now, input),
         }
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let round = self.round.as_ref().filter(|_| self.reached_since.is_some());
-        self.session.poll_timeout().into_iter().chain(round.and_then(Round::poll_timeout)).min()
+        let announcer = self.announcer.as_ref().filter(|_| self.reached_since.is_some());
+        self.session.poll_timeout().into_iter().chain(announcer.and_then(|it| it.round.poll_timeout())).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
@@ -111,7 +115,10 @@ impl Connector for MqttConnector {
                 SessionOutput::Publish(publish) | SessionOutput::Oversized { publish, .. }
                     if self.config.is_egress() =>
                 {
-                    self.on_home_assistant_status(now, &publish, port);
+                    // A retained birth message is old, and may arrive on each connection.
+                    if publish.payload == BIRTH && !publish.retain {
+                        self.announcer.iter_mut().for_each(|it| it.round.begin(now, port));
+                    }
                 }
                 SessionOutput::Publish(publish) => records::accept(&self.config, &publish, port),
                 SessionOutput::Oversized { publish, bytes } => {
@@ -143,28 +150,39 @@ impl Connector for MqttConnector {
             self.reached_since = is_reached.then_some(now);
             port.request(SocketRequest::Reached { is_reached });
         }
-        self.announce_again(now, port);
+        if let Some(announcer) = self.announcer.as_mut().filter(|_| is_reached) {
+            announcer.round.on_incarnation(now, self.session.incarnation(), port);
+            let page = announcer.announce_again(now, self.session.outbox_bytes(), port);
+            page.into_iter().for_each(|record| self.session.send(record));
+        }
     }
 
     fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
         let Role::Egress(egress) = &self.config.role else {
             return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
         };
+        // A birth message has waited since the egress was at the listener.
+        if Record::of_message(value.envelope).is_some() {
+            return Ok(());
+        }
         let Envelope { caller, argument, .. } = value.envelope;
         let record = outbox_of(egress, caller.as_ref(), argument, value.message_id)
             .map_err(|error| SendError::Unfit(error.to_string()))?;
         if !value.has_room && record.qos != Qos::AtMostOnce {
             return Err(SendError::NoRoom);
         }
-        if !egress.home_assistant.is_empty() {
-            self.announce(now, caller.as_ref(), &record.topic, port);
+        if let Some(announcer) = &mut self.announcer {
+            // A session that was never connected has no incarnation yet.
+            let incarnation = self.session.incarnation().max(1);
+            let before = announcer.announce(now, incarnation, caller.as_ref(), &record.topic, port);
+            before.into_iter().for_each(|record| self.session.send(record));
         }
         self.session.send(record);
         Ok(())
     }
 
     fn accept_again(&mut self, undecoded: &Envelope, port: &mut dyn Port) {
-        records::accept(&self.config, &records::publish_of(undecoded), port);
+        records::accept_message(&self.config, undecoded, &mut |_| true, port);
     }
 
     fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
@@ -178,6 +196,7 @@ impl Connector for MqttConnector {
             bytes: MemoryUse { all, held, outbox },
             is_dirty: session.is_dirty(),
             is_away: self.reached_since.is_none(),
+            is_closed: false,
             delays_stop: !self.is_stopped,
         }
     }

@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::config::{EgressConfig, Entity, Role, SessionConfig};
 use super::format::outbox;
 use super::io::OutboxRecord;
+use crate::compact::Gather;
 use crate::value::Address;
 use crate::value::payload::Payload;
 
@@ -73,7 +74,7 @@ pub fn entity_id(entity: &Entity, topic: &str) -> String {
 /// discovery prefix, but users who change one often change both.
 pub fn birth_topics(egress: &EgressConfig) -> BTreeSet<String> {
     let prefixes = egress.home_assistant.iter().flat_map(|entity| [PREFIX, prefix_of(entity)]);
-    prefixes.map(|prefix| format!("{prefix}/status")).collect()
+    prefixes.map(|prefix| format!("{prefix}/status")).gather()
 }
 
 /// The payload with which Home Assistant reports that it has started or reconnected.

@@ -4,6 +4,8 @@
 //! [`connector`] joins a session to its worker. [`session`] is the state machine, without socket or clock;
 //! [`codec`] reads and writes packets. The packet id of an outgoing record is computed from its entry number,
 //! so no mapping is stored. docs/protocols/mqtt-session.md describes the protocol.
+//!
+//! [`listener`] is the other end: the node's own MQTT server.
 
 pub mod codec;
 pub mod config;
@@ -15,6 +17,7 @@ pub mod format;
 pub mod home_assistant;
 mod inbound;
 pub mod io;
+pub mod listener;
 mod location;
 pub mod metrics;
 mod outbound;

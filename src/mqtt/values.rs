@@ -11,7 +11,7 @@ use super::io::{MessageId, OutboxRecord};
 use super::location::Location;
 use super::progress::{Mark, Progress};
 use crate::connector::Stored;
-use crate::state::key::{Direction, Key};
+use crate::state::key::{Direction, Key, Writer};
 use crate::state::value::encode;
 
 /// The value of a `Session` key. Only session entries write it.
@@ -176,6 +176,18 @@ impl RecoveredSession {
         own.count() + usize::try_from(self.of_other_kind).unwrap_or(0)
     }
 
+    /// Returns the outbox records that are not yet delivered to the broker, in order, and the incarnation
+    /// and number of each stored one.
+    pub(super) fn into_outbox(self) -> (Vec<OutboxRecord>, Vec<(u64, u64)>) {
+        let (mut records, mut stored) = (Vec::new(), Vec::new());
+        for ((incarnation, number), record) in self.outbox {
+            let progress = self.progress.get(&(incarnation, Direction::Out));
+            records.extend(progress.is_none_or(|it| it.mark(number) != Mark::Done).then_some(record));
+            stored.push((incarnation, number));
+        }
+        (records, stored)
+    }
+
     /// Prepares the end of a session that the module no longer names.
     pub fn abandon(&self) -> Abandoned {
         let value = |session: &SessionValue| {
@@ -200,9 +212,9 @@ impl RecoveredSession {
         let value = value.filter(|value| !value.is_empty());
         let unreadable = &mut self.unreadable;
         match *key {
-            // Kafka's keys have the highest bit of the incarnation set.
-            Key::Accepted { incarnation, .. } if incarnation >> 63 == 1 => {}
-            Key::Outbox { incarnation: u64::MAX, .. } => self.of_other_kind += u64::from(value.is_some()),
+            _ if key.writer() == Some(Writer::Kafka) => {
+                self.of_other_kind += u64::from(value.is_some() && matches!(key, Key::Outbox { .. }));
+            }
             Key::Session { .. } => {
                 self.session =
                     read(value, unreadable, |bytes| minicbor::decode(bytes).ok()).unwrap_or_default();

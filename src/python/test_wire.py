@@ -163,10 +163,22 @@ class Wire(unittest.TestCase):
                 self.assertEqual(repr(outcome(partial(ours.as_type, kind))), repr(expected))
 
     def test_a_record_with_a_topic_is_that_of_the_sdk(self):
-        for topic in NAMES:
+        for topic, key in zip(NAMES, ["", *NAMES]):
             for payload in [*TEXTS, *VALUES[fogfun.BYTES]]:
-                expected = statefun.kafka_egress_message("a/b", topic, payload).typed_value
-                self.assertEqual(kafka_record(topic, payload).encoded, expected.SerializeToString())
+                expected = statefun.kafka_egress_message("a/b", topic, payload, key=key).typed_value
+                self.assertEqual(kafka_record(topic, key, payload).encoded, expected.SerializeToString())
+
+    def test_a_record_with_a_topic_has_the_senders_id_as_its_key(self):
+        request = ToFunction(invocation={"target": {"namespace": "a/b", "type": "f", "id": "hall"}})
+        for spec in SPECS:
+            request.invocation.state.add(state_name=spec.name)
+        request.invocation.invocations.add()
+        encoded = request.SerializeToString()
+        sent = statefun.kafka_egress_message("a/out", "t", "on", key="hall")
+        self.assertEqual(
+            by_module(lambda context, _: fogfun.send_egress(context, "a/out", "on", topic="t"), encoded),
+            by_sdk(lambda context, _: context.send_egress(sent), encoded),
+        )
 
     def test_a_message_has_a_real_typed_value_whose_changes_count(self):
         message = LazyMessage("a/b", "c", to_value(LongType, 1))

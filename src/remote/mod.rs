@@ -23,6 +23,7 @@ pub mod program;
 pub mod quarantine;
 pub mod reply;
 pub mod request;
+pub mod server;
 pub mod size;
 pub mod specs;
 pub mod url;

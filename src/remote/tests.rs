@@ -46,11 +46,11 @@ fn vector(name: &str) -> Vec<u8> {
     let lines = include_str!("../../tests/golden/statefun/vectors.txt").lines();
     let mut named = lines.filter_map(|line| line.split_once(' ')).filter(|(found, _)| *found == name);
     let hex = named.next().unwrap_or_else(|| panic!("no vector {name}")).1;
-    data_encoding::HEXLOWER.decode(hex.trim_start_matches('-').as_bytes()).unwrap()
+    hex::decode(hex.trim_start_matches('-').as_bytes()).unwrap()
 }
 
 fn hex(bytes: &[u8]) -> String {
-    data_encoding::HEXLOWER.encode(bytes)
+    hex::encode(bytes)
 }
 
 fn address(function_type: TypeName, id: &str) -> Address {

@@ -68,6 +68,8 @@ struct Schedules {
     /// `None` until the shell has read the wall clock.
     clock: Option<Clock>,
     is_intake_open: bool,
+    /// Whether ticks would gather for functions that have moved, and are out of reach.
+    are_functions_away: bool,
     is_stopping: bool,
     due: Option<Instant>,
 }
@@ -114,8 +116,18 @@ impl Schedules {
             let text = format!("a schedule was changed or removed before all ids had its tick of {time}");
             events.push(("tick-incomplete", text));
         }
-        let (clock, due) = (None, None);
-        Self { config, lanes, removed, events, clock, is_intake_open: true, is_stopping: false, due }
+        let (clock, due, are_functions_away, is_stopping) = Default::default();
+        Self {
+            config,
+            lanes,
+            removed,
+            events,
+            clock,
+            is_intake_open: true,
+            are_functions_away,
+            is_stopping,
+            due,
+        }
     }
 
     /// Sends a lane's due tick, or the next page of one. Returns when it has more to do.
@@ -172,6 +184,7 @@ impl Connector for Schedules {
                 let reached_ms = intervals.map(|lane| lane.ticks.progress.last_ms).max().unwrap_or(0);
                 self.clock = Some(Clock::follow(self.clock, reading, self.config.trust, reached_ms));
             }
+            SessionInput::Notice(Notice::Functions { are_away }) => self.are_functions_away = are_away,
             SessionInput::Trigger(name) => {
                 self.lanes
                     .iter_mut()
@@ -198,7 +211,7 @@ impl Connector for Schedules {
         for Lane { schedule, ticks, .. } in &mut self.lanes {
             ticks.follow(&self.config.schedules[*schedule], &self.config.zone, clock, clock.unix_ms(now));
         }
-        if !self.is_intake_open {
+        if !self.is_intake_open || self.are_functions_away {
             return;
         }
         // The worker closes the intake only between two calls, so one call sends at most one page.

@@ -76,6 +76,27 @@ impl Port for Recorded {
     fn append(&mut self, _: u64, _: Instant, _: Vec<u8>, _: Vec<u8>) {}
     fn give_way(&mut self, _: Instant) {}
     fn leave(&mut self, _: Parcel) {}
+    fn tell(&mut self, _: Parcel) {}
+    fn post(&mut self, _: crate::connector::io::SessionIndex, _: crate::value::TypedValue) {}
+    fn notify(&mut self, _: Notice) {}
+    fn write(&mut self, _: Vec<u8>, _: Option<Vec<u8>>) {}
+    fn commit(&mut self) {}
+
+    fn scan(&self, _: &[u8], _: &[u8], _: &mut crate::store::audit::Visit<'_>) -> Result<(), String> {
+        unreachable!()
+    }
+
+    fn uncommitted(&self) -> Option<Epoch> {
+        unreachable!()
+    }
+
+    fn is_intake_open(&self) -> bool {
+        unreachable!()
+    }
+
+    fn has_room(&self) -> bool {
+        unreachable!()
+    }
 }
 
 fn parse(spec: &str) -> Result<Arc<SchedulesConfig>, String> {
@@ -439,9 +460,8 @@ fn a_dead_letter_is_sent_again_as_it_was() {
 fn stored_progress_keeps_its_bytes() {
     let mut bench = Bench::at(&berlin("every: 1 h, ids: all"), NOON);
     let (key, value) = bench.wait(3_600).answer(&[], Some(b"k")).stored.pop_first().unwrap();
-    let hex = data_encoding::HEXLOWER;
-    assert_eq!(hex.encode(&key), "004a0907612f636c6f636b000000000000000084be5b1075dd23e3");
-    assert_eq!(hex.encode(&value), "a4001b000001a2ff783e00010002f40382821b000001a2ff783e0000416b");
+    assert_eq!(hex::encode(&key), "004a0907612f636c6f636b000000000000000084be5b1075dd23e3");
+    assert_eq!(hex::encode(&value), "a4001b000001a2ff783e00010002f40382821b000001a2ff783e0000416b");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A small MQTT 5 and 3.1.1 broker as a state machine, for the simulator and the demo.
+//! A small MQTT 5 and 3.1.1 broker as a state machine, for the simulator.
 //!
 //! It supports persistent sessions, QoS 0, 1 and 2 in both directions, retained records, `+`, `#` and
 //! `$share`. It forwards a QoS 2 record when PUBREL arrives. Like Mosquitto, the broker

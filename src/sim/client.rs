@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::mqtt::codec::{
-    Connect, Filter, MESSAGE_ID_PROPERTY, Packet, Publish, RetainHandling, read, write,
-};
+use super::recipient::Recipient;
+pub use crate::mqtt::codec::message_id_of;
+use crate::mqtt::codec::{Connect, Filter, Packet, Publish, RetainHandling, read, write};
 use crate::mqtt::config::{Protocol, Qos};
 
 #[derive(Debug)]
@@ -17,11 +17,9 @@ pub struct Client {
     incoming: BytesMut,
     outgoing: BytesMut,
     next_id: u16,
-    /// Packet ids of received QoS 2 PUBLISHes that wait for PUBREL.
-    taken: BTreeSet<u16>,
     /// Packet ids of publications that the broker has not finished.
     unfinished: BTreeSet<u16>,
-    received: Vec<Publish>,
+    recipient: Recipient,
     is_reading: bool,
 }
 
@@ -31,9 +29,8 @@ impl Client {
             incoming: BytesMut::new(),
             outgoing: BytesMut::new(),
             next_id: 1,
-            taken: BTreeSet::new(),
             unfinished: BTreeSet::new(),
-            received: Vec::new(),
+            recipient: Recipient::default(),
             is_reading: true,
         };
         let connect = Connect::new(Protocol::V5, client_id.to_owned()).resuming(std::time::Duration::MAX);
@@ -92,37 +89,21 @@ impl Client {
 
     /// All delivered records in order, including duplicates.
     pub fn received(&self) -> &[Publish] {
-        &self.received
+        &self.recipient.received
     }
 
     /// Takes the [`received`](Self::received) records, so that a long-running client does not grow.
     pub fn take_received(&mut self) -> Vec<Publish> {
-        std::mem::take(&mut self.received)
+        std::mem::take(&mut self.recipient.received)
     }
 
     fn handle_packet(&mut self, packet: Packet) {
         match packet {
-            Packet::Publish(publish) => {
-                let (id, qos) = (publish.id, publish.qos);
-                // QoS 2 defines a resent PUBLISH before PUBREL as the same delivery.
-                if qos != Qos::ExactlyOnce || self.taken.insert(id) {
-                    self.received.push(publish);
-                }
-                match qos {
-                    Qos::AtMostOnce => {}
-                    Qos::AtLeastOnce => self.send(&Packet::PubAck { id, reason: 0 }),
-                    Qos::ExactlyOnce => self.send(&Packet::PubRec { id, reason: 0 }),
-                }
-            }
-            Packet::PubRel { id, .. } => {
-                self.taken.remove(&id);
-                self.send(&Packet::PubComp { id, reason: 0 });
-            }
             Packet::PubRec { id, .. } => self.send(&Packet::PubRel { id, reason: 0 }),
             Packet::PubAck { id, .. } | Packet::PubComp { id, .. } => {
                 self.unfinished.remove(&id);
             }
-            _ => {}
+            other => self.recipient.handle_packet(other).iter().for_each(|answer| self.send(answer)),
         }
     }
 
@@ -139,9 +120,4 @@ impl Client {
     fn send(&mut self, packet: &Packet) {
         write(packet, Protocol::V5, &mut self.outgoing);
     }
-}
-
-pub fn message_id_of(publish: &Publish) -> Option<&str> {
-    let id = publish.user_properties.iter().find(|(name, _)| name == MESSAGE_ID_PROPERTY);
-    id.map(|(_, id)| id.as_str())
 }

@@ -21,11 +21,13 @@ use std::sync::Arc;
 use embassy_time::Duration;
 
 use super::client::{Client, message_id_of};
+use super::device::{Device, Habits};
 use super::endpoint::Endpoint;
 use super::simulation::sabotage::Sabotage;
 use super::simulation::{Plan, Recorder, Simulation};
 use super::swarm::{self, Trouble};
 use crate::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
+use crate::connector::ConnectorConfig as _;
 use crate::module::{Application, LoadErrors, Module, Specification};
 use crate::mqtt::codec::Publish;
 use crate::mqtt::config::Qos;
@@ -81,6 +83,7 @@ enum Step {
 impl Run {
     /// Creates a run of this module. Endpoints are not available: bind their functions in the module instead.
     /// Environment variables in `module.yaml` take their defaults, and every broker is the simulated one.
+    /// A record goes to the listener if an ingress there takes its topic, and results are heard at both.
     ///
     /// # Errors
     /// Returns the errors that `fogfun check` would report.
@@ -217,6 +220,11 @@ impl Run {
         let simulation = Simulation::new(self.plan(seed), Arc::clone(&self.application), clients);
         let mut simulation = simulation.with_endpoint(Endpoint::new(|_| None, Vec::new()));
         simulation.set_recorder(recorder);
+        if self.application.listener.is_some() {
+            simulation.add_device(Device::new("fogfun-sim-publisher", Habits::GOOD));
+            let subscriber = Device::new("fogfun-sim-subscriber", Habits::GOOD);
+            simulation.add_device(subscriber.subscribing("#", Qos::ExactlyOnce));
+        }
         if !simulation.run_until_subscribed() {
             return Err("the ingress never subscribes".to_owned());
         }
@@ -224,7 +232,11 @@ impl Run {
         for step in &self.steps {
             let pause = match step {
                 Step::Publish { topic, payload, qos } => {
-                    simulation.client(PUBLISHER).publish(topic, payload, *qos, Vec::new());
+                    if self.application.at_listener.iter().any(|it| it.pattern_of(topic).is_some()) {
+                        simulation.device(PUBLISHER).publish(topic, payload.clone(), *qos);
+                    } else {
+                        simulation.client(PUBLISHER).publish(topic, payload, *qos, Vec::new());
+                    }
                     Duration::from_micros(random.u64(0..PAUSE_US_MAX))
                 }
                 Step::Wait(time) => *time,
@@ -294,8 +306,10 @@ impl Outcome<'_> {
             publish.qos != Qos::AtLeastOnce
                 || message_id_of(publish).is_none_or(|id| seen.insert(id.to_owned()))
         };
+        let at_listener = self.simulation.devices().nth(SUBSCRIBER).map(|device| device.received().to_vec());
         let received = self.simulation.client(SUBSCRIBER).received().iter();
         received
+            .chain(at_listener.iter().flatten())
             .filter(|publish| publish.topic == topic.as_bytes() && is_new(publish))
             .map(|publish| publish.payload.to_vec())
             .collect()
@@ -371,7 +385,13 @@ mod tests {
     use crate::sim::counting;
 
     fn counters() -> Run {
-        let (module, yaml) = counting::module(2, 2);
+        counters_at(2, ["mqtt://broker"; 2])
+    }
+
+    fn counters_at(qos_out: u8, addresses: [&str; 2]) -> Run {
+        let (module, yaml) = counting::module(2, qos_out);
+        let yaml = yaml.replace("mqtt://broker", "ADDRESS");
+        let yaml = addresses.iter().fold(yaml, |yaml, address| yaml.replacen("ADDRESS", address, 1));
         // Records carry no message id here.
         let yaml: String = yaml
             .lines()
@@ -393,6 +413,13 @@ mod tests {
     #[test]
     fn a_module_counts_exactly_once_whatever_fails() {
         counters().seeds(0..20).unwrap();
+    }
+
+    #[test]
+    fn a_module_counts_exactly_once_at_the_listener_and_beside_a_broker() {
+        counters_at(2, ["listener"; 2]).seeds(0..20).unwrap();
+        counters_at(1, ["mqtt://broker", "listener"]).seeds(0..10).unwrap();
+        counters_at(2, ["listener", "mqtt://broker"]).seeds(0..10).unwrap();
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod faults;
 mod helpers;
 mod invocations;
 mod kafka;
+mod listener;
 mod losses;
 mod members;
 mod mistaken;
@@ -53,6 +54,7 @@ use crate::mqtt::config::Role;
 use crate::mqtt::session::ConnectionNumber;
 use crate::sim::broker::{Broker, BrokerInput};
 use crate::sim::client::Client;
+use crate::sim::device::Device;
 use crate::sim::endpoint::Endpoint;
 use crate::store::StoreLimits;
 use crate::value::key_group::Placement;
@@ -64,6 +66,7 @@ use copies::Copy;
 use event::{BoardEvent, BoardIndex};
 use helpers::Tampering;
 use kafka::{KafkaRequest, KafkaRoutes};
+use listener::ListenerRoutes;
 use losses::Recoveries;
 use outages::Outages;
 use posts::Posts;
@@ -129,6 +132,7 @@ pub struct Simulation {
     links: BTreeMap<u64, Link>,
     next_link: u64,
     kafka: KafkaRoutes,
+    listener: ListenerRoutes,
     clients: Vec<(u64, Client)>,
     endpoint: Option<Endpoint>,
     is_endpoint_slow: bool,
@@ -213,6 +217,8 @@ enum Event {
     },
     Broker(BrokerInput),
     Kafka(KafkaRequest),
+    /// The device with this index connects to the listener.
+    DeviceDials(usize),
     FromBroker {
         link: u64,
         bytes: Bytes,
@@ -246,6 +252,7 @@ impl Simulation {
             links: BTreeMap::new(),
             next_link: 1,
             kafka: KafkaRoutes::default(),
+            listener: ListenerRoutes::default(),
             clients: Vec::new(),
             endpoint: None,
             is_endpoint_slow: false,
@@ -332,7 +339,7 @@ impl Simulation {
         self.now = self.now.max(until);
     }
 
-    /// Runs until every ingress has subscribed, because the broker queues only later records for a session.
+    /// Runs until every ingress and device has subscribed, because only later records are queued for them.
     /// Returns false on timeout.
     pub fn run_until_subscribed(&mut self) -> bool {
         self.run_until(self.now + Duration::from_secs(20));
@@ -348,7 +355,10 @@ impl Simulation {
                 self.run_until(self.now + Duration::from_secs(5));
             }
         }
-        true
+        while self.now < end && !self.devices().all(Device::is_idle) {
+            self.run_until(self.now + Duration::from_secs(5));
+        }
+        self.devices().all(Device::is_idle)
     }
 
     /// The identity from which MQTT client ids derive.
@@ -359,6 +369,7 @@ impl Simulation {
     /// Processes the next event or timer if it is due before `until`.
     fn step(&mut self, until: Instant) -> bool {
         self.flush_clients();
+        self.flush_devices();
         self.drain_broker();
         let timer = self.timer();
         let first = self.events.first_key_value().map(|(&(at, _), _)| at);
@@ -395,13 +406,21 @@ impl Simulation {
                     self.handle_board(board, *event);
                 }
             }
+            Event::DeviceDials(device) => self.dial_listener(device),
+            Event::Broker(input) if self.listener.takes(&input) => self.arrive_at_listener(input),
             Event::Broker(input) => {
                 let input = self.sabotage_sent(input);
                 self.broker.handle_input(self.now, input);
             }
             Event::Kafka(request) => self.handle_kafka(request),
-            Event::FromBroker { link, bytes } => self.take_from_broker(link, bytes),
-            Event::BrokerClosed { link } => self.close_link(link, "the broker closed the connection"),
+            Event::FromBroker { link, bytes } => {
+                self.pass_to_device(link, &bytes);
+                self.take_from_broker(link, bytes);
+            }
+            Event::BrokerClosed { link } => {
+                self.disconnect_device(link);
+                self.close_link(link, "the broker closed the connection");
+            }
         }
     }
 
@@ -448,7 +467,7 @@ impl Simulation {
         let placement = Placement::new(workers.max(1));
         match self.application.sessions.get(session.0) {
             Some(mqtt) => placement.owner_of(mqtt.name.as_str()),
-            None => placement.owner_of(self.application.connectors()[session.0].name().as_str()),
+            None => placement.owner_of(self.application.connectors()[session.0].home_id()),
         }
     }
 

@@ -506,3 +506,46 @@ fn removing_any_sync_is_found() {
 fn a_start_that_trusts_unsynced_data_is_found() {
     found(Sabotage::StartTrusts);
 }
+
+#[test]
+fn what_the_listener_acknowledges_counts_whatever_fails() {
+    holds(1, Workload::Listener, seeds(40));
+    holds(3, Workload::Listener, seeds(12));
+}
+
+#[test]
+fn each_mistake_of_the_listener_is_found_by_its_checker() {
+    for (name, symptom) in [
+        ("acknowledges-at-reading", "in the state: record"),
+        ("reverses-answers", "acknowledged out of order"),
+        ("publishes-uncommitted", "is not committed"),
+        ("ignores-full-socket", "holds too many bytes"),
+        ("forgets-session", "session is lost"),
+        ("forgets-subscription", "witness"),
+        ("forgets-handshake", "counts twice"),
+        ("forgets-queue", "witness"),
+        ("commits-record-before-copies", "witness"),
+        ("forgets-retained", "the last value"),
+        ("sends-old-value-last", "an older value"),
+    ] {
+        finds_in_listener(name, 1, symptom);
+    }
+}
+
+#[test]
+fn each_mistake_of_the_listener_on_three_boards_is_found_by_its_checker() {
+    finds_in_listener("answers-from-old-session", 3, "a deposed leader admits");
+    finds_in_listener("serves-without-majority", 3, "is not answered");
+    finds_in_listener("forgets-handshake", 3, "counts twice");
+}
+
+/// Finds a seed in which the mistake has this symptom, and which passes without the mistake.
+fn finds_in_listener(name: &str, boards: usize, symptom: &str) {
+    let sabotage = Sabotage::named(&format!("listener-{name}")).unwrap();
+    let case = |seed| Case { boards, ..Case::planted(seed, sabotage) };
+    let error = |seed| attempt(&case(seed), None).err();
+    let seed = (0..SABOTAGE_SEEDS).find(|seed| error(*seed).is_some_and(|text| text.contains(symptom)));
+    let seed = seed.unwrap_or_else(|| panic!("{name} is not found: {:?}", (0..20).find_map(error)));
+    println!("{name} is found with seed {seed}");
+    assert_eq!(Case { sabotage: Sabotage::None, ..case(seed) }.run().err(), None);
+}

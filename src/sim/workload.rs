@@ -31,6 +31,7 @@ use crate::compute::Mode;
 mod books;
 mod growth;
 mod kafka;
+mod listener;
 mod schedules;
 mod sick;
 mod timers;
@@ -56,10 +57,12 @@ pub enum Workload {
     Schedules,
     /// Counters between two topics of Kafka.
     Kafka,
+    /// Counters between clients of the listener.
+    Listener,
 }
 
 impl Workload {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -68,6 +71,7 @@ impl Workload {
         Self::Hangs,
         Self::Schedules,
         Self::Kafka,
+        Self::Listener,
     ];
 
     pub fn name(self) -> &'static str {
@@ -80,6 +84,7 @@ impl Workload {
             Self::Hangs => "hangs",
             Self::Schedules => "schedules",
             Self::Kafka => "kafka",
+            Self::Listener => "listener",
         }
     }
 
@@ -91,7 +96,7 @@ impl Workload {
     pub fn records(self) -> u64 {
         match self {
             Self::Counting => 150,
-            Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka => 40,
+            Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
             Self::Growth | Self::Damage => 100,
         }
     }
@@ -159,6 +164,7 @@ impl Case {
             Sabotage::NotesTickLate | Sabotage::ForgetsTicks => Workload::Schedules,
             Sabotage::TrustsGuess | Sabotage::ShortensPage => Workload::Schedules,
             Sabotage::Kafka(_) => Workload::Kafka,
+            _ if sabotage.name().is_some_and(|name| name.starts_with("listener-")) => Workload::Listener,
             _ => Workload::Counting,
         };
         let compute = if sabotage.is_of_helpers() { Mode::All } else { Mode::Leader };
@@ -181,6 +187,7 @@ impl Case {
             Workload::Hangs => sick::hangs(self, recorder),
             Workload::Schedules => schedules::run(self, recorder),
             Workload::Kafka => kafka::run(self, recorder),
+            Workload::Listener => listener::run(self, recorder),
         }?;
         Ok(Passed {
             counts: simulation.counts,

@@ -22,6 +22,7 @@
 //! 13 State           id │ type │ name │ subkey                    a persisted value, entry or element
 //! 14 Dropped         of │ kind                                    drop count of a dead-letter group
 //! 15 Announced       id │ topic                                   a topic's Home Assistant announcement
+//! 16 to 20           the listener's sessions, queues and retained values; all in group 0
 //! ```
 //! `id`, `type`, `name`, `of` and `kind` are a length byte and that many bytes. Scope and subkey are
 //! the rest of the key. `direction` is a u8, and all other fields are u64 BE; `topic` is the XXH3-64 of a
@@ -50,11 +51,16 @@ pub enum Kind {
     State = 13,
     Dropped = 14,
     Announced = 15,
+    Client = 16,
+    Filter = 17,
+    Held = 18,
+    Queued = 19,
+    Retained = 20,
 }
 
 impl Kind {
     /// Every kind, in key order.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 19] = [
         Self::Session,
         Self::Progress,
         Self::Counter,
@@ -69,6 +75,11 @@ impl Kind {
         Self::State,
         Self::Dropped,
         Self::Announced,
+        Self::Client,
+        Self::Filter,
+        Self::Held,
+        Self::Queued,
+        Self::Retained,
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {
@@ -93,6 +104,8 @@ pub enum Key<'a> {
     State { id: &'a str, function_type: &'a str, name: &'a str, subkey: &'a [u8] },
     Dropped { group: KeyGroup, of: &'a str, kind: &'a str },
     Announced { id: &'a str, topic: u64 },
+    // Only the listener knows the layout of `rest`.
+    Listener { kind: Kind, rest: &'a [u8] },
 }
 
 /// Which way a session's handshakes go.
@@ -104,6 +117,21 @@ pub enum Direction {
     /// From us to the broker.
     Out = 1,
 }
+
+/// The kind of connector that has written a key. Connectors of two kinds may have had the same name, so the
+/// kinds divide the incarnations among them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Writer {
+    /// Incarnation 0: a kind whose peer cannot lose a session, such as a schedule.
+    Plain,
+    /// Incarnations from 1 on, and the keys of kind `Session` and `Progress`.
+    Mqtt,
+    /// Incarnations from [`HASHED_INCARNATIONS`] on.
+    Kafka,
+}
+
+/// The first incarnation that is a hash instead of a count. `Accepted` keys from here on may be offsets.
+pub const HASHED_INCARNATIONS: u64 = 1 << 63;
 
 impl<'a> Key<'a> {
     /// Appends the key to `out`. Names were checked against [`limits`](crate::limits) on input.
@@ -160,6 +188,10 @@ impl<'a> Key<'a> {
                 of_id(out, Kind::Announced, id);
                 out.extend_from_slice(&topic.to_be_bytes());
             }
+            Key::Listener { kind, rest } => {
+                head(out, KeyGroup::FIRST, kind);
+                out.extend_from_slice(rest);
+            }
         }
         assert!(out.len() - start <= crate::limits::BASE_KEY_BYTES_MAX, "a key longer than the base takes");
     }
@@ -213,6 +245,9 @@ impl<'a> Key<'a> {
             },
             Kind::Dropped => Key::Dropped { group, of: rest.short()?, kind: rest.short()? },
             Kind::Announced => Key::Announced { id: rest.short()?, topic: rest.number()? },
+            Kind::Client | Kind::Filter | Kind::Held | Kind::Queued | Kind::Retained => {
+                Key::Listener { kind, rest: rest.take_all() }
+            }
         };
         (rest.0.is_empty() && key.group() == group).then_some(key)
     }
@@ -222,17 +257,28 @@ impl<'a> Key<'a> {
         let of_address = |(function_type, id): (&str, &str)| {
             format!("{} {}", function_type.escape_debug(), id.escape_debug())
         };
-        // MQTT counts its incarnations from 1. Other kinds store under 0, or set the highest bit.
-        let what = match *self {
-            Key::Outbox { incarnation, .. } | Key::Accepted { incarnation, .. }
-                if incarnation.cast_signed() <= 0 =>
-            {
-                "the ingress or egress"
-            }
-            _ => "MQTT session",
+        if let Key::Listener { .. } = self {
+            return Some("the listener".to_owned());
+        }
+        let what = match self.writer() {
+            Some(Writer::Plain | Writer::Kafka) => "the ingress or egress",
+            Some(Writer::Mqtt) | None => "MQTT session",
         };
         let session = self.session().map(|name| format!("{what} {}", name.escape_debug()));
         session.or_else(|| self.address().map(of_address))
+    }
+
+    /// `None` unless the key is among those that a connector starts with.
+    pub fn writer(&self) -> Option<Writer> {
+        match *self {
+            Key::Session { .. } | Key::Progress { .. } => Some(Writer::Mqtt),
+            Key::Outbox { incarnation, .. } | Key::Accepted { incarnation, .. } => Some(match incarnation {
+                0 => Writer::Plain,
+                HASHED_INCARNATIONS.. => Writer::Kafka,
+                _ => Writer::Mqtt,
+            }),
+            _ => None,
+        }
     }
 
     /// The name of the session to which the key belongs.
@@ -263,6 +309,7 @@ impl<'a> Key<'a> {
     pub fn group(&self) -> KeyGroup {
         match *self {
             Key::Counter { group } | Key::Unsent { group, .. } | Key::Dropped { group, .. } => group,
+            Key::Listener { .. } => KeyGroup::FIRST,
             Key::Session { id }
             | Key::Progress { id, .. }
             | Key::Mailbox { id, .. }
@@ -288,7 +335,9 @@ pub fn describe(bytes: &[u8]) -> String {
         Key::Delayed { .. } => "a timer",
         Key::AsyncOperation { .. } => "an operation",
         Key::DeadLetter { .. } => "a dead letter",
-        Key::Outbox { .. } => "an unpublished record",
+        Key::Outbox { .. } | Key::Listener { kind: Kind::Queued, .. } => "an unpublished record",
+        Key::Listener { kind: Kind::Retained, .. } => "a retained value",
+        Key::Listener { .. } => "a part of a session",
         Key::Counter { .. } | Key::Dropped { .. } => "a counter",
         Key::Session { .. }
         | Key::Progress { .. }
@@ -335,6 +384,14 @@ pub fn id_prefix(kind: Kind, id: &str, incarnation: Option<u64>) -> Vec<u8> {
     if let Some(incarnation) = incarnation {
         out.extend_from_slice(&incarnation.to_be_bytes());
     }
+    out
+}
+
+/// A key of one of the listener's kinds, or a prefix of such keys.
+pub fn listener_key(kind: Kind, parts: &[&[u8]]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(PREFIX_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());
+    head(&mut out, KeyGroup::FIRST, kind);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
     out
 }
 

@@ -5,7 +5,9 @@
 //! start, and verifies it before a fold to report damage. (docs/decisions/0010-a-fold-reads-memory.md)
 //!
 //! - An append costs one copy of its bytes: each key group keeps its records in arrival order. Superseded
-//!   records are dropped when a group has doubled since its last merge, and when a fold begins.
+//!   records are dropped when a group has grown enough since its last merge, and when a fold begins.
+//! - Neither a merge nor a fold copies a group, because one group may have most of the changes: all that the
+//!   listener stores, or a backlog.
 //! - A fold takes all pending changes. Later appends belong to the next fold.
 //! - Each step writes at most `fold_keys`, in transactions of about [`FOLD_TRANSACTION_BYTES`], and frees
 //!   them. The last transaction sets the base's mark. Until then a start replays the log over the partial
@@ -14,6 +16,8 @@
 //!   the next one includes later deletes.
 
 use std::collections::{HashSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 
@@ -79,7 +83,10 @@ impl Changes {
         }
         for (records, later) in groups.iter_mut().zip(&self.groups) {
             records.extend_from_slice(&later.records);
-            *records = concatenated(&Merged::of(records).records);
+            let merged = Merged::of(records);
+            let sorted = merged.sorted(|_| true).into_iter();
+            *records =
+                sorted.map(|at| &records[merged.records[at].place.clone()]).collect::<Vec<_>>().concat();
         }
         groups
     }
@@ -89,18 +96,19 @@ impl Changes {
         if self.groups[group].records.len() <= self.groups[group].bytes_max {
             return;
         }
-        let before = std::mem::take(&mut self.groups[group].records);
-        let mut merged = Merged::of(&before);
-        let of_others: usize = self.groups.iter().map(|group| group.deletes).sum();
+        let of_all: usize = self.groups.iter().map(|group| group.deletes).sum();
+        let Group { records, bytes_max, deletes } = &mut self.groups[group];
+        let mut merged = Merged::of(records);
         // Most messages and handshakes are deleted before a fold has written them.
         if let Some(base) = base
-            && DELETES_MIN < merged.delete_count() + of_others - self.groups[group].deletes
+            && DELETES_MIN < merged.delete_count() + of_all - *deletes
         {
             merged.forget_deletes(base);
         }
-        let records = concatenated(&merged.records);
-        let bytes_max = GROUP_BYTES_KEPT.max(2 * records.len());
-        self.groups[group] = Group { records, bytes_max, deletes: merged.delete_count() };
+        *deletes = merged.delete_count();
+        keep(&mut merged.into_places(), records);
+        let growth = records.len().min(DOUBLING_BYTES_MAX).max(records.len() / 8);
+        *bytes_max = GROUP_BYTES_KEPT.max(records.len() + growth);
     }
 }
 
@@ -119,7 +127,7 @@ impl PendingFold {
     }
 }
 
-/// The newest record of each key, in key order.
+/// The newest record of each key, oldest first.
 struct Merged<'a> {
     records: Vec<Record<'a>>,
 }
@@ -127,40 +135,52 @@ struct Merged<'a> {
 struct Record<'a> {
     key: &'a [u8],
     is_delete: bool,
-    /// The whole encoded record.
-    bytes: &'a [u8],
+    /// Where the encoded record is in its buffer.
+    place: Range<usize>,
 }
 
 impl<'a> Merged<'a> {
-    fn of(mut bytes: &'a [u8]) -> Self {
-        let mut records = Vec::new();
-        while !bytes.is_empty() {
-            let all = bytes;
-            let Some((key, value)) = take_record(&mut bytes) else {
+    fn of(buffer: &'a [u8]) -> Self {
+        let (mut records, mut rest) = (Vec::new(), buffer);
+        while !rest.is_empty() {
+            let start = buffer.len() - rest.len();
+            let Some((key, value)) = take_record(&mut rest) else {
                 unreachable!("only records are kept here")
             };
-            records.push(Record { key, is_delete: value.is_none(), bytes: &all[..all.len() - bytes.len()] });
+            records.push(Record { key, is_delete: value.is_none(), place: start..buffer.len() - rest.len() });
         }
         let mut newer = HashSet::with_hasher(FixedState::default());
-        let mut records: Vec<_> =
-            records.into_iter().rev().filter(|record| newer.insert(record.key)).collect();
-        records.sort_unstable_by_key(|record| record.key);
+        records.reverse();
+        records.retain(|record| newer.insert(record.key));
+        records.reverse();
         Self { records }
+    }
+
+    /// Returns the indexes of the wanted records, in key order.
+    fn sorted(&self, is_wanted: fn(&Record<'_>) -> bool) -> Vec<usize> {
+        let mut wanted: Vec<_> = (0..self.records.len()).filter(|&at| is_wanted(&self.records[at])).collect();
+        wanted.sort_unstable_by_key(|&at| self.records[at].key);
+        wanted
     }
 
     /// Drops deletes of keys that the base does not hold. Keeps a delete if the base cannot be read.
     fn forget_deletes<B: Base>(&mut self, base: &B) {
         // The base's first key that is not below the last key looked up.
         let mut next = Some(Vec::new());
-        self.records.retain(|record| {
-            if !record.is_delete {
-                return true;
+        for at in self.sorted(|record| record.is_delete) {
+            let Record { key, place, .. } = &mut self.records[at];
+            if next.as_deref().is_some_and(|next| next < *key) {
+                next = base.first_key(key).unwrap_or_else(|_| Some(key.to_vec()));
             }
-            if next.as_deref().is_some_and(|next| next < record.key) {
-                next = base.first_key(record.key).unwrap_or_else(|_| Some(record.key.to_vec()));
+            if next.as_deref() != Some(*key) {
+                *place = 0..0;
             }
-            next.as_deref() == Some(record.key)
-        });
+        }
+        self.records.retain(|record| !record.place.is_empty());
+    }
+
+    fn into_places(self) -> Vec<Range<usize>> {
+        self.records.into_iter().map(|record| record.place).collect()
     }
 
     fn delete_count(&self) -> usize {
@@ -180,22 +200,33 @@ pub(super) struct Fold {
 /// Records in key order, each key once.
 #[derive(Default)]
 struct Sorted {
-    /// One buffer per key group that has records left, so that the fold frees memory as it proceeds.
-    groups: VecDeque<Vec<u8>>,
-    /// The first buffer's records before this offset are in the base.
-    from: usize,
+    /// The key groups that have records left, so that the fold frees memory as it proceeds.
+    groups: VecDeque<Rest>,
     /// The number of records that are not in the base yet.
     count: usize,
+}
+
+/// The deletes or the puts of one key group that are not in the base yet.
+struct Rest {
+    /// The group's merged records, deletes and puts alike.
+    buffer: Arc<Vec<u8>>,
+    /// Where each record begins, in descending key order.
+    starts: Vec<usize>,
 }
 
 impl Fold {
     pub(super) fn new(target: Mark, bytes: u64, changes: Changes) -> Self {
         let mut fold = Self { target, bytes, deletes: Sorted::default(), puts: Sorted::default() };
-        for group in changes.groups {
-            let records = Merged::of(&group.records).records;
-            let (deletes, puts): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.is_delete);
-            fold.deletes.push(&deletes);
-            fold.puts.push(&puts);
+        for Group { mut records, .. } in changes.groups {
+            let merged = Merged::of(&records);
+            let (deletes, puts) = (merged.sorted(|it| it.is_delete), merged.sorted(|it| !it.is_delete));
+            let mut places = merged.into_places();
+            keep(&mut places, &mut records);
+            let buffer = Arc::new(records);
+            for (part, sorted) in [(&mut fold.deletes, deletes), (&mut fold.puts, puts)] {
+                let starts = sorted.iter().rev().map(|&at| places[at].start).collect();
+                part.push(Rest { buffer: Arc::clone(&buffer), starts });
+            }
         }
         fold
     }
@@ -234,8 +265,8 @@ impl Fold {
     /// Abandons the fold. Returns its unapplied changes, followed by the `later` ones.
     pub(super) fn undone<B: Base>(self, later: &Changes, base: &B) -> Changes {
         let mut changes = Changes::default();
-        for buffer in [self.deletes, self.puts].into_iter().flat_map(Sorted::into_rest) {
-            records(&buffer).for_each(|(key, value)| changes.note(key, value, Some(base)));
+        for rest in self.deletes.groups.into_iter().chain(self.puts.groups) {
+            rest.records().for_each(|(key, value)| changes.note(key, value, Some(base)));
         }
         for (group, later) in later.groups.iter().enumerate() {
             changes.groups[group].records.extend_from_slice(&later.records);
@@ -246,23 +277,15 @@ impl Fold {
 }
 
 impl Sorted {
-    fn push(&mut self, group: &[Record<'_>]) {
-        if !group.is_empty() {
-            self.groups.push_back(concatenated(group));
-            self.count += group.len();
+    fn push(&mut self, group: Rest) {
+        if !group.starts.is_empty() {
+            self.count += group.starts.len();
+            self.groups.push_back(group);
         }
     }
 
     fn rest(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        let mut from = self.from;
-        self.groups.iter().flat_map(move |buffer| records(&buffer[std::mem::take(&mut from)..]))
-    }
-
-    fn into_rest(mut self) -> VecDeque<Vec<u8>> {
-        if let Some(first) = self.groups.front_mut() {
-            first.drain(..self.from);
-        }
-        self.groups
+        self.groups.iter().flat_map(Rest::records)
     }
 
     /// The number of records for the next transaction. Its last record may exceed the bound on bytes.
@@ -278,15 +301,16 @@ impl Sorted {
 
     fn pass(&mut self, keys: usize) {
         for _ in 0..keys {
-            let mut rest = &self.groups[0][self.from..];
-            take_record(&mut rest);
-            self.from = self.groups[0].len() - rest.len();
-            if rest.is_empty() {
-                self.groups.pop_front();
-                self.from = 0;
-            }
+            self.groups[0].starts.pop();
+            self.groups.pop_front_if(|group| group.starts.is_empty());
         }
         self.count -= keys;
+    }
+}
+
+impl Rest {
+    fn records(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.starts.iter().rev().filter_map(|&start| take_record(&mut &self.buffer[start..]))
     }
 }
 
@@ -294,15 +318,24 @@ fn records(mut buffer: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
     std::iter::from_fn(move || take_record(&mut buffer))
 }
 
-/// Copies the records into a buffer without spare capacity.
-fn concatenated(records: &[Record<'_>]) -> Vec<u8> {
-    let mut buffer = Vec::with_capacity(records.iter().map(|record| record.bytes.len()).sum());
-    records.iter().for_each(|record| buffer.extend_from_slice(record.bytes));
-    buffer
+/// Moves the bytes at these ascending places to the front of the buffer, and frees the rest. Updates the
+/// places.
+fn keep(places: &mut [Range<usize>], buffer: &mut Vec<u8>) {
+    let mut end = 0;
+    for place in places {
+        buffer.copy_within(place.clone(), end);
+        *place = end..end + place.len();
+        end = place.end;
+    }
+    buffer.truncate(end);
+    buffer.shrink_to_fit();
 }
 
 /// Bytes that a key group may hold before superseded records are dropped.
 const GROUP_BYTES_KEPT: usize = UNFOLDED_BYTES_KEPT / KEY_GROUPS as usize;
+/// Between two merges a key group doubles, but grows by at most this many bytes or an eighth, whichever is
+/// more (chosen).
+const DOUBLING_BYTES_MAX: usize = 1024 * 1024;
 /// Up to this many deletes are kept without a lookup in the base.
 const DELETES_MIN: usize = if cfg!(test) { 4 } else { 4096 };
 
@@ -370,6 +403,21 @@ mod tests {
             let bytes: usize = changes.groups.iter().map(|group| group.records.capacity()).sum();
             assert!(bytes <= 2 * UNFOLDED_BYTES_KEPT, "{bytes} bytes");
         }
+    }
+
+    #[test]
+    fn a_large_group_takes_little_more_than_its_newest_values() {
+        let base = SimBase::new(&SimDisk::default());
+        let (mut changes, value) = (Changes::default(), vec![7; 32 * 1024]);
+        let (count, group) = (400, group_in(&key(0)).index());
+        for number in 0..3 * count {
+            changes.note(&key(7 * (number % count)), Some(&value), Some(&base));
+            let bytes = changes.groups[group].records.len() as u64;
+            assert!(bytes <= count * 33 * 1024 / 8 * 9, "{bytes} bytes");
+        }
+        let fold = Fold::new(Mark::default(), 0, changes);
+        assert_eq!((fold.puts.groups.len(), fold.puts.count as u64), (1, count));
+        assert!(fold.puts.groups[0].buffer.capacity() as u64 <= count * 33 * 1024);
     }
 
     #[test]

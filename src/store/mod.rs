@@ -181,6 +181,9 @@ pub enum BaseError {
     Full(String),
     #[error("the base failed: {0}")]
     Failed(String),
+    /// What is stored is sound, but the module cannot start on it.
+    #[error("{0}")]
+    Conflict(String),
 }
 
 #[cfg(test)]

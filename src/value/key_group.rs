@@ -11,6 +11,9 @@ use crate::limits::KEY_GROUPS;
 pub struct KeyGroup(u16);
 
 impl KeyGroup {
+    /// Group 0, which worker 0 owns.
+    pub(crate) const FIRST: Self = Self(0);
+
     /// The group of an id.
     #[must_use]
     pub fn of(id: &str) -> Self {

@@ -35,6 +35,7 @@ pub mod protobuf;
 pub(crate) mod suggest;
 pub(crate) mod text;
 mod typed;
+pub(crate) mod users;
 
 pub use address::{Address, NameError, TypeName};
 pub(crate) use builtin::Builtin;

@@ -253,6 +253,8 @@ fn hint(kind: &str, reason: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use base64::prelude::{BASE64_STANDARD, Engine};
+
     use super::*;
     use crate::admin::AdminValue;
     use crate::value::Value as _;
@@ -265,7 +267,7 @@ mod tests {
             function_type: "a/b".to_owned(),
             id: "1".to_owned(),
             name: name.to_owned(),
-            subkey: data_encoding::BASE64.encode(subkey.as_bytes()),
+            subkey: BASE64_STANDARD.encode(subkey.as_bytes()),
             value: AdminValue::new(i64::TYPENAME, &number.encode()),
             expires_in_ms: None,
         }

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::files::{self, PageFile};
 use crate::admin::{AdminRequest, DeadLetterFilter, StateFilter};
+use crate::compact::Gather;
 use crate::http::server::request::form::fields_of;
 use crate::http::server::request::{Refusal, percent_decoded};
 use crate::value::text::without_bom;
@@ -166,7 +167,7 @@ struct Query(BTreeMap<String, String>);
 
 impl Query {
     fn read(query: &str) -> Option<Self> {
-        fields_of(query).collect::<Option<_>>().map(Self)
+        Some(Self(fields_of(query).collect::<Option<Vec<_>>>()?.into_iter().gather()))
     }
 
     /// Returns `None` if the parameter is missing or empty.

@@ -29,7 +29,7 @@ pub(crate) fn places(application: &Application) -> Vec<FlowBox> {
 fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
     let prefix = if direction == Direction::In { "in" } else { "out" };
     let mut boxes = Vec::<FlowBox>::new();
-    for config in application.connectors().iter().filter(|config| config.direction() == direction) {
+    for (_, config) in application.named(direction) {
         let (flow, own) = (config.flow_name(), config.detail());
         let key = format!("{prefix}:{flow}");
         if let Some(FlowBox { detail: Some(detail), .. }) = boxes.iter_mut().find(|other| other.key == key) {
@@ -44,8 +44,12 @@ fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
 
 /// Returns a command that publishes a first message; `None` if every ingress needs TLS or a login.
 pub(crate) fn first_message(application: &Application) -> Option<String> {
-    let in_clear = |session: &SessionConfig| session.broker.tls.is_none() && session.user.is_none();
-    let mut sessions = application.sessions.iter().filter(|session| in_clear(session));
+    let listener = application.listener.as_ref().filter(|it| it.users_file.is_none() || it.is_login_optional);
+    let in_clear = |session: &SessionConfig| match session.broker.is_listener() {
+        true => listener.is_some(),
+        false => session.broker.tls.is_none() && session.user.is_none(),
+    };
+    let mut sessions = application.mqtt().filter(|session| in_clear(session));
     sessions.find_map(|session| {
         let Role::Ingress { subscriptions } = &session.role else { return None };
         let subscription = subscriptions.first()?;
@@ -56,10 +60,17 @@ pub(crate) fn first_message(application: &Application) -> Option<String> {
         };
         let topic = subscription.pattern.example();
         let broker = &session.broker;
-        let port = if broker.port == 1883 { String::new() } else { format!(" -p {}", broker.port) };
+        let (host, port) = match listener.filter(|_| broker.is_listener()) {
+            Some(it) => (
+                it.address.filter(|it| !it.is_unspecified()).map_or("localhost".into(), |it| it.to_string()),
+                it.port,
+            ),
+            None => (broker.host.clone(), broker.port),
+        };
+        let port = if port == 1883 { String::new() } else { format!(" -p {port}") };
         let version = if broker.protocol == Protocol::V5 { " -V 5" } else { "" };
         let quoted = topic.replace('\'', r"'\''");
-        Some(format!("mosquitto_pub -h {}{port}{version} -q 1 -t '{quoted}' -m '{payload}'", broker.host))
+        Some(format!("mosquitto_pub -h {host}{port}{version} -q 1 -t '{quoted}' -m '{payload}'"))
     })
 }
 
@@ -117,8 +128,11 @@ fn of_function(status: &Status, function_type: &str) -> (Option<String>, Option<
 }
 
 fn with_lag(status: &Status, place: &FlowBox) -> Option<String> {
-    let lag = status.sessions().find(|session| session.name == place.name).and_then(|session| session.lag);
-    let detail = place.detail.as_ref()?;
+    let session = status.sessions().find(|session| session.name == place.name);
+    let (lag, detail) = (session.and_then(|session| session.lag), place.detail.as_ref()?);
+    if let Some(flink) = session.and_then(|session| session.flink.as_ref()) {
+        return Some(format!("{detail}, {}", flink.words()));
+    }
     Some(lag.filter(|lag| 0 < *lag).map_or_else(|| detail.clone(), |lag| format!("{detail}, {lag} behind")))
 }
 

@@ -14,7 +14,6 @@ pub(crate) mod asked;
 pub(crate) mod files;
 pub(crate) mod flow;
 pub(crate) mod now;
-pub(crate) mod users;
 pub(crate) mod value;
 
 /// The current time in milliseconds, as runtime time and as Unix time.

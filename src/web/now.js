@@ -1,4 +1,4 @@
-// The Now view: the node's health, what needs the operator, message rates, timers, and disk wear.
+// The Now view: the node's health, what needs the operator, message rates, clients, timers, and disk wear.
 
 import { get } from "./api.js";
 import { h, svg } from "./dom.js";
@@ -15,6 +15,10 @@ const TIMERS_MAX = 100;
 /** The expanded list of timers; null while the view shows only the next three. */
 let timers = null;
 
+/** The clients in the short list. The node sends those with losses or queues first. */
+const CLIENTS_SHOWN = 5;
+let showsAllClients = false;
+
 export default {
     name: "Now",
     command: () => "fogfun status",
@@ -27,6 +31,7 @@ export default {
         page.now.needs.length > 0 && h("ul.needs", page.now.needs.map(need)),
         page.now.try ? first(page.now.try) : rates(page.now.rates),
         flow(page.now.flow, page),
+        page.now.listener && clients(page.now.listener, page),
         h("section.halves", waits(page), board(page.now)),
     ],
 };
@@ -64,6 +69,25 @@ function rates({ step_ms: step, in: incoming, out: outgoing }) {
             svg("path.wire", { d: line(incoming), "stroke-width": 2 }),
             svg("text.sub", { x: right + 8, y: ins - apart }, "in"),
             svg("text.sub", { x: right + 8, y: outs + apart }, "out")));
+}
+
+function clients({ connected, absent, queued, dropped, retained, clients: listed }, page) {
+    const all = () => {
+        showsAllClients = true;
+        page.ask();
+    };
+    const row = ({ id, user, address, queued: waiting, dropped: lost }) => h("tr", { key: id },
+        h("td", h("bdi", id), user != null && [" ", h("bdi.soft", user)]),
+        h("td.soft", address ?? "absent"),
+        h("td", waiting > 0 && `${number(waiting)} queued`, " ", lost > 0 && h("span.need", `${number(lost)} dropped`)));
+    const shown = showsAllClients ? listed : listed.slice(0, CLIENTS_SHOWN);
+    const counts = Object.entries({ absent, queued, dropped, retained }).filter(([, count]) => count > 0);
+    return h("section",
+        h("h2", `${many(connected, "client")} connected `,
+            h("small.soft", counts.map(([what, count]) => `${number(count)} ${what}`).join(", "))),
+        h("table.clients", h("tbody", shown.map(row))),
+        shown.length < listed.length && h("button.plain.small", { onclick: all },
+            `Show ${listed.length < connected + absent ? "the first" : "all"} ${number(listed.length)}`));
 }
 
 function waits(page) {

@@ -103,6 +103,7 @@ pub(crate) fn now(status: &Status, history: &History, around: &HostFacts<'_>) ->
         "flow": flow(places, status, &flows(status), history.flows.front()),
         "timers": next_timers(status, *clock),
         "schedules": status.schedules().collect::<Vec<_>>(),
+        "listener": status.listener(),
         "timers_count": status.sum(|worker| worker.messages_delayed),
         "waiting_count": status.sum(|worker| worker.messages_waiting),
         "dead_letters_count": status.sum(|worker| worker.dead_letters),

@@ -1,17 +1,17 @@
 //! Formats values for the HTTP API: as text where possible, and also as JSON if they parse.
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
 use crate::admin::AdminValue;
 use crate::value::Builtin;
 
 pub(crate) fn shown(value: &AdminValue) -> Value {
-    let bytes = BASE64.decode(value.bytes.as_bytes()).unwrap_or_default();
+    let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
     let mut shown = json!({ "type": value.typename });
     match text(value, &bytes) {
         Some((text, is_json)) => {
-            if is_json && let Ok(json) = serde_json::from_str::<Value>(&text) {
+            if is_json && let Ok(json) = serde_json::from_slice::<Value>(text.as_bytes()) {
                 shown["json"] = json;
             }
             shown["text"] = text.into();
@@ -26,7 +26,7 @@ pub(crate) fn shown(value: &AdminValue) -> Value {
 
 /// Returns the value as the page displays it; `None` if it is binary.
 pub(super) fn text_of(value: &AdminValue) -> Option<String> {
-    let bytes = BASE64.decode(value.bytes.as_bytes()).ok()?;
+    let bytes = BASE64_STANDARD.decode(&value.bytes).ok()?;
     text(value, &bytes).map(|(text, _)| text)
 }
 
@@ -42,7 +42,7 @@ fn text(value: &AdminValue, bytes: &[u8]) -> Option<(String, bool)> {
 /// Formats a table key or a list index. The type is not stored, so 4 or 8 binary bytes are taken for an
 /// integer in its order-preserving encoding.
 pub(super) fn key(subkey: &str) -> Value {
-    let bytes = BASE64.decode(subkey.as_bytes()).unwrap_or_default();
+    let bytes = BASE64_STANDARD.decode(subkey).unwrap_or_default();
     if let Some(text) = printable(&bytes) {
         return json!({ "text": text });
     }
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn keys_of_tables_are_read_as_they_were_written() {
-        let text = |bytes: &[u8]| key(&BASE64.encode(bytes))["text"].as_str().map(str::to_owned);
+        let text = |bytes: &[u8]| key(&BASE64_STANDARD.encode(bytes))["text"].as_str().map(str::to_owned);
         assert_eq!(text(&"kitchen".encode_subkey()).as_deref(), Some("kitchen"));
         for number in [-3_i64, 0, 7, 1_000_000] {
             assert_eq!(text(&number.encode_subkey()), Some(number.to_string()));

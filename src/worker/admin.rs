@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use data_encoding::HEXLOWER;
 use embassy_time::Instant;
 
 use crate::admin::{
@@ -45,6 +44,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn answer(&mut self, now: Instant, question: AdminRequest) -> Result<AdminReply, String> {
+        if let Some(refusal) = self.connectors.phase().refusal(&question) {
+            return Err(refusal.to_owned());
+        }
         match question {
             AdminRequest::Status => Ok(AdminReply::Status(Box::new(self.status()?))),
             AdminRequest::StateList { states, after, entries_max } => {
@@ -426,7 +428,7 @@ fn count(entries_max: u32) -> usize {
 }
 
 fn decode_hex(text: &str) -> Result<Vec<u8>, String> {
-    HEXLOWER.decode(text.as_bytes()).map_err(|error| format!("`{text}` is not a valid key: {error}"))
+    hex::decode(text).map_err(|error| format!("`{text}` is not a valid key: {error}"))
 }
 
 fn cursor(after: Option<String>) -> Result<Vec<u8>, String> {

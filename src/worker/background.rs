@@ -4,28 +4,35 @@
 
 use embassy_time::{Duration, Instant};
 
+use crate::connector::moving::Phase;
 use crate::state::key::Key;
 use crate::store::{BaseError, BaseRead};
 
 use super::channels::{credit_of, join};
+use super::connectors::relayed_timer;
 use super::delayed::{Delayed, TimerKey};
 use super::downtime::{Downtime, Pass};
 use super::expiry::is_newest_in_base;
 use super::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
+    pub(super) fn holds_timers(&self) -> bool {
+        self.lifecycle.is_at_rest() || self.connectors.phase() == Phase::Resting
+    }
+
     /// Sends due messages while memory and the epoch have room. [`settle`](Self::settle) sends the rest
-    /// later.
+    /// later. Once the functions have left, all timers go to the gateway.
     pub(crate) fn fire_timers(&mut self, now: Instant) {
-        if !self.timers.resume(now) {
+        if !self.timers.resume(now) || self.holds_timers() {
             return;
         }
         let page_bytes = self.account.page_bytes();
-        while self.timers.first_due_ms().is_some_and(|due_ms| due_ms <= now.as_millis()) {
+        let until_ms = if self.connectors.phase().has_left() { u64::MAX } else { now.as_millis() };
+        while self.timers.first_due_ms().is_some_and(|due_ms| due_ms <= until_ms) {
             if self.epochs.is_full() || !self.has_room_to_fire() {
                 return self.timers.postpone(Instant::MAX);
             }
-            match self.timers.pop_due(self.storage.base(), now.as_millis(), page_bytes) {
+            match self.timers.pop_due(self.storage.base(), until_ms, page_bytes) {
                 Ok(Some((timer, delayed))) => self.fire(now, &timer, delayed),
                 Ok(None) => {}
                 Err(error @ BaseError::Damaged { .. }) => {
@@ -43,11 +50,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn fire(&mut self, now: Instant, timer: &TimerKey, delayed: Delayed) {
         self.epochs.mark_dirty(now);
         delayed.delete(timer, &mut self.epochs);
-        let Delayed { target, envelope, .. } = delayed;
-        let (message, group) = (join(target, envelope), timer.group());
-        let to = message.target.key_group();
+        let has_left = self.connectors.phase().has_left();
+        let message =
+            if has_left { relayed_timer(timer, &delayed) } else { join(delayed.target, delayed.envelope) };
+        let (group, to) = (timer.group(), message.target.key_group());
         self.epochs.add_dirty(credit_of(&message) as usize);
-        if self.send(now, group, message).is_here {
+        if self.send(now, group, message).is_here && !has_left {
             self.history.fired(to, self.storage.arrivals()[to.index()]);
         }
     }

@@ -7,7 +7,6 @@ use embassy_time::Instant;
 use crate::admin::IntakeClosed;
 use crate::admin::judgement::intake::words;
 use crate::connector::MemoryUse;
-use crate::connector::io::SessionInput;
 use crate::state::epoch::Epoch;
 use crate::store::BaseRead;
 
@@ -74,6 +73,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Whether there is room for writes that can wait, without delaying records.
     pub(super) fn has_spare_room(&self) -> bool {
         self.account.is_intake_open() && !self.is_above(Stage::Fold) && !self.epochs.is_full()
+    }
+
+    /// Whether the intake is open, and stays open with what has come in since it was last judged.
+    pub(super) fn has_room_for_record(&self) -> bool {
+        let is_full = self.epochs.is_full() || self.account.is_storage_full() || self.is_full_for_intake();
+        self.account.is_intake_open() && !is_full
+    }
+
+    /// Whether a connector may write what frees no memory until a fold.
+    pub(super) fn has_room_to_write(&self) -> bool {
+        !self.epochs.is_full()
+            && self.account.may_write(self.memory_bytes(), self.storage.overlay().memory_bytes())
     }
 
     /// Whether a page of ids may get their messages without bringing the intake near to closing.
@@ -143,7 +154,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let stage = if self.account.is_intake_open() { Stage::CloseIntake } else { Stage::OpenIntake };
         let MemoryUse { all, held, .. } = self.connectors.bytes();
         let copies = SESSION_COPIES * (all - held).saturating_sub(self.account.share(Share::Sessions));
-        self.account.stage(stage) < self.memory_bytes() + copies || self.has_most_messages()
+        self.account.stage(stage) < self.memory_bytes() + copies + self.copied_bytes()
+            || self.has_most_messages()
+    }
+
+    /// The store's copy of the overlay, if clients' queues can make that most of the account.
+    fn copied_bytes(&self) -> usize {
+        self.config.application.listener.as_ref().map_or(0, |_| self.storage.overlay().memory_bytes())
     }
 
     pub(super) fn has_most_messages(&self) -> bool {
@@ -177,7 +194,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Requests a fold when memory is short, opens or closes the intake, and resumes addresses that now fit.
     pub(super) fn balance_memory(&mut self, now: Instant) {
-        let is_due = self.account.is_fold_due(now, self.memory_used());
+        let is_due = self.account.is_fold_due(now, self.memory_used() + self.copied_bytes());
         if self.epochs.can_fold() && !self.account.is_fold_wanted() && (is_due || self.is_blocked_on_memory())
         {
             self.account.want_fold();
@@ -199,9 +216,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.account.update_epoch(self.epochs.is_full()) {
             self.outputs.count("epoch-full");
         }
-        let intake = self.account.intake();
-        if intake != before {
-            self.notify_connectors(now, || SessionInput::Intake(intake));
+        if self.account.intake() != before {
+            self.tell_intake(now);
         }
         while self.instances.awaited_bytes().is_some_and(|bytes| self.fits(bytes)) {
             self.instances.resume_memory_waiter();

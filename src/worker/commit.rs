@@ -65,6 +65,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     self.connectors.listings().receive(now, from, asked.0, asked.1)
                 }
                 ChannelItem::IdPage(page) => self.handle_session(now, page.0, SessionInput::Ids(page.1)),
+                ChannelItem::Move(item) => self.connectors.moving().receive(now, from, *item),
             }
         }
     }

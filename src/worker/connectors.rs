@@ -17,11 +17,15 @@ use embassy_time::Instant;
 use super::SESSION_TYPE;
 use super::io::SessionIndex;
 use crate::admin::{SessionStatus, Stopped, WorkerStatus};
-use crate::connector::{Condition, Connector, ConnectorConfig, MemoryUse, MessageId, Residence};
+use crate::connector::moving::Phase;
+use crate::connector::{
+    Condition, Connector, ConnectorConfig, MemoryUse, MessageId, Residence, UnusedOffsets,
+};
 use crate::function::router::Router;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Direction;
+use crate::state::value::Envelope;
 use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 use crate::value::message::Message;
@@ -29,11 +33,14 @@ use crate::value::message::Message;
 mod backlog;
 mod drive;
 mod listings;
+mod moving;
 mod records;
 mod stored;
 
 use backlog::Backlog;
 use listings::Listings;
+use moving::Moving;
+pub(super) use moving::{Errand, relayed, relayed_timer};
 pub(super) use stored::StoredSessions;
 
 pub(super) struct Connectors {
@@ -47,9 +54,11 @@ pub(super) struct Connectors {
     /// The stored sessions that the module does not name, with their unsent records; or why they cannot be
     /// read. A running node lists only those that have some.
     orphans: Result<Vec<(String, u64)>, String>,
+    unused: UnusedOffsets,
     /// The messages of one record. Kept to save an allocation.
     routed: Vec<Message>,
     listings: Listings,
+    moving: Moving,
 }
 
 /// One connector of the module, and what the worker keeps for it.
@@ -81,7 +90,7 @@ impl Connectors {
     pub(super) fn new(module: &[Arc<dyn ConnectorConfig>]) -> Self {
         let slot = |config: &Arc<dyn ConnectorConfig>| {
             // The name's length was checked when the module was read.
-            let address = Address::new(SESSION_TYPE, config.name().as_str()).ok();
+            let address = Address::new(SESSION_TYPE, config.home_id()).ok();
             let address = address.filter(|_| config.residence() == Residence::Owner);
             Slot {
                 config: Arc::clone(config),
@@ -97,8 +106,20 @@ impl Connectors {
                 away_since: None,
             }
         };
-        let ((open, unflushed, bytes, routed, listings), orphans) = (Default::default(), Ok(Vec::new()));
-        Self { slots: module.iter().map(slot).collect(), open, unflushed, bytes, orphans, routed, listings }
+        let ((open, unflushed, bytes, unused, routed, listings), orphans) =
+            (Default::default(), Ok(Vec::new()));
+        let moving = Moving::new(module.iter().position(|config| config.is_gateway()).map(SessionIndex));
+        Self {
+            slots: module.iter().map(slot).collect(),
+            open,
+            unflushed,
+            bytes,
+            orphans,
+            unused,
+            routed,
+            listings,
+            moving,
+        }
     }
 
     pub(super) fn bytes(&self) -> MemoryUse {
@@ -107,7 +128,7 @@ impl Connectors {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let own = self.open.iter().filter_map(|&index| self.slots[index].connector.as_ref()?.poll_timeout());
-        own.chain(self.listings.poll_timeout()).min()
+        own.chain(self.listings.poll_timeout()).chain(self.moving.poll_timeout()).min()
     }
 
     pub(super) fn owes_page(&self) -> bool {
@@ -118,6 +139,15 @@ impl Connectors {
         &mut self.listings
     }
 
+    pub(super) fn moving(&mut self) -> &mut Moving {
+        &mut self.moving
+    }
+
+    #[inline]
+    pub(super) fn phase(&self) -> Phase {
+        self.moving.phase()
+    }
+
     /// Writes each connector's changes into the frame of `epoch`.
     pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
         for index in 0..self.slots.len() {
@@ -126,6 +156,10 @@ impl Connectors {
                 self.read_condition(index);
             }
         }
+    }
+
+    pub(super) fn is_open(&self, session: SessionIndex) -> bool {
+        self.slots[session.0].connector.is_some()
     }
 
     pub(super) fn are_stopped(&self) -> bool {
@@ -169,11 +203,18 @@ impl Connectors {
         self.slots.iter().map(|slot| slot.config.flow_name()).collect()
     }
 
-    /// Adds the connectors, and the records of those that the module does not name.
+    /// Adds the connectors, and the records and offsets of those that the module does not name.
     pub(super) fn add_status(&self, mut status: WorkerStatus) -> Result<WorkerStatus, String> {
         for (name, records) in self.orphans.clone()?.into_iter().filter(|(_, records)| 0 < *records) {
             status.records_without_session += records;
             status.egresses_without_session.push(name);
+        }
+        (status.offsets, status.gaps) = (self.unused.topics.clone(), self.unused.gaps.clone());
+        for config in self.open.iter().map(|&index| &self.slots[index].config) {
+            config
+                .topic_numbers()
+                .into_iter()
+                .for_each(|it| status.offsets.push((config.home_id().to_owned(), it)));
         }
         status.sessions = self.slots.iter().filter_map(|slot| slot.status(&status)).collect();
         Ok(status)
@@ -192,6 +233,19 @@ impl Connectors {
     /// The slot of the connector that runs here and has its home under this name.
     fn find(&self, name: &str) -> Option<usize> {
         self.open.iter().copied().find(|&index| self.slots[index].is_named(name))
+    }
+
+    /// Whether this is an ingress that must pass no record in. Posted ones wait in its backlog.
+    fn is_closed_by_move(&self, index: usize) -> bool {
+        self.phase().closes_ingresses() && self.slots[index].config.direction() == Direction::In
+    }
+
+    /// The slot of the ingress for a dead letter. If several share the home, it is the one with the topic.
+    fn find_ingress(&self, name: &str, letter: &Envelope) -> Option<usize> {
+        let topic = letter.headers.as_ref().and_then(|headers| headers.text("topic")).unwrap_or_default();
+        let reads = |slot: &Slot| slot.is_named(name) && slot.config.pattern_of(topic).is_some();
+        let index = self.open.iter().copied().find(|&index| reads(&self.slots[index])).or(self.find(name));
+        index.filter(|&index| self.slots[index].config.direction() == Direction::In)
     }
 
     fn flush_later(&mut self, index: usize) {

@@ -22,6 +22,7 @@ use super::damage::{self, unless_damaged};
 use super::epochs::Epochs;
 use super::tokens::{self, Tokens};
 use super::{GroupSet, REPLAYED};
+use crate::compact::Gather;
 use crate::function::FunctionError;
 use crate::function::effects::{DelayedEffect, Effects};
 use crate::state::epoch::Epoch;
@@ -253,7 +254,7 @@ impl Timers {
     /// Evicts the messages that the base holds.
     pub(crate) fn spill(&mut self, folded: Epoch) {
         let mut heads: BTreeMap<KeyGroup, TimerKey> =
-            std::mem::take(&mut self.heads).into_iter().map(|head| (head.group(), head)).collect();
+            std::mem::take(&mut self.heads).into_iter().map(|head| (head.group(), head)).gather();
         self.waiting.retain(|timer, delayed| {
             let is_held = delayed.persisted != Epoch(0) && delayed.persisted <= folded && self.fired < *timer;
             if is_held {
@@ -265,7 +266,7 @@ impl Timers {
             }
             !is_held
         });
-        self.heads = heads.into_values().collect();
+        self.heads = heads.into_values().gather();
     }
 
     /// Visits the messages after `after` in firing order, from memory and from the base.
@@ -276,7 +277,7 @@ impl Timers {
         visit: &mut dyn FnMut(&TimerKey, &Delayed) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
         let mut heads: BTreeSet<TimerKey> =
-            self.heads.iter().map(|head| head.clone().max(after.in_group_of(head))).collect();
+            self.heads.iter().map(|head| head.clone().max(after.in_group_of(head))).gather();
         let behind = (Bound::Excluded(after), Bound::Unbounded);
         let mut in_memory = self.waiting.range::<TimerKey, _>(behind).peekable();
         let mut flow = ControlFlow::Continue(());

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use foldhash::fast::FixedState;
 
 use crate::admin::{FlowStatus, FunctionStatus};
+use crate::compact::Gather;
 use crate::compute::Mode;
 use crate::function::StatefulFunction;
 use crate::function::effects::Effects;
@@ -126,7 +127,7 @@ impl Functions {
             let in_helpers = is_sent_out && matches!(self.functions[index], Function::Movable(_));
             (counts.function_type.clone(), FunctionStatus { cost_us, in_helpers, ..counts.clone() })
         };
-        self.counts.iter().enumerate().map(of).collect()
+        self.counts.iter().enumerate().map(of).gather()
     }
 
     /// Discards a function that panicked, because its fields may be inconsistent.

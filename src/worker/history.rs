@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Instant;
 use foldhash::fast::FixedState;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -235,7 +235,7 @@ impl Draft {
         if is_more {
             self.hash(name.as_bytes());
         }
-        let key = BASE64.encode(subkey);
+        let key = BASE64_STANDARD.encode(subkey);
         let known = self.entry.changes.iter_mut().find(|known| known.name == *name && known.subkey == key);
         if let Some(known) = known {
             known.after = after;

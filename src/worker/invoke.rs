@@ -11,7 +11,7 @@ use embassy_time::{Duration, Instant};
 use crate::backoff::Backoff;
 use crate::connector::Reason;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
-use crate::function::{Context, FunctionError, StatefulFunction, panicked};
+use crate::function::{Context, Directory, FunctionError, StatefulFunction, panicked};
 use crate::state::epoch::Epoch;
 
 use crate::state::value::{DeadLetter, Envelope};
@@ -19,7 +19,8 @@ use crate::store::BaseRead;
 use crate::value::message::EgressRecord;
 use crate::value::{Address, TypedValue};
 
-use super::channels::split;
+use super::channels::{credit_of, join, split};
+use super::connectors::{Errand, relayed};
 use super::delayed::{Delayed, TimerKey};
 use super::functions::{Bound, RemoteIndex};
 use super::instances::{Instance, InstanceIndex, Status};
@@ -64,6 +65,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.history.record_failure(now, self.instances.at(index), POISON_REASON);
                 self.give_up(now, index, POISON_REASON);
             }
+            Called::GivenUp(dead) => {
+                self.instances.at(index).failures = dead.attempts;
+                self.give_up(now, index, &dead.reason);
+            }
+            Called::Left => self.relay_first(now, index),
             Called::Unbound => {
                 self.instances.set_status(index, Status::Unbound);
                 self.park(index);
@@ -86,6 +92,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Err(error) => return Called::Failed(error.into()),
         };
         let application = &config.application;
+        if self.connectors.phase().has_left() {
+            return run_errand(Errand::of(address, &waiting.envelope), &**application, effects);
+        }
         let function_type = address.function_type();
         let function_index = *function.get_or_insert_with(|| functions.index_of(function_type));
         let add_remote =
@@ -135,6 +144,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Called::Failed(panicked(&*panic))
             }
         }
+    }
+
+    fn relay_first(&mut self, now: Instant, at: InstanceIndex) {
+        self.consume_first(now, at);
+        let Instance { address, mailbox, group, .. } = self.instances.at(at);
+        if let Some(waiting) = mailbox.pop() {
+            let (group, message) = (*group, relayed(join(address.clone(), waiting.envelope)));
+            self.epochs.add_dirty(credit_of(&message) as usize);
+            self.send(now, group, message);
+        }
+        self.instances.queue_next(at);
     }
 
     /// Applies the effects of a successful invocation in StateFun's order, and consumes its messages. The
@@ -344,7 +364,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.consume_first(now, at);
         if let Some(waiting) = self.instances.at(at).mailbox.pop() {
-            self.bury(now, &address, waiting.envelope, Reason::new("failed", reason), attempts);
+            let letter = match Errand::of(&address, &waiting.envelope) {
+                Errand::Failed(dead) if self.connectors.phase().has_left() => dead.letter,
+                _ => waiting.envelope,
+            };
+            self.bury(now, &address, letter, Reason::new("failed", reason), attempts);
         }
         self.instances.queue_next(at);
     }
@@ -409,8 +433,29 @@ enum Called {
     Helper(FunctionIndex),
     Failed(FunctionError),
     Poisoned,
+    /// The function has left, and has failed with this message where it runs now.
+    GivenUp(Box<DeadLetter>),
+    /// The function has left, so the message goes to the gateway.
+    Left,
     Unbound,
     NothingWaits,
+}
+
+/// Stands in for a function that has left.
+#[cold]
+fn run_errand(errand: Errand, directory: &dyn Directory, effects: &mut Effects) -> Called {
+    match errand {
+        Errand::Operation(effect) if directory.has_operation(&effect.operation) => {
+            effects.clear();
+            effects.operations.push(effect);
+            Called::Succeeded
+        }
+        Errand::Operation(effect) => {
+            Called::Failed(format!("this node has no operation `{}`", effect.operation).into())
+        }
+        Errand::Failed(dead) => Called::GivenUp(Box::new(dead)),
+        Errand::Relay => Called::Left,
+    }
 }
 
 /// Approximate bytes that applied effects take in memory and in the frame.

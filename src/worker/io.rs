@@ -6,6 +6,7 @@ use smol_str::SmolStr;
 use crate::admin::{AdminReply, AdminRequest};
 use crate::compute::message::Outcome;
 use crate::connector::io::{IdPage, IdQuery, Notice, Parcel, SessionInput, SocketRequest};
+use crate::connector::moving::{Query, Report};
 use crate::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use crate::state::epoch::Epoch;
 pub use crate::value::key_group::WorkerIndex;
@@ -167,6 +168,15 @@ pub enum ChannelItem {
     IdQuery(Box<(SessionIndex, IdQuery)>),
     /// Answers `IdQuery`; needs no credit.
     IdPage(Box<(SessionIndex, IdPage)>),
+    /// Needs no credit.
+    Move(Box<MoveItem>),
+}
+
+/// A query of the gateway, or a worker's answer to it.
+#[derive(Debug, Clone, PartialEq)]
+pub enum MoveItem {
+    Query(Query),
+    Report(Report),
 }
 
 /// How busy a worker is. The node uses this to decide when to cut.

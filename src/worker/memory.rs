@@ -182,6 +182,12 @@ impl Account {
         (used <= self.stage(Stage::Suspend) || is_reserved) && (!self.is_log_full || self.is_fold_failing)
     }
 
+    /// Whether a connector may write. If memory is full of what waits for that, it uses the pages' reserve.
+    pub(super) fn may_write(&self, used: usize, overlay_bytes: usize) -> bool {
+        !self.is_log_full
+            && (used <= self.stage(Stage::CloseIntake) || overlay_bytes < self.share(Share::Page))
+    }
+
     /// Closes the intake if the worker is full, and otherwise opens it.
     #[inline]
     pub(super) fn update_intake(&mut self, now: Instant, is_full: bool) -> Option<IntakeChange> {

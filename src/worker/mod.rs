@@ -181,8 +181,14 @@ pub struct WorkerLimits {
 
 impl WorkerLimits {
     pub fn of(board: &BoardProfile) -> Self {
+        Self::sharing(board, 0)
+    }
+
+    /// The bounds of workers that together leave `apart_bytes` to a connector with an account of its own.
+    pub fn sharing(board: &BoardProfile, apart_bytes: usize) -> Self {
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-        let memory_bytes = bytes(board.worker_account_bytes());
+        let memory_bytes =
+            bytes(board.worker_account_bytes()).saturating_sub(apart_bytes / usize::from(board.workers));
         Self {
             memory_bytes,
             epoch_bytes: bytes(board.worker_epoch_bytes()),
@@ -318,6 +324,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Replays one log record. Must be called in log order. Ignores keys that other workers own.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BaseError> {
+        self.connectors.moving().replay(key, value);
         self.recovery.replay(key, value, &mut self.storage, &mut self.instances, &mut self.timers)
     }
 
@@ -330,6 +337,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.account.set_log_full(start.is_log_full);
         let Self { recovery, storage, instances, timers, dead_letters, .. } = self;
         let unfinished = std::mem::take(recovery).finish(storage, instances, timers, dead_letters)?;
+        self.connectors.moving().recover(self.storage.base());
         if let Some(sessions) = start.sessions {
             if start.is_log_full {
                 self.expiry.hurry(now);
@@ -338,6 +346,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             for (group, number, message) in unfinished.unsent {
                 self.epochs.delete(&Key::Unsent { group, number });
                 self.send(now, group, message);
+            }
+            // This flushes the connectors, so what they pass on is behind those messages.
+            if self.connectors.moving().take_change() {
+                self.tell_intake(now);
             }
             for operation in unfinished.operations {
                 self.end_operation(now, operation, OperationOutcome::Unknown);
@@ -368,9 +380,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.downtime.take_if(|_| time == embassy_time::Duration::MIN);
                 self.downtime.iter_mut().for_each(|downtime| downtime.learn(now, time));
             }
-            WorkerInput::Broadcast(Broadcast::Notice(notice)) => {
-                self.notify_connectors(now, || SessionInput::Notice(notice))
-            }
+            WorkerInput::Broadcast(Broadcast::Notice(notice)) => self.handle_notice(now, notice),
             WorkerInput::Broadcast(Broadcast::Serving(endpoint)) => {
                 self.remote.hasten(now, endpoint, &mut self.instances)
             }
@@ -388,6 +398,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.offload.handle_outcome(number, outcome, &mut self.instances)
             }
             WorkerInput::Left(leaving) => self.handle_left(now, leaving.of),
+            // Damage may have kept the connector closed.
+            WorkerInput::Parcel { session, .. } if !self.connectors.is_open(session) => {}
             WorkerInput::Parcel { session, parcel } => {
                 self.drive(now, session, |connector, port| connector.handle_parcel(&parcel, port));
             }
@@ -425,7 +437,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     pub fn poll_timeout(&self) -> Option<Instant> {
         let timeouts = [
-            self.timers.poll_timeout().filter(|_| !self.lifecycle.is_at_rest()),
+            self.timers.poll_timeout().filter(|_| !self.holds_timers()),
             self.instances.poll_timeout(),
             self.connectors.poll_timeout(),
             self.remote.poll_timeout(),
@@ -438,9 +450,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
-        if !self.lifecycle.is_at_rest() {
-            self.fire_timers(now);
-        }
+        self.fire_timers(now);
         self.instances.retry(now, |_| true);
         if self.poll_downtime_timeout().is_some_and(|due| due <= now) {
             self.subtract_downtime(now);

@@ -3,7 +3,7 @@
 //! Reads look here first, then in the base. States, mailboxes and timers have their own structures in memory.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
@@ -15,7 +15,8 @@ use super::{REPLAYED, WORKING};
 
 #[derive(Default, Debug)]
 pub(crate) struct Overlay {
-    entries: BTreeMap<Vec<u8>, Entry>,
+    /// Keys and values have no spare capacity, which the memory account would miss.
+    entries: BTreeMap<Box<[u8]>, Entry>,
     /// Keys written in the working epoch.
     dirty: Vec<Vec<u8>>,
     memory_bytes: usize,
@@ -23,15 +24,14 @@ pub(crate) struct Overlay {
 
 #[derive(Debug)]
 struct Entry {
-    value: Option<Vec<u8>>,
+    value: Option<Box<[u8]>>,
     written: Epoch,
-    is_dirty: bool,
 }
 
 impl Overlay {
     /// Writes or deletes in the working epoch.
     pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
-        let was_dirty = self.insert(key.clone(), Entry { value, written: WORKING, is_dirty: true });
+        let was_dirty = self.insert(&key, Entry { value: value.map(Box::from), written: WORKING });
         if !was_dirty {
             self.dirty.push(key);
         }
@@ -40,8 +40,7 @@ impl Overlay {
     /// Replays a log record. A delete is kept only if it `hides` a key of the base.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) {
         if value.is_some() || hides {
-            let value = value.map(<[u8]>::to_vec);
-            self.insert(key.to_vec(), Entry { value, written: REPLAYED, is_dirty: false });
+            self.insert(key, Entry { value: value.map(Box::from), written: REPLAYED });
         } else if let Some(old) = self.entries.remove(key) {
             self.memory_bytes -= entry_bytes(key, &old);
         }
@@ -50,7 +49,7 @@ impl Overlay {
     pub(crate) fn read<B: BaseRead>(&self, base: &B, key: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
         let mut value = Vec::new();
         match self.entries.get(key) {
-            Some(entry) => Ok(entry.value.clone()),
+            Some(entry) => Ok(entry.value.as_deref().map(<[u8]>::to_vec)),
             None => Ok(base.get(key, &mut value)?.then_some(value)),
         }
     }
@@ -71,7 +70,7 @@ impl Overlay {
         let from = if after < prefix { prefix } else { after };
         let newer = self
             .entries
-            .range(from.to_vec()..)
+            .range::<[u8], _>((Bound::Included(from), Bound::Unbounded))
             .take_while(|(key, _)| key.starts_with(prefix))
             .map(|(key, entry)| (&key[..], entry.value.as_deref()));
         seek_with_newer(base, from, newer, &mut |key, value| {
@@ -87,10 +86,10 @@ impl Overlay {
 
     pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
         for bytes in self.dirty.drain(..) {
-            let (Some(key), Some(entry)) = (Key::decode(&bytes), self.entries.get_mut(&bytes)) else {
+            let (Some(key), Some(entry)) = (Key::decode(&bytes), self.entries.get_mut(&bytes[..])) else {
                 unreachable!("only keys of the layout are written here, and a dirty one is not evicted")
             };
-            (entry.written, entry.is_dirty) = (epoch, false);
+            entry.written = epoch;
             match &entry.value {
                 Some(value) => frame.put(&key, |out| out.extend_from_slice(value)),
                 None => frame.delete(&key),
@@ -122,14 +121,11 @@ impl Overlay {
     }
 
     /// Returns whether the replaced entry was written in the working epoch.
-    fn insert(&mut self, key: Vec<u8>, entry: Entry) -> bool {
-        self.memory_bytes += entry_bytes(&key, &entry);
-        let old = self.entries.remove(&key);
-        if let Some(old) = &old {
-            self.memory_bytes -= entry_bytes(&key, old);
-        }
-        self.entries.insert(key, entry);
-        old.is_some_and(|old| old.is_dirty)
+    fn insert(&mut self, key: &[u8], entry: Entry) -> bool {
+        self.memory_bytes += entry_bytes(key, &entry);
+        let Some(old) = self.entries.insert(key.into(), entry) else { return false };
+        self.memory_bytes -= entry_bytes(key, &old);
+        old.written == WORKING
     }
 }
 
@@ -162,5 +158,5 @@ pub(super) fn seek_with_newer<'a, B: BaseRead>(
 }
 
 fn entry_bytes(key: &[u8], entry: &Entry) -> usize {
-    size_of::<Entry>() + 2 * key.len() + entry.value.as_ref().map_or(0, Vec::len)
+    size_of::<(Box<[u8]>, Entry)>() + 2 * key.len() + entry.value.as_deref().map_or(0, <[u8]>::len)
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
+use crate::connector::moving::FENCE_KEY;
 use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
 use crate::state::value::{decode_counter, decode_envelope, decode_operation, decode_unsent};
 use crate::store::{BaseError, BaseRead};
@@ -146,7 +147,11 @@ impl Recovery {
                 self.pending.insert(bytes.to_vec(), value.map(<[u8]>::to_vec));
             }
             Key::Unsent { .. } | Key::AsyncOperation { .. } => _ = self.pending.remove(bytes),
-            Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } | Key::Announced { .. } => {
+            Key::Seen { .. }
+            | Key::DeadLetter { .. }
+            | Key::Dropped { .. }
+            | Key::Announced { .. }
+            | Key::Listener { .. } => {
                 overlay.replay(bytes, value, true);
             }
             Key::State { .. } => logged.put(bytes, value),
@@ -168,7 +173,9 @@ impl Recovery {
             Key::Mailbox { .. } | Key::Counter { .. } | Key::State { .. } | Key::Announced { .. } => {
                 return Ok(false);
             }
-            Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } => return Ok(false),
+            Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } | Key::Listener { .. } => {
+                return Ok(false);
+            }
             Key::Delayed { .. } => return self.is_delayed_in_base(storage.base(), key.group(), bytes),
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {}
             Key::Unsent { .. } | Key::AsyncOperation { .. } => {}
@@ -257,6 +264,7 @@ impl Unfinished {
     /// Also raises the group's counter: if epochs were lost during a fold, the base may hold higher numbers.
     fn adopt(&mut self, storage: &mut Storage<impl BaseRead>, key: &[u8], value: &[u8]) -> Option<()> {
         match Key::decode(key)? {
+            key if key == FENCE_KEY => {}
             Key::Unsent { group, number } => {
                 storage.restore_arrival(group, number);
                 let (target, envelope) = decode_unsent(value)?;

@@ -13,6 +13,7 @@ mod expiry;
 mod failures;
 mod http;
 mod kinds;
+mod listener;
 mod memory;
 mod offload;
 mod operations;

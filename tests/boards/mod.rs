@@ -5,6 +5,7 @@ mod cluster;
 mod compute;
 mod cuts;
 mod fitness;
+mod listener;
 mod no_broker;
 mod recover;
 mod shared_snapshots;

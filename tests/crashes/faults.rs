@@ -253,6 +253,7 @@ fn a_card_that_becomes_read_only_under_a_quiet_node_ends_no_process() {
     rig.send(&[("a", "2")]);
     let write_blocked = |rig: &Rig| rig.node.status().0["node"]["store"]["latched"].clone();
     wait_until("status says so", PATIENCE, || write_blocked(&rig).is_string());
+    wait_until("the log says so", PATIENCE, || rig.node.log().contains("latched: cannot write to storage"));
     rig.node.kill();
     card.become_writable();
     rig.node.start();

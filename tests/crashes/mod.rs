@@ -5,4 +5,5 @@ mod faults;
 mod host;
 mod http;
 mod kill;
+mod listener;
 mod power;

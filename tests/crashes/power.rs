@@ -12,11 +12,14 @@
 
 mod books;
 mod disk;
+mod listener;
 mod trace;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::support;
 use crate::support::module_yaml::ModuleYaml;
@@ -344,7 +347,7 @@ fn counts_listed(node: &Node) -> Vec<(String, u64)> {
     let entries = answer["entries"].as_array().unwrap_or_else(|| panic!("{answer}"));
     let count = |entry: &serde_json::Value| {
         let bytes = entry["value"]["bytes"].as_str().unwrap();
-        let bytes = data_encoding::BASE64.decode(bytes.as_bytes()).unwrap();
+        let bytes = BASE64_STANDARD.decode(bytes).unwrap();
         let count = bytes.get(1..9).map_or(0, |bytes| u64::from_le_bytes(bytes.try_into().unwrap()));
         (entry["id"].as_str().unwrap().to_owned(), count)
     };

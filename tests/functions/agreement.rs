@@ -91,6 +91,16 @@ fn the_harness_and_a_node_send_the_same_ticks() {
     assert_eq!(published.collect::<Vec<_>>(), said);
 }
 
+#[test]
+fn the_harness_passes_a_kafka_record_to_the_targets_of_its_topic() {
+    let Some(stage) = Stage::with_python("") else { return };
+    let ingress = "---\nkind: io.statefun.kafka.v1/ingress\nspec: {id: home/words, address: '127.0.0.1:1', \
+                   topics: [{topic: words, format: text, targets: [home/echo]}]}\n";
+    stage.node.set_module(&(stage.read("module.yaml") + &egresses(1) + ingress));
+    let refusal: String = in_harness(&stage, "kafka");
+    assert!(refusal.starts_with("no ingress sends the topic `words` to `home/sink`"), "{refusal}");
+}
+
 fn in_harness<T: DeserializeOwned>(stage: &Stage, what: &str) -> T {
     let functions = stage.node.write_file("functions.py", include_str!("programs/agreement.py"));
     let mut command = Command::new(python().unwrap());
@@ -109,5 +119,9 @@ fn egresses(port: u16) -> String {
     let documents = with_format.into_iter().chain(others).map(|keys| {
         format!("---\nkind: fogfun.mqtt.v1/egress\nspec: {{{keys}, address: 'mqtt://127.0.0.1:{port}'}}\n")
     });
-    documents.collect()
+    // The node judges a result before it has a connection, so the port need not be Kafka's.
+    let kafka = ["id: home/kafka-number, topic: out, format: number", "id: home/kafka-bare"].map(|keys| {
+        format!("---\nkind: io.statefun.kafka.v1/egress\nspec: {{{keys}, address: '127.0.0.1:{port}'}}\n")
+    });
+    documents.chain(kafka).collect()
 }

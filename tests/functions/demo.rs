@@ -31,6 +31,7 @@ fn books_balance_though_the_node_is_killed() {
     assert_eq!(result["counted"], 800, "{result}");
     assert_eq!(result["kills"], 4, "{result}");
     assert_eq!(result["balanced"], true, "{result}");
+    assert_eq!(result["dropped_by_broker"], 0, "{result}");
     assert!(!result["restart_ms"].as_array().unwrap().is_empty(), "{result}");
     assert!(is_empty(&temporary), "something was left behind");
 }

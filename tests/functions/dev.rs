@@ -291,6 +291,60 @@ fn a_running_broker_is_used_and_state_survives_a_killed_dev() {
 }
 
 #[test]
+fn a_module_moves_from_the_temporary_broker_to_the_listener_and_dev_logs_in() {
+    let Some(mut user) = User::with_python() else { return };
+    user.create("");
+    user.start_serving();
+    user.enter("app/a/temperature 1");
+    user.expect("out  app/a/report reading 1:");
+    user.run("echo secret >password && fogfun passwd --file users ada <password").unwrap();
+    let module = fs::read_to_string(user.directory.join("module.yaml")).unwrap();
+    let module =
+        module.replace("mqtt://${BROKER:-localhost}", "listener\n  user: ada\n  passwordFile: password");
+    let listener = format!("kind: fogfun.mqtt.v1/listener\nspec: {{port: {}, usersFile: users}}", user.port);
+    for (count, comment) in [(2, ""), (3, "# The node restarts.")] {
+        user.save("module.yaml", &format!("{module}---\n{listener}\n{comment}\n"));
+        user.expect(PROMPT);
+        user.enter("app/a/temperature 1");
+        user.expect("in   app/a/temperature 1");
+        user.expect(&format!("out  app/a/report reading {count}:"));
+    }
+    assert!(!user.output().contains("cannot show"));
+    user.interrupt();
+    assert_eq!(user.run("ls .. | grep -c fogfun-dev || true").unwrap(), "0\n");
+}
+
+#[test]
+fn dev_without_a_login_or_with_a_wrong_one_says_what_helps() {
+    const HINT: &str = "the listener wants a login; give an ingress `user` and `passwordFile`";
+    let Some(mut user) = User::with_python() else { return };
+    user.create("");
+    user.run("echo secret >right && echo other >wrong && fogfun passwd --file users ada <right").unwrap();
+    let module = fs::read_to_string(user.directory.join("module.yaml")).unwrap();
+    let listener = format!("kind: fogfun.mqtt.v1/listener\nspec: {{port: {}, usersFile: users}}", user.port);
+    let with = |login: &str| {
+        let module = module.replace("mqtt://${BROKER:-localhost}", &format!("listener{login}"));
+        format!("{module}---\n{listener}\n")
+    };
+    user.save("module.yaml", &with(""));
+    user.start();
+    user.expect(&format!("Records are not shown: {HINT}"));
+    user.expect(PROMPT);
+    user.enter("app/a/temperature 1");
+    user.expect(&format!("Not sent: {HINT}"));
+    assert!(!user.output().contains("login-refused"));
+    user.save("module.yaml", &with("\n  user: ada\n  passwordFile: wrong"));
+    user.expect("bad user name or password");
+    user.expect(PROMPT);
+    user.enter("app/a/temperature 1");
+    user.expect("Not sent: the record on `app/a/temperature`");
+    user.save("module.yaml", &with("\n  user: ada\n  passwordFile: right"));
+    user.expect(PROMPT);
+    user.enter("app/a/temperature 1");
+    user.expect("out  app/a/report reading 1:");
+}
+
+#[test]
 fn a_missing_python_module_comes_with_a_remedy() {
     let Some(mut user) = User::with_python() else { return };
     user.run("rm venv/lib/*/site-packages/fogfun.pth").unwrap();
@@ -398,6 +452,7 @@ impl User {
     fn shell(&self, script: &str) -> Command {
         let mut command = Command::new("/bin/sh");
         command.args(["-ec", script]).current_dir(&self.directory).env("PATH", &self.path);
+        command.env("TMPDIR", self.home.path());
         command.env("BROKER", format!("127.0.0.1:{}", self.port));
         command.env("PYTHONDONTWRITEBYTECODE", "1").env_remove("PYTHONPATH");
         command

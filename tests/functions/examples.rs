@@ -8,11 +8,37 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
 use crate::support::fetched::{javascript_sdk, python_sdk};
 use crate::support::mosquitto::free_port;
+use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::skipped::skipped;
+use crate::support::subscriber::Subscriber;
+use crate::support::wire::{Qos, Version};
 use crate::support::{node, wait_until};
+
+#[test]
+fn the_fridge_prints_the_readmes_lines_without_a_broker_and_counts_on_after_a_kill() {
+    let (port, module) = (free_port(), include_str!("../../examples/fridge/listener.yaml"));
+    let mut fridge = node::Node::new(&node::example("fridge"), module, &[]);
+    fridge.start_through(&["env", &format!("PORT={port}")]);
+    fridge.start();
+    let subscriber =
+        Subscriber::start(port, Version::Mqtt311, "watcher", "fridge/kitchen/+", Qos::ExactlyOnce);
+    let send_and_hear = |count| {
+        let topic = "fridge/kitchen/temperature".to_owned();
+        let reading = ToPublish { topic, payload: "9.5".into(), properties: Vec::new() };
+        publish(Pace::new(port, 100), vec![reading]).join().unwrap();
+        subscriber.wait_for(count, node::PATIENCE, Duration::ZERO)
+    };
+    let records = send_and_hear(3);
+    let lines: String = records[1..].iter().map(|it| format!("{} {}\n", it.topic, it.text())).collect();
+    assert!(records.len() == 3 && include_str!("../../README.md").contains(&lines), "{lines}");
+    fridge.kill();
+    fridge.start();
+    assert!(send_and_hear(5)[4].text().starts_with(r#"{"count":2,"#));
+}
 
 #[test]
 fn payment_charges_every_order_once() {

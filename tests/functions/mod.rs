@@ -6,6 +6,7 @@ mod demo;
 mod dev;
 mod endpoints;
 mod examples;
+mod flink;
 mod hangs;
 mod processes;
 mod programs;

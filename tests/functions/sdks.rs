@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use crate::support::fetched::{Server, is_there, javascript_sdk, kept, python_sdk, ran};
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{self, Node};
@@ -186,7 +188,7 @@ fn workers(status: &serde_json::Value) -> impl Iterator<Item = &serde_json::Valu
 /// The number in an answer of `state get --json`: a StateFun int is a tag and four bytes little-endian.
 fn int_in(answer: &serde_json::Value) -> Option<u64> {
     let bytes = answer["entries"][0]["value"]["bytes"].as_str()?;
-    let bytes = data_encoding::BASE64.decode(bytes.as_bytes()).ok()?;
+    let bytes = BASE64_STANDARD.decode(bytes).ok()?;
     Some(u64::from(u32::from_le_bytes(bytes.strip_prefix(&[0x0d])?.try_into().ok()?)))
 }
 

@@ -31,8 +31,18 @@ fn a_session_takes_anything_from_a_broker() {
 }
 
 #[test]
+fn the_listener_takes_anything_from_its_clients() {
+    attack("mqtt_listener");
+}
+
+#[test]
 fn a_batch_from_kafka_may_hold_anything() {
     attack("kafka_batch");
+}
+
+#[test]
+fn a_request_or_a_parcel_from_flink_may_hold_anything() {
+    attack("flink_request");
 }
 
 #[test]

@@ -7,6 +7,8 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use crate::support::node::{self, Node, PATIENCE};
 use crate::support::wait_until;
 use serde_json::{Value, json};
@@ -213,7 +215,7 @@ fn where_there_are_users_only_they_come_in() {
     let refused = visitors.ask("GET", "/v1/now", &[], "");
     assert!(refused.status == 401 && refused.head.contains("www-authenticate: Basic"), "{refused:?}");
     let with = |credentials: &str| {
-        let encoded = data_encoding::BASE64.encode(credentials.as_bytes());
+        let encoded = BASE64_STANDARD.encode(credentials.as_bytes());
         let answer = visitors.ask("GET", "/v1/me", &[&format!("authorization: Basic {encoded}")], "");
         (answer.status, serde_json::from_str::<Value>(&answer.body).unwrap()["user"].clone())
     };

@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use crate::support;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
 use crate::support::node::{Node, PATIENCE, example};
@@ -50,7 +52,7 @@ fn assert_whole(node: &Node, readings: u64) {
         let entries = states["entries"].as_array().unwrap();
         let entry = entries.iter().find(|entry| entry["id"] == id && entry["name"] == name);
         let bytes = entry.unwrap_or_else(|| panic!("{id} {name}: {states}"))["value"]["bytes"].as_str();
-        serde_json::from_slice(&data_encoding::BASE64.decode(bytes.unwrap().as_bytes()).unwrap()).unwrap()
+        serde_json::from_slice(&BASE64_STANDARD.decode(bytes.unwrap().as_bytes()).unwrap()).unwrap()
     };
     let counts = ["attic", "cellar", "kitchen"].map(|id| state(id, "statistics")["count"].as_u64().unwrap());
     assert_eq!(counts, [readings + 1, readings, readings + 1]);
@@ -127,7 +129,7 @@ fn a_released_snapshot_restores() {
         assert_eq!(entries.len(), 3, "{states}");
         for entry in entries {
             let bytes = entry["value"]["bytes"].as_str().unwrap().as_bytes();
-            let text = String::from_utf8(data_encoding::BASE64.decode(bytes).unwrap()).unwrap();
+            let text = String::from_utf8(BASE64_STANDARD.decode(bytes).unwrap()).unwrap();
             assert!(text.contains(&format!(r#""count":{readings},"#)), "{text}");
         }
         assert_eq!(node.dead_letters().len(), 1);

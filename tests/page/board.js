@@ -35,7 +35,7 @@ class Board {
         this.ids = new Map();
         this.groups = [];
         this.schedules = [];
-        this.requests = [];
+        this.listener = null;
         this.settle(day);
         this.server = http.createServer((request, response) => this.answer(request, response));
     }
@@ -105,7 +105,6 @@ class Board {
             return response.writeHead(200, { ...headers, "content-type": KINDS[path.extname(file)] }).end(fs.readFileSync(file));
         }
         const parts = [url.pathname.slice("/v1/".length), ...url.searchParams.getAll("path")].join("/").split("/").map(decodeURIComponent);
-        this.requests.push(`${request.method} ${url.pathname}`);
         let text = "";
         request.on("data", (piece) => { text += piece; });
         request.on("end", () => {
@@ -284,7 +283,7 @@ class Board {
                     wire("fn:home/bill", "out:home/bills", isBroken || bill ? 0 : 1),
                 ],
             },
-            schedules: this.schedules,
+            schedules: this.schedules, listener: this.listener,
             timers: this.timers().slice(0, 3), timers_count: this.timers().length, waiting_count: 0, dead_letters_count: this.groups.reduce((sum, { count }) => sum + count, 0),
             card: { bytes_written: 19.2e9, bytes_a_day: isFirst ? null : 1.2e9, size_bytes: 32e9, free_bytes: 24.3e9 }, memory: { used_bytes: 16e6, max_bytes: 64e6 }, commit: { median_ms: isFirst ? null : 8, longest_ms: isFirst ? null : 31 },
         };

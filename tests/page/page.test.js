@@ -71,6 +71,19 @@ promise("schedules show their next tick, or why they wait", {}, async ({ board, 
     assert.equal(second, "sunset for hall of home/lightwaits for the clock");
 });
 
+promise("the listener's clients show their queues and losses", {}, async ({ board, page, open }) => {
+    const lamp = (_, i) => ({ id: `lamp-${i}`, user: "lamps", address: `192.0.2.${i}:50000`, queued: 0, dropped: 0 });
+    const clients = [{ id: "<b>phone</b>", user: null, address: null, queued: 12, dropped: 3 }, ...Array.from({ length: 6 }, lamp)];
+    board.listener = { connected: 6, absent: 1, queued: 12, dropped: 3, retained: 0, clients };
+    await open();
+    await sees(page, "6 clients connected 1 absent, 12 queued, 3 dropped");
+    const rows = page.locator("table.clients tr");
+    const texts = await rows.allTextContents();
+    assert.deepEqual([texts.length, texts[0], texts[1]], [5, "<b>phone</b>absent12 queued 3 dropped", "lamp-0 lamps192.0.2.0:50000 "]);
+    await page.getByRole("button", { name: "Show all 7" }).click();
+    await rows.nth(6).waitFor();
+});
+
 promise("rates and the line move by themselves", { day: "trouble" }, async ({ board, page, open }) => {
     board.step = 1000;
     await open();
@@ -127,9 +140,10 @@ promise("an id is found by its name or its state", { day: "trouble" }, async ({ 
 promise("a value that changed meanwhile is not overwritten unseen", { day: "quiet" }, async ({ board, page, open }) => {
     await open("#ids/home/meter/house");
     await page.getByRole("button", { name: "Edit watts" }).click();
+    // The editor reads the value again before it opens, so the change must come after that.
+    await page.getByRole("textbox", { name: "New value of watts" }).fill("42");
     const watts = board.ids.get("home/meter/house").states;
     watts.set("watts", { ...watts.get("watts"), text: "7", json: 7 });
-    await page.getByRole("textbox", { name: "New value of watts" }).fill("42");
     await page.getByRole("button", { name: "Save" }).click();
     await sees(page, "The value changed while you were editing");
     assert.equal(watts.get("watts").text, "7");
@@ -278,22 +292,26 @@ promise("a name and a password are enough for everything", { day: "trouble", pas
     await sees(page, "reload this page to enter them");
 });
 
-promise("a hidden page sends no requests", { day: "quiet" }, async ({ board, page, open }) => {
+promise("a hidden page sends no requests", { day: "quiet" }, async ({ page, open }) => {
     await open();
+    // Counted in the page: a request from before it was hidden may reach the node at any time.
     await page.evaluate(() => {
+        const send = window.fetch;
+        window.requests = 0;
+        window.fetch = (...request) => {
+            window.requests += 1;
+            return send(...request);
+        };
         Object.defineProperty(document, "hidden", { value: true, configurable: true });
         document.dispatchEvent(new Event("visibilitychange"));
     });
-    await page.waitForTimeout(500);
-    const asked = board.requests.length;
-    await page.waitForTimeout(2500);
-    assert.equal(board.requests.length, asked);
+    await page.waitForTimeout(3000);
+    assert.equal(await page.evaluate(() => window.requests), 0);
     await page.evaluate(() => {
         delete document.hidden;
         document.dispatchEvent(new Event("visibilitychange"));
     });
-    await page.waitForTimeout(500);
-    assert.ok(asked < board.requests.length);
+    assert.ok(0 < await page.evaluate(() => window.requests));
 });
 
 promise("the list of calls changes only on request", { day: "quiet" }, async ({ page, open }) => {

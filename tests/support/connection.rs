@@ -2,7 +2,7 @@
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
@@ -82,6 +82,11 @@ impl Connection {
         Ok(())
     }
 
+    /// The port of the client's own end.
+    pub fn port(&self) -> u16 {
+        self.stream.local_addr().unwrap().port()
+    }
+
     pub fn packet(&mut self) -> Option<Received> {
         wire::take(self.version, &mut self.incoming)
     }
@@ -95,7 +100,8 @@ impl Connection {
         }
     }
 
-    fn write(&mut self) -> Result<(), Gone> {
+    /// Writes as much of `out` as the socket takes.
+    pub fn write(&mut self) -> Result<(), Gone> {
         while !self.out.is_empty() {
             match self.stream.write(&self.out) {
                 Ok(0) => return Err(Gone),
@@ -116,7 +122,8 @@ impl Connection {
         read
     }
 
-    fn read_once(&mut self) -> Result<(), Gone> {
+    /// Reads what has arrived, without waiting.
+    pub fn read_once(&mut self) -> Result<(), Gone> {
         match self.stream.read(&mut self.chunk) {
             Ok(0) => Err(Gone),
             Ok(count) => {
@@ -126,5 +133,11 @@ impl Connection {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(()),
             Err(_) => Err(Gone),
         }
+    }
+}
+
+impl AsFd for Connection {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.stream.as_fd()
     }
 }

@@ -2,9 +2,12 @@
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, TcpStream};
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -114,6 +117,10 @@ impl Mosquitto {
         std::fs::write(path, configuration + text).unwrap();
     }
 
+    pub fn pid(&self) -> u32 {
+        self.child.as_ref().expect("the broker runs").id()
+    }
+
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("broker.log")).unwrap_or_default()
     }
@@ -169,13 +176,26 @@ impl Drop for Mosquitto {
 /// A free port that stays free while its server restarts.
 ///
 /// The kernel gives no port of this range to other sockets by itself, and this process gives each one once.
-/// Processes begin at different places in the range.
 pub fn free_port() -> u16 {
-    const PORTS: std::ops::Range<u32> = 20_000..32_000;
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    let first = std::process::id().wrapping_mul(0x9E37_79B9) >> 16;
-    let next = || PORTS.start + (first + GIVEN.fetch_add(1, Ordering::Relaxed)) % (PORTS.end - PORTS.start);
+    static CLAIMED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut claimed = CLAIMED.lock().unwrap();
     // A trial listener would live on in the children that other threads are starting, so this connects.
     let is_free = |port: &u16| TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).is_err();
-    PORTS.map(|_| u16::try_from(next()).unwrap()).find(is_free).expect("a port is free")
+    loop {
+        match claimed.find(is_free) {
+            Some(port) => return port,
+            None => *claimed = claim_ports(),
+        }
+    }
+}
+
+/// Ports that no other process of tests takes while this one lives. The claim is the name of a socket.
+fn claim_ports() -> Range<u16> {
+    const PORTS: u16 = 100;
+    let claim = |first: &u16| {
+        let name = SocketAddr::from_abstract_name(format!("fogfun-test-ports-{first}")).unwrap();
+        UnixDatagram::bind_addr(&name).map(std::mem::forget).is_ok()
+    };
+    let first = (20_000..32_000).step_by(PORTS.into()).find(claim).expect("ports are left");
+    first..first + PORTS
 }

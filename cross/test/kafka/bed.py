@@ -1,88 +1,43 @@
-"""Real Kafka brokers and FogFun nodes on loopback, in a temporary directory."""
+"""Real Kafka brokers on loopback."""
 
-import contextlib
-import json
+import functools
 import os
 import pathlib
-import random
-import socket
-import subprocess
-import sys
-import tempfile
-import time
 
+import processes
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 TOOLS = pathlib.Path(os.environ["FOGFUN_KAFKA_TOOLS"])
-PATIENCE_SECONDS = 240
 JAVA = ["java", "-XX:+UseSerialGC", "-Djava.net.preferIPv4Stack=true"]
 USER, PASSWORD = "fog", "secret"
+TLS = """
+    listener.name.guarded.ssl.client.auth=required
+    ssl.keystore.type=PEM
+    ssl.keystore.location=broker.pem
+    ssl.truststore.type=PEM
+    ssl.truststore.location=ca.pem
+"""
+CERTIFICATES = """
+    openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=authority
+    for name in broker node; do
+        openssl req -x509 -newkey rsa:2048 -nodes -keyout $name.key -out $name.crt -subj /CN=$name \\
+            -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
+        cat $name.key $name.crt >$name.pem
+    done
+"""
 
-
-def claim(text):
-    print(f"  holds: {text}", flush=True)
-
-
-def until(what, condition, pause=0.1):
-    """Returns the first true result of `condition`. An error of the Kafka client counts as false."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while time.monotonic() < deadline:
-        with contextlib.suppress(KafkaException):
-            if result := condition():
-                return result
-        time.sleep(pause)
-    raise TimeoutError(f"waited in vain until {what}")
-
-
-class Bed:
-    """Owns the directory and the processes. After a failure it prints the end of each log."""
-
-    def __enter__(self):
-        self.temporary = tempfile.TemporaryDirectory()
-        self.directory = pathlib.Path(self.temporary.name)
-        self.processes = []
-        # These are below the ports that the kernel hands out, so each stays free during a restart.
-        self.ports = random.sample(range(20_000, 30_000), 1_000)
-        return self
-
-    def __exit__(self, failure, *_):
-        for process in self.processes:
-            kill(process)
-        for log in sorted(self.directory.glob("*.log")) if failure else []:
-            print(f"--- {log.name}", *log.read_text().splitlines()[-25:], sep="\n", file=sys.stderr)
-        self.temporary.cleanup()
-
-    def port(self):
-        while True:
-            with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", self.ports.pop())) as free:
-                return free.getsockname()[1]
-
-    def write(self, name, text):
-        (self.directory / name).write_text(text)
-        return self.directory / name
-
-    def start(self, name, *command):
-        with (self.directory / f"{name}.log").open("a") as log:
-            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            self.processes.append(subprocess.Popen(list(map(str, command)), cwd=self.directory, **streams))
-        return self.processes[-1]
-
-    def run(self, *command):
-        options = {"capture_output": True, "text": True, "timeout": PATIENCE_SECONDS}
-        return subprocess.run(list(map(str, command)), cwd=self.directory, check=False, **options)
-
-
-def kill(process):
-    process.kill()
-    process.wait()
+until = functools.partial(processes.until, transient=[KafkaException])
 
 
 class Kafka:
-    """Brokers with two listeners: `address` is open, and `guarded` wants a login and, with `tls`, more."""
+    """Brokers with two listeners: `address` is open; `guarded` wants a login, and with `tls` node.crt."""
 
     def __init__(self, bed, count=1, tls=False, more=""):
         self.bed, self.count = bed, count
+        if tls:
+            bed.run("sh", "-ec", CERTIFICATES).check_returncode()
+            more += TLS
         ports = [[bed.port() for _ in range(3)] for _ in range(count)]
         self.address, self.guarded = (",".join(f"127.0.0.1:{own[at]}" for own in ports) for at in (0, 1))
         voters = ",".join(f"{number}@127.0.0.1:{own[2]}" for number, own in enumerate(ports))
@@ -150,23 +105,3 @@ class Kafka:
     def producer(self, more=()):
         settings = {"enable.idempotence": True, "partitioner": "murmur2_random"}
         return Producer(self.settings | settings | dict(more))
-
-
-class Node:
-    def __init__(self, bed, program, name, module, *options):
-        self.bed, self.program, self.name = bed, program, name
-        self.command = [program, "run", module, "--data", name, "--page", "off", *options]
-        self.start()
-
-    def start(self):
-        self.process = self.bed.start(self.name, *self.command)
-
-    def ask(self, *command):
-        assert self.process.poll() is None, f"{self.name} has ended"
-        return self.bed.run(self.program, *command, "--data", self.name).stdout
-
-    def sessions(self):
-        """The status of each ingress and egress by its id; empty unless the node serves."""
-        status = json.loads(self.ask("status", "--json") or "{}")
-        workers = status.get("workers", []) if status.get("node", {}).get("serving") else []
-        return {session["name"]: session for worker in workers for session in worker["sessions"]}

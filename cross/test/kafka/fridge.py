@@ -6,8 +6,9 @@ import pathlib
 import signal
 import sys
 
-from bed import PATIENCE_SECONDS, Bed, Kafka, Node, claim, kill, until
+from bed import Kafka, until
 from confluent_kafka import Consumer, TopicPartition
+from processes import PATIENCE_SECONDS, Bed, Node, claim, kill
 
 with Bed() as bed:
     kafka, port = Kafka(bed), bed.port()

@@ -4,32 +4,21 @@ import collections
 import datetime
 import http.server
 import random
+import re
 import sys
 import threading
 
-from bed import PASSWORD, PATIENCE_SECONDS, USER, Bed, Kafka, Node, claim, kill, until
+from bed import PASSWORD, USER, Kafka, until
 from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient
+from processes import PATIENCE_SECONDS, Bed, Node, claim, kill
 
 ROUNDS, RECORDS_PER_ROUND, KEYS, PARTITIONS = 10, 2_000, 50, 3
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+DEGRADED = 4
 
 # The broker forgets a producer after two seconds, so a restarted node must read back.
 FORGETFUL = "producer.id.expiration.ms=2000\nproducer.id.expiration.check.interval.ms=500"
-TLS = """
-    listener.name.guarded.ssl.client.auth=required
-    ssl.keystore.type=PEM
-    ssl.keystore.location=broker.pem
-    ssl.truststore.type=PEM
-    ssl.truststore.location=ca.pem
-"""
-CERTIFICATES = """
-    openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=authority
-    for name in broker node; do
-        openssl req -x509 -newkey rsa:2048 -nodes -keyout $name.key -out $name.crt -subj /CN=$name \\
-            -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
-        cat $name.key $name.crt >$name.pem
-    done
-"""
 
 
 def module(address, is_large):
@@ -72,9 +61,7 @@ spec:
 class Trial:
     def __init__(self, bed, program, is_large):
         self.bed, self.program, self.is_large = bed, program, is_large
-        if is_large:
-            bed.run("sh", "-ec", CERTIFICATES).check_returncode()
-        self.kafka = Kafka(bed, 3, tls=True, more=TLS) if is_large else Kafka(bed, more=FORGETFUL)
+        self.kafka = Kafka(bed, 3, tls=True) if is_large else Kafka(bed, more=FORGETFUL)
         for topic in ("in", "out"):
             self.kafka.create(topic, PARTITIONS)
         bed.write("password", PASSWORD)
@@ -83,8 +70,9 @@ class Trial:
         self.written, self.partitions = collections.Counter(), {}
         self.nodes = []
 
-    def new_reader(self):
-        return Consumer(self.kafka.settings | {"group.id": "counting", "enable.auto.commit": False})
+    def new_reader(self, isolation="read_committed"):
+        settings = {"group.id": "counting", "enable.auto.commit": False, "isolation.level": isolation}
+        return Consumer(self.kafka.settings | settings)
 
     def check_doctor(self):
         class Web(http.server.BaseHTTPRequestHandler):
@@ -154,11 +142,18 @@ class Trial:
         self.write(producer, RECORDS_PER_ROUND)
         producer.commit_transaction(PATIENCE_SECONDS)
 
-    def ends(self, topic):
+    def ends(self, topic, reader=None):
+        reader = self.reader if reader is None else reader
         partitions = [TopicPartition(topic, number) for number in range(PARTITIONS)]
-        return until(
-            "Kafka answers", lambda: [self.reader.get_watermark_offsets(it, 2)[1] for it in partitions]
-        )
+        return until("Kafka answers", lambda: [reader.get_watermark_offsets(it, 2)[1] for it in partitions])
+
+    def await_markers(self, writing):
+        """A commit returns before its markers are written. A broker that dies then may never write them."""
+        reader = self.new_reader("read_uncommitted")
+        self.ends("in", reader)
+        writing.join()
+        until("the transaction has ended", lambda: self.ends("in") == self.ends("in", reader), pause=0.01)
+        reader.close()
 
     def run_rounds(self):
         """In each round a node or a broker is killed as soon as the first results are in the topic."""
@@ -168,7 +163,7 @@ class Trial:
             kills_broker = number in ((5, 7, 9) if self.is_large else (9,))
             writing.start()
             if kills_broker:
-                writing.join()
+                self.await_markers(writing)
             until("results arrive", lambda: self.ends("out") != before, pause=0.01)  # noqa: B023
             if kills_broker:
                 broker = number % self.kafka.count
@@ -237,6 +232,56 @@ class Trial:
             self.await_results(total := total + results)
         claim("a restored node repeats the results since its snapshot; others start at the group or a date")
 
+    def check_rename(self):
+        """The ingress gets a new id by the line of the refusal, and then its old one back."""
+        total, producer, node = sum(self.ends("out")), self.kafka.producer(), self.nodes[0]
+        text = re.sub("  startupPosition.*\n", "", self.module.read_text())
+        renamed, line = text.replace("counting/in", "counting/renamed"), "storedAs: counting/in"
+        self.module.write_text(renamed)
+        assert f"`{line}`" in node.ask("doctor", self.module)
+        kill(node.process)
+        assert f"`{line}`" in self.bed.run(self.program, "doctor", self.module, "--data", node.name).stdout
+        refused = self.bed.run(*node.command)
+        assert refused.returncode != 0 and f"`{line}`" in refused.stderr, refused.stderr
+        for changed in (renamed.replace("  topics:", f"  {line}\n  topics:"), text):
+            kill(node.process)
+            self.write(producer, 10)
+            self.module.write_text(changed)
+            node.start()
+            total += 10
+            until("the results are there", lambda: sum(self.ends("out")) >= total)  # noqa: B023
+            until("the group is there", self.has_group)
+        self.await_results(total)
+        claim("doctor and run refuse a renamed ingress; it continues with `storedAs`, and can be rolled back")
+
+    def check_gap(self):
+        node, total = self.nodes[0], sum(self.ends("out"))
+        kill(node.process)
+        self.write(self.kafka.producer(), 10)
+        ends = [TopicPartition("in", number, end) for number, end in enumerate(self.ends("in"))]
+        # The client must outlive its requests.
+        admin = AdminClient(self.kafka.settings)
+        for deleted in admin.delete_records(ends).values():
+            deleted.result(PATIENCE_SECONDS)
+        for _ in range(2):
+            kill(node.process)
+            node.start()
+            until("status names the gap", lambda: "up to 10 records" in node.ask("status"))
+            until("the group is there", self.has_group)
+        status = self.bed.run(self.program, "status", "--data", node.name)
+        assert status.returncode == DEGRADED and "Storage has lost" not in status.stdout, status.stdout
+        kill(node.process)
+        assert "up to 10 records" in self.bed.run(self.program, "status", "--data", node.name).stdout
+        stopped = self.bed.run(self.program, "doctor", "--accept", "--data", node.name)
+        assert stopped.returncode == DEGRADED and "start the node" in stopped.stderr, stopped
+        node.start()
+        serves = [self.program, "status", "--serves", "--data", node.name]
+        until("the node runs", lambda: self.bed.run(*serves).returncode == 0)
+        assert "no longer degraded" in node.ask("doctor", "--accept")
+        until("the gap is accepted", lambda: "up to 10 records" not in node.ask("status"))
+        self.await_results(total)
+        claim("deleted records make the node degraded, also after a restart, until the loss is accepted")
+
     def has_group(self):
         inputs = [TopicPartition("in", number) for number in range(PARTITIONS)]
         return [it.offset for it in self.reader.committed(inputs, 2)] == self.ends("in")
@@ -251,6 +296,8 @@ def main():
         trial.check_books()
         if not trial.is_large:
             trial.check_other_starts()
+            trial.check_rename()
+            trial.check_gap()
 
 
 main()

@@ -66,7 +66,7 @@ pub(super) fn of_boards(cluster: &ClusterStatus) -> Option<Need> {
                 Need::new("no-majority", text, advice).halting().with_command("fogfun cluster status"),
             );
         }
-        let advice = "Start the missing boards, or repair the network between them. Brokers keep the messages, and nothing is lost. Recover from this board only if the others are lost for good.";
+        let advice = "Start the missing boards, or repair the network between them. Nothing acknowledged is lost; brokers or devices must keep newer messages. Recover from this board only if the others are lost for good.";
         return Some(need(advice).with_command("fogfun cluster recover"));
     }
     if !cluster.disputed.is_empty() && cluster.serves.is_some() {
@@ -230,8 +230,14 @@ mod tests {
     #[test]
     fn a_board_that_has_just_started_is_not_stalled_and_advises_no_recovery() {
         let judgement = of(json!({ "waits": "1 of 3 are there", "boards": [{}, {}, {}], "starting": true }));
-        assert_eq!(judgement.headline, "This board is starting and looking for the others");
+        assert_eq!(judgement.headline, "This board knows no active board, and is looking for the others");
         assert_eq!(judgement.needs, []);
+    }
+
+    #[test]
+    fn a_standby_that_has_lost_its_leader_is_not_starting() {
+        let judgement = of(json!({ "majority": 2, "boards": [{}, {}, {}] }));
+        assert!(judgement.headline.starts_with("This board knows no active board"), "{judgement:?}");
     }
 
     #[test]

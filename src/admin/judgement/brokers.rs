@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier};
-use crate::admin::SessionStatus;
+use crate::admin::{KAFKA_GAP, SessionStatus};
 
 /// Returns one need per broker or other peer, however many sessions it has.
 pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
@@ -32,6 +32,8 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
                 "Check the user name and password. The node reconnects by itself, and nothing is lost."
             } else if error.contains("TLS:") {
                 "Correct the certificate, or the files that module.yaml names. The node reconnects by itself, and nothing is lost."
+            } else if place.starts_with("localhost:") {
+                "Check that the broker is running. The node reconnects by itself, and nothing is lost. To do without a broker, write `address: listener` in each ingress and egress."
             } else {
                 "Check that the broker is running. The node reconnects by itself, and nothing is lost."
             };
@@ -78,10 +80,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
     for session in status.sessions() {
         for problem in &session.problems {
             let (kind, advice) = match problem.kind.as_str() {
-                "kafka-gap" => (
-                    "kafka-gap",
-                    "Those records are lost to this node. Have Kafka keep records longer. A restart ends this alarm.",
-                ),
+                KAFKA_GAP => (KAFKA_GAP, GAP_ADVICE),
                 "kafka-shrunk" => (
                     "kafka-shrunk",
                     "Kafka has lost records that this node has counted. Give the topic replicas. A restart ends this alarm.",
@@ -94,22 +93,40 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                     "kafka-batch",
                     "The partition waits. Give the node more memory, or start behind the batch (docs/kafka.md).",
                 ),
+                "results-held" => (
+                    "results-held",
+                    "Point the subscribers at the node, with QoS 1 or 2. Five minutes after the start the results leave without them.",
+                ),
                 "other-kind" => (
                     "other-kind",
                     "Give this egress another `id`, and put the earlier one back until they are sent.",
                 ),
                 _ if clock.age_ms(problem.since_ms) < GRACE_MS => continue,
+                _ if session.flink.is_some() => (
+                    "kafka-waits",
+                    "Run create-topics.sh of `fogfun flink files`, or check the user's rights at Kafka. Nothing is lost.",
+                ),
                 _ => (
                     "kafka-waits",
                     "Check the topic and the user's rights at Kafka. The node tries again by itself, and nothing is lost.",
                 ),
             };
             let need = Need::new(kind, format!("{}: {}", session.name, problem.text), advice);
+            let need = if kind == KAFKA_GAP { need.with_command("fogfun doctor --accept") } else { need };
             needs.push(Need { since_ms: clock.wall(problem.since_ms), ..need });
         }
     }
     needs
 }
+
+/// Reports the gaps of ingresses that do not run.
+pub(super) fn of_gaps(status: &Status) -> Vec<Need> {
+    let need =
+        |text: &String| Need::new(KAFKA_GAP, text.clone(), GAP_ADVICE).with_command("fogfun doctor --accept");
+    status.workers.iter().flat_map(|worker| &worker.gaps).map(need).collect()
+}
+
+const GAP_ADVICE: &str = "Those records are lost to this node. Have Kafka keep records longer, and accept the loss while the node runs.";
 
 /// Strips the broker's address and the error number from a connection error.
 fn of_connection<'a>(error: &'a str, place: &str) -> &'a str {

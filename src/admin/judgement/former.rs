@@ -5,9 +5,7 @@ use crate::admin::status::{FormerSessionStatus, HostStatus};
 
 pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Need> {
     let need = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
-        let what = format!(
-            "The broker {broker} queues messages for {name}, which module.yaml no longer names there"
-        );
+        let what = format!("The broker {broker} queues messages for {name}, which no longer uses it");
         let advice = "The node ends that session by itself once it can connect. If the broker is gone for good, ignore this.";
         Need::new("former-session", because(what, last_error), advice)
     };
@@ -18,8 +16,13 @@ pub(super) fn of_removed_egresses(status: &Status) -> Option<Need> {
     let results = status.sum(|worker| worker.records_without_session);
     let wait = if results == 1 { "result waits" } else { "results wait" };
     let names = status.workers.iter().flat_map(|worker| worker.egresses_without_session.clone());
+    let is_listener = names.clone().eq([crate::admin::LISTENER_NAME]);
     let text = format!("{results} {wait} for an egress that module.yaml no longer names");
-    let advice = "Put the egress back, with any `address` that works, and restart. Remove it again once they are sent.";
+    let advice = if is_listener {
+        "They are queued for clients of the listener. Put it back until these have fetched them. With `sessionExpiry: 1 s` it discards them."
+    } else {
+        "Put the egress back, with any `address` that works, and restart. Remove it again once they are sent."
+    };
     (0 < results)
         .then(|| Need::new("egress-removed", because(text, &Vec::from_iter(names).join(", ")), advice))
 }

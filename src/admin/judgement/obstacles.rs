@@ -33,7 +33,8 @@ pub fn seen(status: &Status) -> Vec<FaultStatus> {
 /// describe this board's obstacles already. Damage is reported with the storage faults.
 pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Need]) -> Vec<Need> {
     let is_reported = |board: &BoardStatus, kind: &str| {
-        let needs: &[&str] = if kind == NO_BROKER { &["disconnected"] } else { &["program-", "endpoint-"] };
+        let needs: &[&str] =
+            if kind == NO_BROKER { &["disconnected", "peer-away"] } else { &["program-", "endpoint-"] };
         let describes = |need: &Need| needs.iter().any(|begin| need.kind.starts_with(begin));
         kind == DAMAGED || board.name == THIS_BOARD && reported.iter().any(describes)
     };

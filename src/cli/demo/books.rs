@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::fridge::Statistics;
 
-/// The number of message ids kept to recognise QoS 1 duplicates; more than the broker has in flight.
+/// The number of message ids kept to recognise QoS 1 duplicates; more than the node has in flight.
 const MESSAGE_IDS_MAX: usize = 10_000;
 /// Allows for rounding: the functions compute their means in a different order of operations.
 const TOLERANCE: f64 = 1e-6;

@@ -1,10 +1,9 @@
-//! The demo: simulated fridges, a broker, and a node that is killed repeatedly. It needs nothing installed.
+//! The demo: simulated fridges, and a node that is killed repeatedly. It needs nothing installed.
 //!
 //! ```text
-//!  this process: fridges ──┐                    ┌──► subscriber ── books ── table
-//!                          └─ broker (pure) ────┘
-//!                              ▲ loopback socket, QoS 2
-//!  its child:                  └─ node with the functions of examples/fridge: killed and restarted
+//!  this process: fridges ──┐          ┌──► subscriber ── books ── table
+//!                          ▼          │    kept sessions over loopback, QoS 2
+//!  its child:    node with the listener and the functions of examples/fridge: killed and restarted
 //! ```
 //! The functions publish their running counts. The [`books`](self) compare them with what was sent, without
 //! deduplication.
@@ -23,10 +22,10 @@ use crate::module::Module;
 use crate::mqtt::config::Qos;
 
 mod books;
+mod client;
 #[path = "../../../examples/fridge/fridge.rs"]
 mod fridge;
 mod fridges;
-mod network;
 mod node;
 mod screen;
 mod stage;
@@ -104,20 +103,25 @@ impl Plan {
         })
     }
 
-    fn module_yaml(&self, port: u16) -> String {
+    fn module_yaml(&self) -> String {
         let qos = self.qos as u8;
-        // With QoS 1 the broker may deliver an event twice. The message id identifies the duplicate.
+        let in_flight = client::WINDOW.div_ceil(self.fridges);
+        // With QoS 1 a fridge may send an event twice. The message id identifies the duplicate.
         let message_id = match self.qos {
-            Qos::ExactlyOnce => "",
-            _ => "\n      messageId: {property: message-id}",
+            Qos::ExactlyOnce => String::new(),
+            _ => format!("\n      messageId: {{property: message-id, remembered: {in_flight}}}"),
         };
-        let client_id = network::NODE_CLIENT_ID;
+        let port = node::PORT_VARIABLE;
         format!(
-            "kind: fogfun.mqtt.v1/ingress
+            "kind: fogfun.mqtt.v1/listener
+spec:
+  address: 127.0.0.1
+  port: ${{{port}}}
+---
+kind: fogfun.mqtt.v1/ingress
 spec:
   id: example/fridges
-  address: mqtt://127.0.0.1:{port}
-  clientId: {client_id}
+  address: listener
   topics:
     - topic: fridge/{{id}}/temperature
       qos: {qos}
@@ -127,8 +131,7 @@ spec:
 kind: fogfun.mqtt.v1/egress
 spec:
   id: example/statistics
-  address: mqtt://127.0.0.1:{port}
-  clientId: demo-statistics
+  address: listener
   topic: fridge/{{caller.id}}/statistics
   qos: {qos}
   format: json
@@ -136,8 +139,7 @@ spec:
 kind: fogfun.mqtt.v1/egress
 spec:
   id: example/alarms
-  address: mqtt://127.0.0.1:{port}
-  clientId: demo-alarms
+  address: listener
   topic: fridge/{{caller.id}}/alarm
   qos: {qos}
   format: text

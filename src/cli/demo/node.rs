@@ -2,13 +2,15 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::NODE_COMMAND;
@@ -19,6 +21,8 @@ use crate::host::operator::page::PAGE_WORDS;
 
 /// How long a node may take to stop after SIGTERM.
 pub(super) const END_PATIENCE: Duration = Duration::from_secs(10);
+/// Gives each board's listener its own port, although all have the same module.
+pub(super) const PORT_VARIABLE: &str = "FOGFUN_DEMO_PORT";
 /// The number of log lines shown when the node exits unexpectedly.
 const LOG_LINES: usize = 12;
 
@@ -26,10 +30,14 @@ const LOG_LINES: usize = 12;
 pub(super) struct NodeProcesses {
     directory: PathBuf,
     boards: Vec<Board>,
+    /// Sockets that keep other programs from getting a board's ports while it is dead.
+    reserved: Vec<OwnedFd>,
 }
 
 struct Board {
     data: PathBuf,
+    /// The port of the listener.
+    port: u16,
     /// The cluster options; empty for a single board.
     arguments: Vec<String>,
     child: Option<Child>,
@@ -41,15 +49,28 @@ impl NodeProcesses {
         let name = format!("fogfun-demo-{}-{:08x}", std::process::id(), fastrand::u32(..));
         let directory = std::env::temp_dir().join(name);
         DirBuilder::new().mode(0o700).create(&directory)?;
-        let mut node = Self { directory, boards: Vec::new() };
+        let mut node = Self { directory, boards: Vec::new(), reserved: Vec::new() };
         fs::write(node.directory.join("module.yaml"), module_yaml)?;
-        let arguments = if boards == 1 { vec![Vec::new()] } else { cluster(&node.directory, boards)? };
-        let board = |(number, arguments)| {
-            let data = node.directory.join(format!("data{number}"));
-            Board { data, arguments, child: None }
+        let arguments = if boards == 1 {
+            vec![Vec::new()]
+        } else {
+            cluster(&node.directory, boards, &mut node.reserved)?
         };
-        node.boards = (1..).zip(arguments).map(board).collect();
+        for (number, arguments) in (1..).zip(arguments) {
+            let (data, port) = (node.directory.join(format!("data{number}")), reserve(&mut node.reserved)?);
+            node.boards.push(Board { data, port, arguments, child: None });
+        }
         Ok(node)
+    }
+
+    /// Returns the port of each board's listener.
+    pub(super) fn ports(&self) -> impl Iterator<Item = u16> {
+        self.boards.iter().map(|board| board.port)
+    }
+
+    /// Returns the number of records that full queues have lost since the active board started.
+    pub(super) fn dropped(&self) -> u64 {
+        self.boards.iter().filter_map(|board| Some(board.status()?.listener()?.dropped)).sum()
     }
 
     /// Starts every board that is not running, on its existing data directory.
@@ -62,6 +83,7 @@ impl NodeProcesses {
                 .arg("--data")
                 .arg(&board.data)
                 .args(&board.arguments)
+                .env(PORT_VARIABLE, board.port.to_string())
                 .stdin(Stdio::null())
                 .stdout(log.try_clone()?)
                 .stderr(log.try_clone()?)
@@ -127,9 +149,12 @@ impl NodeProcesses {
 
 impl Board {
     fn serves(&self) -> bool {
-        let answer = admin::ask(&self.data, &AdminRequest::Status).ok().flatten();
-        let status = answer.and_then(|line| Status::decode(&line).ok());
-        self.child.is_some() && status.is_some_and(|status| status.node.serving)
+        self.status().is_some_and(|status| status.node.serving)
+    }
+
+    fn status(&self) -> Option<Status> {
+        self.child.as_ref()?;
+        Status::decode(&admin::ask(&self.data, &AdminRequest::Status).ok()??).ok()
     }
 
     fn kill(&mut self) -> io::Result<Option<u32>> {
@@ -150,13 +175,10 @@ impl Drop for NodeProcesses {
 }
 
 /// Returns each board's options for a cluster on this machine.
-fn cluster(directory: &Path, boards: usize) -> io::Result<Vec<Vec<String>>> {
+fn cluster(directory: &Path, boards: usize, reserved: &mut Vec<OwnedFd>) -> io::Result<Vec<Vec<String>>> {
     let key = directory.join("cluster.key");
     ClusterKey::random()?.write(&key)?;
-    // All ports stay bound until the last is chosen, so that they differ.
-    let held: Vec<TcpListener> =
-        (0..boards).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<_, _>>()?;
-    let ports = held.iter().map(|port| Ok(port.local_addr()?.port())).collect::<io::Result<Vec<u16>>>()?;
+    let ports = (0..boards).map(|_| reserve(reserved)).collect::<io::Result<Vec<u16>>>()?;
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let (peers, boards, key) = (peers.join(","), boards.to_string(), key.display().to_string());
     let arguments = |port: u16| {
@@ -165,4 +187,15 @@ fn cluster(directory: &Path, boards: usize) -> io::Result<Vec<Vec<String>>> {
         words.map(str::to_owned).into()
     };
     Ok(ports.into_iter().map(arguments).collect())
+}
+
+/// Returns a free port. The kernel chooses it for no other socket while one is bound to it, but a board can
+/// listen there, because both sockets allow the reuse and this one does not listen.
+fn reserve(reserved: &mut Vec<OwnedFd>) -> io::Result<u16> {
+    let socket = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    net::sockopt::set_socket_reuseaddr(&socket, true)?;
+    net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
+    let port = SocketAddr::try_from(net::getsockname(&socket)?)?.port();
+    reserved.push(socket);
+    Ok(port)
 }

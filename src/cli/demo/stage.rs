@@ -2,21 +2,22 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
+
+use async_signal::{Signal, Signals};
+use smol::stream::StreamExt;
 
 use super::super::Exit;
 use super::super::words::{count, grouped};
 use super::Plan;
 use super::books::Books;
+use super::client::Client;
 use super::fridges::Fridges;
-use super::network::{self, Network};
 use super::node::{END_PATIENCE, NodeProcesses};
 use super::screen::Screen;
 use super::table::{ROWS_MAX, View};
-use crate::cli::broker::{self, Event};
+use crate::mqtt::codec::{Publish, message_id_of};
 use crate::mqtt::config::Qos;
-use crate::sim::client::message_id_of;
 
 /// The interval between two readings of a fridge.
 const READING_PERIOD: Duration = Duration::from_millis(50);
@@ -26,7 +27,7 @@ const BEHIND_A_BURST: Duration = Duration::from_millis(2);
 const DEATH: Duration = Duration::from_millis(300);
 /// The time between two kills in quick succession. The second hits the node while it recovers or catches up.
 const SHORT_LIFE: Duration = Duration::from_millis(60);
-/// The timeout for the node to subscribe, and for progress while it counts the last events.
+/// The timeout for the node to answer, and for progress while it counts the last events.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// How long the demo listens for duplicates after all events are counted.
 const LISTEN_ON: Duration = Duration::from_millis(500);
@@ -36,7 +37,7 @@ const NEWS_MAX: usize = 50;
 /// The reason why the demo was aborted.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DemoError {
-    #[error("the demo's broker or directory cannot be set up: {0}")]
+    #[error("the demo's ports or directory cannot be set up: {0}")]
     SetUp(#[source] io::Error),
     #[error("the node cannot be started: {0}")]
     Start(#[source] io::Error),
@@ -44,7 +45,7 @@ pub(super) enum DemoError {
     Kill(#[source] io::Error),
     #[error("the node exited unexpectedly ({status}); its last output:\n{words}")]
     Ended { status: String, words: String },
-    #[error("the node has not subscribed after {} s; its last output:\n{words}", PATIENCE.as_secs())]
+    #[error("the node has not answered after {} s; its last output:\n{words}", PATIENCE.as_secs())]
     Silent { words: String },
     #[error("interrupted")]
     Interrupted,
@@ -70,8 +71,10 @@ pub(super) fn play(plan: &Plan) -> Result<Exit, DemoError> {
 
 struct Stage<'a> {
     plan: &'a Plan,
-    network: Network,
-    events: Receiver<Event>,
+    /// The one client that publishes for all fridges.
+    publisher: Client,
+    subscriber: Client,
+    signals: Signals,
     node: NodeProcesses,
     /// The URL of the live page.
     page: Option<String>,
@@ -89,27 +92,32 @@ struct Stage<'a> {
     /// The times of the remaining kills, in order.
     kill_at: VecDeque<Instant>,
     published: u64,
+    dropped: u64,
     stopped_with: Option<String>,
 }
 
 /// A node that has been started and has not yet sent a record.
 struct Restarting {
     since: Instant,
-    /// Whether the new process has connected. Earlier records came from the killed process.
-    is_connected: bool,
+    /// The subscriber's connections until then. Their records came from the killed process.
+    connections: u64,
 }
 
 impl<'a> Stage<'a> {
     fn new(plan: &'a Plan) -> Result<Self, DemoError> {
-        let (sender, events) = broker::channel();
-        network::watch_signals(sender.clone()).map_err(DemoError::SetUp)?;
-        let network = Network::listen(sender).map_err(DemoError::SetUp)?;
-        let node =
-            NodeProcesses::new(&plan.module_yaml(network.port()), plan.boards).map_err(DemoError::SetUp)?;
+        let signals = Signals::new([Signal::Int, Signal::Term]).map_err(DemoError::SetUp)?;
+        let node = NodeProcesses::new(&plan.module_yaml(), plan.boards).map_err(DemoError::SetUp)?;
+        // With several boards, the two clients begin at different ones.
+        let mut ports: VecDeque<u16> = node.ports().collect();
+        ports.rotate_left(1);
+        let mut subscriber = Client::new("demo-subscriber", ports);
+        subscriber.subscribe("fridge/+/statistics");
+        subscriber.subscribe("fridge/+/alarm");
         Ok(Self {
             plan,
-            network,
-            events,
+            publisher: Client::new("demo-fridges", node.ports().collect()),
+            subscriber,
+            signals,
             node,
             page: None,
             fridges: Fridges::new(plan.fridges, fastrand::u64(..)),
@@ -123,6 +131,7 @@ impl<'a> Stage<'a> {
             start_at: None,
             kill_at: VecDeque::new(),
             published: 0,
+            dropped: 0,
             stopped_with: None,
         })
     }
@@ -138,12 +147,13 @@ impl<'a> Stage<'a> {
         self.kill_at = kill_times(self.begin, self.plan.time, self.plan.kills);
         self.publish_until_end()?;
         self.await_counts()?;
+        self.dropped = self.node.dropped();
         self.stop_node()
     }
 
     fn wait_subscribed(&mut self) -> Result<(), DemoError> {
         let deadline = Instant::now() + PATIENCE;
-        while !self.network.is_subscribed() {
+        while !self.subscriber.is_finished() {
             if deadline < Instant::now() {
                 let words = self.node.last_output();
                 return Err(DemoError::Silent { words });
@@ -187,9 +197,9 @@ impl<'a> Stage<'a> {
                 if !status.success() {
                     self.stopped_with = Some(status.to_string());
                 }
-                return self.take_events(Instant::now());
+                return self.serve_clients(Instant::now());
             }
-            self.take_events(Instant::now() + READING_PERIOD)?;
+            self.serve_clients(Instant::now() + READING_PERIOD)?;
         }
         self.stopped_with = Some("had to be killed".to_owned());
         Ok(())
@@ -202,12 +212,13 @@ impl<'a> Stage<'a> {
             let reading = fridge.reading();
             let topic = format!("fridge/{}/temperature", fridge.name);
             self.books.on_sent(&fridge.name, reading.parse().unwrap_or_default());
-            let message_id = self.published.to_string();
-            self.network.publish(&topic, &reading, self.plan.qos, message_id);
+            let user_properties = vec![("message-id".to_owned(), self.published.to_string())];
+            self.publisher
+                .publish(Publish { user_properties, ..Publish::new(topic, reading, self.plan.qos) });
         }
     }
 
-    /// Handles events and the scheduled kills and restarts until `end`.
+    /// Serves the clients and the scheduled kills and restarts until `end`.
     fn live_until(&mut self, end: Instant) -> Result<(), DemoError> {
         loop {
             let now = Instant::now();
@@ -228,9 +239,9 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Handles events until `next`, checks that the node is running, and redraws.
+    /// Serves the clients until `next`, checks that the node is running, and redraws.
     fn turn(&mut self, next: Instant) -> Result<(), DemoError> {
-        self.take_events(next)?;
+        self.serve_clients(next)?;
         self.check_alive()?;
         if self.screen.is_due() {
             self.show();
@@ -244,26 +255,26 @@ impl<'a> Stage<'a> {
         Err(DemoError::Ended { status, words })
     }
 
-    fn take_events(&mut self, until: Instant) -> Result<(), DemoError> {
-        while let Some(event) = network::next_event(&self.events, until) {
-            match (&event, &mut self.restarting) {
-                (Event::Interrupted, _) => return Err(DemoError::Interrupted),
-                (Event::Accepted(..), Some(restarting)) => restarting.is_connected = true,
-                _ => {}
+    fn serve_clients(&mut self, until: Instant) -> Result<(), DemoError> {
+        loop {
+            if smol::block_on(smol::future::poll_once(self.signals.next())).is_some() {
+                return Err(DemoError::Interrupted);
             }
-            self.network.handle(event);
+            self.publisher.turn();
+            self.subscriber.turn();
             self.take_records();
             if until <= Instant::now() {
-                break;
+                return Ok(());
             }
+            Client::wait([&self.publisher, &self.subscriber], until);
         }
-        Ok(())
     }
 
     fn take_records(&mut self) {
-        let records = self.network.take_received();
+        let records = self.subscriber.take_received();
         if !records.is_empty()
-            && let Some(back) = self.restarting.take_if(|restarting| restarting.is_connected)
+            && let Some(back) =
+                self.restarting.take_if(|back| back.connections < self.subscriber.connections())
         {
             let time = back.since.elapsed();
             self.restarts.push(time);
@@ -289,7 +300,8 @@ impl<'a> Stage<'a> {
             return Ok(());
         };
         self.kills += 1;
-        self.restarting = (1 < self.plan.boards).then_some(Restarting { since, is_connected: false });
+        let connections = self.subscriber.connections();
+        self.restarting = (1 < self.plan.boards).then_some(Restarting { since, connections });
         let what = if self.plan.boards == 1 { "the node" } else { "the active board" };
         self.add_news(format!("kill -9 {process}: {what} is dead"));
         // If the next kill is imminent, the node restarts without delay.
@@ -304,7 +316,7 @@ impl<'a> Stage<'a> {
         let since = Instant::now();
         self.node.start().map_err(DemoError::Start)?;
         if self.plan.boards == 1 {
-            self.restarting = Some(Restarting { since, is_connected: false });
+            self.restarting = Some(Restarting { since, connections: self.subscriber.connections() });
         }
         Ok(())
     }
@@ -357,7 +369,7 @@ impl<'a> Stage<'a> {
         let mut is_announced = false;
         loop {
             self.publish_readings();
-            self.take_events(Instant::now() + READING_PERIOD)?;
+            self.serve_clients(Instant::now() + READING_PERIOD)?;
             self.check_alive()?;
             if !is_announced && self.restarting.is_none() {
                 is_announced = true;
@@ -379,7 +391,7 @@ impl<'a> Stage<'a> {
             "balanced": is_balanced, "sent": totals.sent, "counted": totals.counted, "lost": totals.lost,
             "doubled": totals.doubled, "out_of_order": totals.out_of_order, "wrong": totals.wrong,
             "repeated": totals.repeated, "alarms": totals.alarms, "kills": self.kills,
-            "dropped_by_broker": self.network.dropped(),
+            "dropped_by_broker": self.dropped,
             "restart_ms": self.restarts.iter().map(milliseconds).collect::<Vec<_>>(),
             "stopped_with": self.stopped_with,
         });

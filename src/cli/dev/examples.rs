@@ -3,17 +3,20 @@
 use serde_json::Value;
 
 use crate::http::config::{Dialect, HttpConfig, HttpRole, Targets};
+use crate::kafka::config::KafkaConfig;
 use crate::mqtt::config::{Format, IdPart, IdSource, Subscription};
 use crate::remote::config::Served;
 
 /// Returns a line that sends a record to `subscription`.
 pub(super) fn record(subscription: &Subscription) -> String {
-    let payload = match subscription.format {
-        Format::Number => "21.5",
-        Format::Text | Format::Raw => "hello",
-        Format::Json => &json_with(&subscription.id),
-    };
-    format!("{} {payload}", subscription.pattern.example())
+    format!("{} {}", subscription.pattern.example(), payload(subscription.format, Some(&subscription.id)))
+}
+
+/// Returns a command that sends a record to `kafka`, if that is an ingress.
+pub(super) fn kcat(kafka: &KafkaConfig) -> Option<String> {
+    let topic = kafka.topics_read().first()?;
+    let (payload, place) = (payload(topic.format, None), kafka.cluster.place());
+    Some(format!("echo 'kitchen:{payload}' | kcat -P -K: -b {place} -t {}", topic.name))
 }
 
 /// Returns a command that sends a record to `http`, if that is an ingress of FogFun's own kind.
@@ -36,13 +39,21 @@ pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
         .then(|| format!("curl -d temperature=21.5 http://{place}{path}/{function}/kitchen"))
 }
 
+fn payload(format: Format, id: Option<&IdSource>) -> String {
+    match format {
+        Format::Number => "21.5".to_owned(),
+        Format::Text | Format::Raw => "hello".to_owned(),
+        Format::Json => json_with(id),
+    }
+}
+
 /// Returns a reading with the fields that make up its id.
-fn json_with(id: &IdSource) -> String {
+fn json_with(id: Option<&IdSource>) -> String {
     let mut json = Value::Null;
     json["temperature"] = 21.5.into();
     match id {
-        IdSource::JsonPointer(pointer) => add_field(&mut json, pointer),
-        IdSource::Template(parts) => {
+        Some(IdSource::JsonPointer(pointer)) => add_field(&mut json, pointer),
+        Some(IdSource::Template(parts)) => {
             for part in parts {
                 if let IdPart::JsonPointer(pointer) = part {
                     add_field(&mut json, pointer);
@@ -62,4 +73,20 @@ fn add_field(mut json: &mut Value, pointer: &str) {
         json = &mut json[key.replace("~1", "/").replace("~0", "~").as_str()];
     }
     *json = "a".into();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::module::Specification;
+
+    #[test]
+    fn a_kafka_ingress_gets_a_record_with_a_key_in_its_format() {
+        let yaml = "kind: io.statefun.kafka.v1/ingress\n\
+                    spec: {id: a/in, address: 'k:1', topics: [{topic: t, format: json, targets: [a/f]}]}\n---\n\
+                    kind: io.statefun.kafka.v1/egress\nspec: {id: a/out, address: 'k:1', topic: out}";
+        let module = Specification::parse("m", yaml, &|_| None).unwrap();
+        let commands: Vec<_> = module.kafka.iter().filter_map(|kafka| kcat(kafka)).collect();
+        assert_eq!(commands, [r#"echo 'kitchen:{"temperature": 21.5}' | kcat -P -K: -b k:1 -t t"#]);
+    }
 }

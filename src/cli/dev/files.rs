@@ -14,6 +14,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::compact::Gather;
+
 const SOURCES: [&str; 11] = ["py", "js", "mjs", "cjs", "ts", "rs", "go", "jar", "toml", "yaml", "yml"];
 const JAVASCRIPT: [&str; 4] = ["js", "mjs", "cjs", "ts"];
 const JAVASCRIPT_READS: [&str; 3] = ["require(", "import", "readFile"];
@@ -96,7 +98,7 @@ fn is_hidden(path: &Path) -> bool {
 fn scan(root: &Path) -> Scan {
     let (mut files, mut directories) = (Scan::new(), vec![root.to_owned()]);
     let (mut next, mut budget) = (0, ENTRIES_MAX);
-    let mut seen: BTreeSet<PathBuf> = root.canonicalize().into_iter().collect();
+    let mut seen: BTreeSet<PathBuf> = root.canonicalize().into_iter().gather();
     while let Some(directory) = directories.get(next).cloned() {
         next += 1;
         for entry in fs::read_dir(directory).into_iter().flatten().flatten().take(budget) {

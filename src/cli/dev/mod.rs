@@ -1,7 +1,7 @@
 //! The command `dev`: runs an application while the developer edits it.
 //!
 //! ```text
-//! typed lines ──► records ──► broker (the module's, or built in) ──► records ──► printed lines
+//! typed lines ──► records ──► the node's listener, or a broker ──► records ──► printed lines
 //!                                ▲
 //! files ── changed ──► node (a child process: `run`) ──► its programs
 //! ```
@@ -11,9 +11,10 @@
 //! | a source file of a Cargo package | `cargo build`, then the node restarts |
 //! | the module file | the node restarts |
 //!
-//! A module that does not parse, or a build that fails, leaves the previous node running. The built-in broker
+//! A module that does not parse, or a build that fails, leaves the previous node running. A temporary broker
 //! lives in this process, so it keeps the node's sessions across restarts.
 
+mod broker;
 mod examples;
 mod files;
 mod node;
@@ -58,7 +59,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         return Ok(Exit::Failed);
     }
     records.connect(&specification)?;
-    if records.has_built_in_broker() && arguments.data.exists() {
+    if records.has_temporary_broker() && arguments.data.exists() {
         print("The functions keep their state from the last run. A `session-lost` warning is harmless now.");
     }
     node.start()?;

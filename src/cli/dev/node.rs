@@ -58,7 +58,7 @@ impl<'a> NodeProcess<'a> {
         // Python's bytecode cache misses a second edit of the same length within one second.
         command.env(DEV_VARIABLE, "1").env("PYTHONDONTWRITEBYTECODE", "1");
         command.env("FOGFUN_OPENED_FILES", &self.report);
-        // A group of its own keeps Ctrl-C from the node, which must stop before the built-in broker does.
+        // A group of its own keeps Ctrl-C from the node, which must stop before a temporary broker does.
         self.child = Some(command.stdin(Stdio::null()).process_group(0).spawn().map_err(failed)?);
         Ok(())
     }

@@ -1,69 +1,87 @@
 //! Records in the terminal of `dev`: typed lines are published or fire a schedule, and records at the
-//! brokers are printed.
+//! listener and the brokers are printed.
 
-use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
-use std::{io, thread};
 
 use smol::channel::Sender;
 
+use super::broker::TemporaryBroker;
 use super::examples;
 use super::watched::Watched;
 use crate::admin::{AdminReply, AdminRequest, StateFilter};
-use crate::cli::broker::BuiltInBroker;
 use crate::cli::load::is_this_machine;
 use crate::cli::{Failure, ask, print, print_error};
 use crate::host::operator::console::Console;
+use crate::host::process::{no_thread, spawn_thread};
 use crate::module::{Declared, Specification};
 use crate::mqtt::codec::Publish;
 use crate::mqtt::config::{Broker, SessionConfig, Subscription};
+use crate::mqtt::listener::ListenerConfig;
 use crate::mqtt::topic::check_topic_name;
 use crate::schedule::SchedulesConfig;
 use crate::value::TypeName;
 
 /// Typed records that may wait for one broker. Beyond that, standard input is not read.
 const WAITING_MAX: usize = 64;
+const NO_LOGIN: &str = "the listener wants a login; give an ingress `user` and `passwordFile`";
 
 pub(super) struct Records {
     lines: mpsc::Receiver<String>,
     connections: Vec<Connection>,
-    /// The ports of the built-in brokers.
-    built_in: Vec<u16>,
+    brokers: Vec<TemporaryBroker>,
+    /// The port of the module's listener, which no broker may take.
+    listener_port: Option<u16>,
     clocks: Vec<Arc<SchedulesConfig>>,
     /// A command that sends a record to the first HTTP ingress.
     webhook: Option<String>,
     /// The topics that the module's Kafka ingresses and egresses name.
     kafka_topics: Vec<String>,
+    has_kafka: bool,
+    /// A command that sends a record to the first Kafka ingress.
+    kcat: Option<String>,
     is_prompt_due: bool,
 }
 
-/// A client at one of the module's brokers. Dropping this value ends the client.
+/// A client at the listener, or at one of the module's brokers. Dropping this value ends the client.
 struct Connection {
     subscriptions: Vec<Subscription>,
     records: Sender<(String, String)>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Listener,
+    /// A broker that `dev` has started.
+    Temporary,
+    /// Any other broker. It may carry the records of a whole house, so `dev` shows only the module's.
+    Broker,
 }
 
 impl Records {
     /// Starts to read standard input.
     pub(super) fn new() -> Result<Self, String> {
         let (sender, lines) = mpsc::sync_channel(1);
-        spawn(Box::new(move || {
-            drop(io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line)))
-        }))?;
+        let read = move || drop(io::stdin().lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
+        spawn_thread("input", read).map_err(no_thread)?;
         Ok(Self {
             lines,
             connections: Vec::new(),
-            built_in: Vec::new(),
+            brokers: Vec::new(),
+            listener_port: None,
             clocks: Vec::new(),
             webhook: None,
             kafka_topics: Vec::new(),
+            has_kafka: false,
+            kcat: None,
             is_prompt_due: false,
         })
     }
 
-    /// Replaces the clients by one for each broker of the module, and starts local brokers that are missing.
+    /// Replaces the clients by one for the listener and one for each broker. Starts missing local brokers.
     pub(super) fn connect(&mut self, specification: &Specification) -> Result<(), String> {
         self.connections.clear();
         self.is_prompt_due = true;
@@ -71,12 +89,20 @@ impl Records {
         self.webhook = specification.http.iter().find_map(|http| examples::webhook(http));
         self.kafka_topics =
             specification.kafka.iter().flat_map(|it| it.topics()).map(str::to_owned).collect();
+        self.has_kafka = !specification.kafka.is_empty();
+        self.kcat = specification.kafka.iter().find_map(|kafka| examples::kcat(kafka));
+        self.listener_port = specification.listener.as_ref().map(|listener| listener.port);
+        self.brokers.retain(|broker| Some(broker.port) != self.listener_port);
+        if let Some(listener) = &specification.listener {
+            self.connect_to_listener(listener, &specification.at_listener.iter().collect::<Vec<_>>())?;
+        }
         let mut rest: Vec<_> = specification.sessions.iter().collect();
         while let Some(&first) = rest.first() {
             let sessions: Vec<_>;
             (sessions, rest) =
                 rest.into_iter().partition(|session| session.broker.place() == first.broker.place());
-            self.connect_to(first, &sessions)?;
+            let place = if self.provide(&first.broker)? { Place::Temporary } else { Place::Broker };
+            self.connect_to(first.clone(), &sessions, place)?;
         }
         if let Some(metrics) = &specification.metrics {
             self.provide(&metrics.broker)?;
@@ -84,8 +110,8 @@ impl Records {
         Ok(())
     }
 
-    pub(super) fn has_built_in_broker(&self) -> bool {
-        !self.built_in.is_empty()
+    pub(super) fn has_temporary_broker(&self) -> bool {
+        !self.brokers.is_empty()
     }
 
     /// Publishes the lines that are typed until `end`. Returns early at the end of input.
@@ -99,6 +125,14 @@ impl Records {
                 print(&format!(
                     "To send a record over HTTP, run in another terminal, for example:\n    {command}"
                 ));
+            }
+            if let Some(command) = &self.kcat {
+                print(&format!(
+                    "To send a record to Kafka, run in another terminal, for example:\n    {command}"
+                ));
+            }
+            if self.has_kafka {
+                print("Kafka's records are not shown here. `fogfun why` shows what a function got and sent.");
             }
             if let Some(name) = self.schedule_names().first() {
                 print(&format!("To fire a schedule now, type its name, for example:\n    {name}"));
@@ -178,58 +212,85 @@ impl Records {
         connection
             .records
             .try_send((topic.to_owned(), payload.trim().to_owned()))
-            .map_err(|error| error.to_string())
+            .map_err(|error| if error.is_closed() { NO_LOGIN.to_owned() } else { error.to_string() })
     }
 
     fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
         self.connections.iter().flat_map(|connection| &connection.subscriptions)
     }
 
-    /// Watches the topics of `sessions`, which share a broker, with the login of `first`.
+    fn connect_to_listener(
+        &mut self,
+        listener: &ListenerConfig,
+        sessions: &[&Declared<SessionConfig>],
+    ) -> Result<(), String> {
+        let with_login = sessions.iter().find(|session| session.user.is_some());
+        let Some(mut login) = with_login.or(sessions.first()).map(|&it| it.clone()) else { return Ok(()) };
+        if listener.users_file.is_some() && !listener.is_login_optional && with_login.is_none() {
+            print_error(&format!("Records are not shown: {NO_LOGIN}."));
+            let mut watched = Watched::default();
+            sessions.iter().for_each(|session| watched.add(&session.role));
+            let (records, _closed) = smol::channel::bounded(WAITING_MAX);
+            self.connections.push(Connection { subscriptions: watched.subscriptions, records });
+            return Ok(());
+        }
+        let host = match listener.addresses()[0].ip() {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            host => host,
+        };
+        let broker = &mut Arc::make_mut(&mut login.config).broker;
+        (broker.host, broker.port, broker.tls) = (host.to_string(), listener.port, None);
+        self.connect_to(login, sessions, Place::Listener)
+    }
+
+    /// Watches the topics of `sessions`, with the address and the login of `session`.
     fn connect_to(
         &mut self,
-        first: &Declared<SessionConfig>,
+        session: Declared<SessionConfig>,
         sessions: &[&Declared<SessionConfig>],
+        place: Place,
     ) -> Result<(), String> {
         let mut watched = Watched::default();
         sessions.iter().for_each(|session| watched.add(&session.role));
-        let is_built_in = self.provide(&first.broker)?;
-        let filters = if is_built_in { vec!["#".to_owned()] } else { watched.filters() };
+        let shows_all = place != Place::Broker;
+        let filters = if shows_all { vec!["#".to_owned()] } else { watched.filters() };
         if filters.is_empty() {
             return Ok(());
         }
         let subscriptions = watched.subscriptions.clone();
         let on_record = Box::new(move |record: &Publish| {
             let topic = String::from_utf8_lossy(&record.topic);
-            let Some(label) = watched.label(&topic).or(is_built_in.then_some("mqtt")) else { return };
+            // The listener has no `$` topics, so the node's metrics move to these, and would fill the screen.
+            let is_shown = shows_all && !topic.starts_with("fogfun/");
+            let Some(label) = watched.label(&topic).or(is_shown.then_some("mqtt")) else { return };
             print(&format!(
                 "{label:<4} {topic} {}",
                 String::from_utf8_lossy(&record.payload).replace('\n', " ")
             ));
         });
         let (sender, records) = smol::channel::bounded(WAITING_MAX);
-        let console = Console { session: first.clone(), filters, records, on_record };
+        let console = Console { session, is_at_node: place == Place::Listener, filters, records, on_record };
         self.connections.push(Connection { subscriptions, records: sender });
-        spawn(Box::new(move || console.run()))
+        spawn_thread("console", move || console.run()).map(drop).map_err(no_thread)
     }
 
-    /// Starts the built-in broker if `broker` is local and absent. Returns whether `broker` is built in.
+    /// Starts a temporary broker if `broker` is local and absent. Returns whether `broker` is temporary.
     fn provide(&mut self, broker: &Broker) -> Result<bool, String> {
         let Broker { host, port, tls, .. } = broker;
-        if tls.is_some() || !is_this_machine(host) {
+        if tls.is_some() || !is_this_machine(host) || self.listener_port == Some(*port) {
             return Ok(false);
         }
         if TcpStream::connect((host.as_str(), *port)).is_err() {
             let (address, place) = (host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), broker.place());
-            let started = TcpListener::bind((address, *port)).and_then(BuiltInBroker::spawn);
-            started.map_err(|error| format!("cannot start the built-in broker at {place}: {error}"))?;
+            let started = TemporaryBroker::start(SocketAddr::new(address, *port));
+            self.brokers.push(started.map_err(|error| format!("cannot start a broker at {place}: {error}"))?);
             print(&format!(
                 "No broker runs at {place}, so FogFun started its own.\n\
                  It is for development only, and forgets everything when you stop."
             ));
-            self.built_in.push(*port);
         }
-        Ok(self.built_in.contains(port))
+        Ok(self.brokers.iter().any(|broker| broker.port == *port))
     }
 }
 
@@ -237,8 +298,4 @@ fn has_state(function_type: &TypeName, data: &Path) -> Result<bool, Failure> {
     let states = StateFilter { function_type: Some(function_type.to_string()), ..StateFilter::default() };
     let reply = ask::reply(data, &AdminRequest::StateList { states, after: None, entries_max: 1 })?;
     Ok(!matches!(reply, AdminReply::State { entries, next: None } if entries.is_empty()))
-}
-
-fn spawn(body: Box<dyn FnOnce() + Send>) -> Result<(), String> {
-    thread::Builder::new().spawn(body).map(drop).map_err(|error| format!("cannot start a thread: {error}"))
 }

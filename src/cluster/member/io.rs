@@ -24,6 +24,8 @@ pub enum MemberInput {
     Seen(Vec<Fault>),
     /// The fingerprints of this board's binary and programs.
     Code(Vec<(String, u64)>),
+    /// The fingerprint of the listener's file of users.
+    Users(u64),
     /// The load of this board's helpers.
     Load(ComputeInfo),
     /// The copy of another board's base is complete, at this Unix time.

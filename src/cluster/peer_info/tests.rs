@@ -152,9 +152,9 @@ fn foreign_peers_are_forgotten_and_garbage_is_refused() {
 fn a_later_version_may_say_more() {
     let mut bytes = minicbor::Encoder::new(Vec::new());
     bytes.array(1).unwrap().array(4).unwrap().u64(7).unwrap().u64(1).unwrap();
-    bytes.array(18).unwrap().str("attic").unwrap().str("9.0").unwrap().u64(1).unwrap();
+    bytes.array(22).unwrap().str("attic").unwrap().str("9.0").unwrap().u64(1).unwrap();
     bytes.array(0).unwrap().u64(5).unwrap().u64(4).unwrap().array(0).unwrap();
-    for _ in 0..9 {
+    for _ in 0..13 {
         bytes.null().unwrap();
     }
     bytes.map(1).unwrap().u8(1).unwrap().str("new").unwrap().str("newer").unwrap().str("newest").unwrap();

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::repair::Repairs;
+use crate::host::process::spawn_thread;
 use crate::host::storage::base::{LmdbBase, LmdbReader, decode_mark};
 use crate::host::storage::files::{sync_directory, unless_missing};
 use crate::store::part::{Copy, PART_BYTES, Part};
@@ -82,7 +83,7 @@ impl Copier {
     /// Starts the copier's thread, which ends when all senders are dropped.
     pub fn spawn(self) -> io::Result<Sender<CopyJob>> {
         let (sender, jobs) = std::sync::mpsc::channel();
-        std::thread::Builder::new().name("copier".to_owned()).spawn(move || self.run(&jobs))?;
+        spawn_thread("copier", move || self.run(&jobs))?;
         Ok(sender)
     }
 

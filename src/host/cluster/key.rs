@@ -11,7 +11,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use data_encoding::HEXLOWER_PERMISSIVE;
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::{cipher_suite, default_provider, sign};
@@ -43,7 +42,7 @@ impl ClusterKey {
 
     pub fn parse(text: &str) -> Result<Self, ClusterKeyError> {
         let digits = text.trim().strip_prefix(PREFIX).ok_or(ClusterKeyError::NoKey)?;
-        let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| ClusterKeyError::Misspelled)?;
+        let bytes = hex::decode(digits).map_err(|_| ClusterKeyError::Misspelled)?;
         let (key, sum) = bytes.split_first_chunk::<32>().ok_or(ClusterKeyError::Misspelled)?;
         if sum != crc32c::crc32c(key).to_be_bytes() {
             return Err(ClusterKeyError::Misspelled);
@@ -57,7 +56,7 @@ impl ClusterKey {
 
     pub fn text(&self) -> String {
         let sum = crc32c::crc32c(&self.0).to_be_bytes();
-        format!("{PREFIX}{}", HEXLOWER_PERMISSIVE.encode(&[&self.0[..], &sum].concat()))
+        format!("{PREFIX}{}", hex::encode([&self.0[..], &sum].concat()))
     }
 
     /// Writes a file that only its owner can read. Never overwrites a file, since its key may be in use.

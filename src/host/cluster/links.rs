@@ -17,7 +17,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::task::Waker;
@@ -33,6 +33,7 @@ use super::key::ClusterKey;
 use super::peers::{Peer, Resolved};
 use crate::admin::judgement::THIS_BOARD;
 use crate::admin::status::{LinkStatus, LinksStatus};
+use crate::compact::Gather;
 use crate::host::process::bell::Bell;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors;
@@ -184,6 +185,13 @@ impl Links {
         self.links.keys().copied().collect()
     }
 
+    /// The addresses of this board's and the other board's end of their link.
+    pub fn ends(&self, board: u64) -> Option<(IpAddr, IpAddr)> {
+        let link = self.links.get(&board)?;
+        let own = rustix::net::getsockname(&self.connections.get(&link.connection)?.connection).ok()?;
+        Some((SocketAddr::try_from(own).ok()?.ip().to_canonical(), link.address.ip()))
+    }
+
     /// The display name of a board that has been connected: its name in `--peers`, or else its host name if
     /// that is unique, or else its address.
     pub fn name_of(&self, board: u64) -> Option<String> {
@@ -283,7 +291,7 @@ impl Links {
         LinksStatus {
             port: self.own.port,
             links: self.links.iter().map(link).collect(),
-            not_reached: self.peers.iter().filter_map(trouble).collect(),
+            not_reached: self.peers.iter().filter_map(trouble).gather(),
             not_found: self.not_found(),
             foreign_peers: self.foreign_peers,
         }

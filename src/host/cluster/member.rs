@@ -19,6 +19,7 @@ use embassy_time::{Duration as Ticks, Instant};
 use super::copy::{CopyJob, CopyOutput};
 use super::links::{LinkEvent, Links};
 use super::replace::{keep_failure, keep_served};
+use super::routes::Routes;
 use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminReply, AdminRequest};
 use crate::cluster::{
@@ -76,6 +77,8 @@ pub enum Report {
     },
     /// A summary of which board serves and which are away, sent shortly after it changes.
     Summary(String),
+    /// Sent whenever the routes change, if the module has the listener.
+    Routes(Routes),
 }
 
 /// The thread's connections to the rest of the process.
@@ -99,11 +102,24 @@ pub struct MemberThread {
     /// The last summary of which board serves and which are away.
     summary: String,
     summary_due: Option<Instant>,
+    /// The routes that were last reported, and whether they may have changed since.
+    routes: Routes,
+    are_routes_stale: bool,
 }
 
 impl MemberThread {
     pub fn new(member: Member, links: Links, wiring: Wiring) -> Self {
-        Self { member, links, wiring, is_stopping: false, summary: String::new(), summary_due: None }
+        let (summary, routes) = Default::default();
+        Self {
+            member,
+            links,
+            wiring,
+            is_stopping: false,
+            summary,
+            summary_due: None,
+            routes,
+            are_routes_stale: false,
+        }
     }
 
     /// Returns when the process may exit.
@@ -126,6 +142,9 @@ impl MemberThread {
                 self.member.handle_timeout(now(), wall_ms(), store);
                 self.drain();
             }
+            if std::mem::take(&mut self.are_routes_stale) {
+                self.report_routes();
+            }
             if self.summary_due.take_if(|due| *due <= now()).is_some() {
                 self.remember_names();
                 let text = self.view().summary();
@@ -139,8 +158,18 @@ impl MemberThread {
     }
 
     /// Schedules an update of the summary. The delay keeps brief states, like an election, out of the log.
+    /// The routes depend on the same facts, and follow at the end of this turn.
     fn summarise_soon(&mut self) {
         self.summary_due.get_or_insert_with(|| now() + SETTLING_TIME);
+        self.are_routes_stale = self.member.about().listener_port.is_some_and(|port| 0 < port);
+    }
+
+    fn report_routes(&mut self) {
+        let routes = self.view().routes();
+        if routes != self.routes {
+            self.routes = routes.clone();
+            self.emit(Report::Routes(routes));
+        }
     }
 
     fn remember_names(&mut self) {

@@ -13,6 +13,7 @@ pub mod member;
 pub mod outside;
 mod peers;
 pub mod replace;
+pub mod routes;
 
 /// The default port for links between boards.
 pub const CLUSTER_PORT: u16 = 7077;

@@ -10,6 +10,7 @@ use super::CLUSTER_PORT;
 use crate::backoff::Backoff;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::last_addresses;
+use crate::host::process::spawn_thread;
 
 /// A name or address with a port. A name may resolve to several boards, including this one.
 #[derive(Debug)]
@@ -96,7 +97,7 @@ impl Peer {
             let addresses = last_addresses::resolve(&host, port);
             inbox.push(Resolved { peer, addresses: addresses.map_err(|error| error.to_string()) });
         };
-        if let Err(error) = std::thread::Builder::new().name("resolver".to_owned()).spawn(body) {
+        if let Err(error) = spawn_thread("resolver", body) {
             resolved.push(Resolved { peer, addresses: Err(format!("cannot start a thread: {error}")) });
         }
     }

@@ -27,10 +27,10 @@ use crate::cluster::peer_info::ComputeInfo;
 use crate::compute::io::{ComputeInput, ComputeOutput, Settings};
 use crate::compute::message::{Message, Outcome};
 use crate::compute::{Mode, Scheduler};
-use crate::host::process::AbortOnPanic;
 use crate::host::process::bell::Bell;
 use crate::host::process::clock::now;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::{AbortOnPanic, spawn_thread};
 use crate::host::storage::files;
 use crate::value::key_group::WorkerIndex;
 use process::Process;
@@ -95,7 +95,7 @@ impl Compute {
             answer: Box::new(answer),
             report: Box::new(report),
         };
-        std::thread::Builder::new().name("compute".to_owned()).spawn(move || thread.run())?;
+        spawn_thread("compute", move || thread.run())?;
         Ok(Some(handle))
     }
 

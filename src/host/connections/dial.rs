@@ -17,6 +17,7 @@ use super::stream::Stream;
 use super::timeout::timeout;
 use super::tls;
 use crate::host::process::last_addresses;
+use crate::host::process::unblock;
 use crate::remote::url::Server;
 
 /// Connects to `server` within `time_max`, with TLS if `tls` yields a configuration.
@@ -47,15 +48,17 @@ pub(in crate::host) async fn unix(path: &Path) -> io::Result<Async<TcpStream>> {
     Async::new(TcpStream::from(OwnedFd::from(socket.into_inner()?)))
 }
 
+pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = host.parse() {
+        return Ok(vec![SocketAddr::new(address, port)]);
+    }
+    let name = host.to_owned();
+    let resolved = unblock(move || last_addresses::resolve(&name, port)).await;
+    resolved.map_err(|error| io::Error::new(error.kind(), format!("host `{host}`: {error}")))
+}
+
 async fn tcp(host: &str, port: u16, time_max: Duration) -> io::Result<Async<TcpStream>> {
-    let addresses: Vec<SocketAddr> = match host.parse() {
-        Ok(address) => vec![SocketAddr::new(address, port)],
-        Err(_) => {
-            let name = host.to_owned();
-            let resolved = smol::unblock(move || last_addresses::resolve(&name, port)).await;
-            resolved.map_err(|error| io::Error::new(error.kind(), format!("host `{host}`: {error}")))?
-        }
-    };
+    let addresses = resolve(host, port).await?;
     if addresses.is_empty() {
         return Err(io::Error::new(ErrorKind::NotFound, format!("host `{host}` has no address")));
     }

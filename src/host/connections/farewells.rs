@@ -8,12 +8,15 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use smol::{LocalExecutor, Task, Timer};
 
+use super::dial;
+use super::listener::relay::Relay;
 use super::mqtt_client::{ClientError, Dialer};
 use crate::admin::status::FormerSessionStatus;
 use crate::backoff::Backoff;
@@ -21,7 +24,9 @@ use crate::engine::Delivery;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::module::{Application, Specification};
+use crate::mqtt::config::Broker;
 use crate::mqtt::farewell::Former;
+use crate::mqtt::listener::ListenerConfig;
 use crate::worker::io::{Leaving, WorkerIndex, WorkerInput};
 
 /// The timeout from opening the socket to CONNACK.
@@ -38,12 +43,16 @@ enum Outcome {
     Ended,
     /// The address belongs to a broker that the module names under another address, so the session is kept.
     InUse,
+    /// The listener has taken the broker's place.
+    Replaced,
     /// All attempts failed for too long.
     GivenUp,
 }
 
 #[derive(Default)]
 pub(in crate::host) struct Farewells {
+    /// Knows the other boards' addresses, in a cluster.
+    relay: Option<Arc<Relay>>,
     /// Why the last attempt failed, by name and broker.
     failing: Rc<RefCell<BTreeMap<(String, String), String>>>,
     /// Owned here so that the tasks end with the node. In a cluster the executor outlives the node.
@@ -51,6 +60,10 @@ pub(in crate::host) struct Farewells {
 }
 
 impl Farewells {
+    pub(in crate::host) fn new(relay: Option<Arc<Relay>>) -> Self {
+        Self { relay, ..Self::default() }
+    }
+
     /// Ends the sessions in `leaving` one by one, then posts [`WorkerInput::Left`].
     pub(in crate::host) fn begin(
         &mut self,
@@ -61,25 +74,27 @@ impl Farewells {
         inbox: &Arc<Inbox<Event>>,
     ) {
         let (failing, module, inbox) = (Rc::clone(&self.failing), Arc::clone(module), Arc::clone(inbox));
+        let relay = self.relay.clone();
         let task = async move {
             for former in leaving.formers.get::<Vec<Former>>().into_iter().flatten() {
                 let key = (former.name.clone(), former.broker.place());
                 let on_error =
                     |error: ClientError| drop(failing.borrow_mut().insert(key.clone(), error.to_string()));
-                let outcome = end(former, &module, on_error).await;
+                let outcome = end(former, &module, relay.as_deref(), on_error).await;
                 failing.borrow_mut().remove(&key);
                 let (name, broker) = (&former.name, former.broker.place());
                 match outcome {
                     Outcome::Ended => log::info!(
-                        "module.yaml no longer names `{name}` at {broker}: its MQTT session there is \
-                         ended, and any queued records are discarded"
+                        "`{name}` no longer uses the broker {broker}: its MQTT session there is ended, and any \
+                         queued records are discarded"
                     ),
                     Outcome::InUse => {
                         log::info!("keeping the MQTT session of `{name}` at {broker}: it is still in use")
                     }
+                    Outcome::Replaced => {}
                     Outcome::GivenUp => {
                         let text = format!(
-                            "{broker} still has the MQTT session of `{name}`, which module.yaml no longer names; the next start of the node tries again to end it"
+                            "{broker} still has the MQTT session of `{name}`, which no longer uses that broker; the next start of the node tries again to end it"
                         );
                         inbox.push(Event::Alarm { kind: "session-not-ended", text });
                         return;
@@ -99,7 +114,12 @@ impl Farewells {
     }
 }
 
-async fn end(former: &Former, module: &Specification, mut on_error: impl FnMut(ClientError)) -> Outcome {
+async fn end(
+    former: &Former,
+    module: &Specification,
+    relay: Option<&Relay>,
+    mut on_error: impl FnMut(ClientError),
+) -> Outcome {
     // The login is that of the module's first session at this broker.
     let neighbour = module.sessions.iter().find(|session| session.broker.place() == former.broker.place());
     let password_file = neighbour.and_then(|session| session.password_file());
@@ -110,6 +130,11 @@ async fn end(former: &Former, module: &Specification, mut on_error: impl FnMut(C
         Timer::after(TAKEN_BACK_WITHIN).await;
     }
     loop {
+        if let Some(listener) = &module.listener
+            && is_listener(&former.broker, listener, relay).await
+        {
+            return Outcome::Replaced;
+        }
         match attempt(former, dialer).await {
             Ok(outcome) => return outcome,
             Err(_) if TIME_MAX <= begin.elapsed() => return Outcome::GivenUp,
@@ -118,6 +143,28 @@ async fn end(former: &Former, module: &Specification, mut on_error: impl FnMut(C
         failures += 1;
         Timer::after(RETRY.nth(failures).into()).await;
     }
+}
+
+/// Whether the broker's address now leads to the listener, on this board or on one that has a link to it.
+async fn is_listener(broker: &Broker, listener: &ListenerConfig, relay: Option<&Relay>) -> bool {
+    let Some(own) = listener.address.filter(|_| broker.port == listener.port) else { return false };
+    let listens = |at: &SocketAddr| {
+        own == at.ip()
+            || own.is_unspecified() && is_of_this_board(*at)
+            || !own.is_loopback() && relay.is_some_and(|relay| relay.is_linked(at.ip()))
+    };
+    dial::resolve(&broker.host, broker.port).await.is_ok_and(|all| all.iter().any(listens))
+}
+
+/// Only an own address can be reached from itself. Connecting a UDP socket sends nothing.
+///
+/// Binding alone proves nothing with `ip_nonlocal_bind`, which is usual beside keepalived. With IPv6 the
+/// kernel chooses that source by itself; with IPv4 it would choose the first address of the subnet.
+fn is_of_this_board(at: SocketAddr) -> bool {
+    let from: IpAddr = if at.is_ipv4() { at.ip() } else { [0_u8; 16].into() };
+    let source = UdpSocket::bind(SocketAddr::new(from, 0))
+        .and_then(|it| it.connect(at).and_then(|()| it.local_addr()));
+    source.is_ok_and(|source| source.ip() == at.ip())
 }
 
 async fn attempt(former: &Former, dialer: Dialer<'_>) -> Result<Outcome, ClientError> {
@@ -134,6 +181,7 @@ mod tests {
     use smol::future::{or, zip};
 
     use super::*;
+    use crate::host::cluster::routes::Routes;
     use crate::host::connections::mqtt_client::tests::{ACCEPTED, MockBroker, NOT_AUTHORIZED, RESUMED, run};
     use crate::mqtt::config::Protocol;
     use crate::value::credentials::Secret;
@@ -147,7 +195,7 @@ mod tests {
     fn a_session_is_ended_by_a_clean_start_with_the_current_password() {
         for mock in [Protocol::V5, Protocol::V311].map(MockBroker::new) {
             let (former, module) = (former(&mock), mock.module(&["me"]));
-            let (connect, outcome) = run(zip(mock.short_login(ACCEPTED), end(&former, &module, drop)));
+            let (connect, outcome) = run(zip(mock.short_login(ACCEPTED), end(&former, &module, None, drop)));
             assert_eq!((&*connect.client_id, connect.login), ("old", Some(("me".into(), "new".into()))));
             assert_eq!(
                 (connect.clean_start, connect.session_expiry_seconds, outcome),
@@ -165,7 +213,7 @@ mod tests {
                 mock.accept().await;
             }
         };
-        let outcome = run(or(broker, end(&former(&mock), &mock.module(&["me"]), |_| failures += 1)));
+        let outcome = run(or(broker, end(&former(&mock), &mock.module(&["me"]), None, |_| failures += 1)));
         assert_eq!(outcome, Outcome::GivenUp);
         assert!(failures <= 10 && TIME_MAX <= begin.elapsed(), "{failures}");
     }
@@ -176,8 +224,27 @@ mod tests {
         let (former, module) = (Former { is_shared: true, ..former(&mock) }, mock.module(&["me"]));
         // The connection closes at once: the session's owner takes the client id back.
         let (connect, outcome) =
-            run(zip(async { mock.answer(RESUMED).await.1 }, end(&former, &module, drop)));
+            run(zip(async { mock.answer(RESUMED).await.1 }, end(&former, &module, None, drop)));
         assert_eq!((connect.clean_start, outcome), (false, Outcome::InUse));
+    }
+
+    #[test]
+    fn the_listener_of_this_or_a_linked_board_is_no_former_broker() {
+        let (broker, relay) = (MockBroker::new(Protocol::V5).broker.clone(), Relay::new(Arc::default()));
+        let is_at = |address: [u8; 4], port| {
+            let listener =
+                ListenerConfig { address: Some(address.into()), port, ..ListenerConfig::default() };
+            run(is_listener(&broker, &listener, Some(&relay)))
+        };
+        assert!(is_at([0; 4], broker.port) && !is_at([0; 4], 1) && !is_at([192, 0, 2, 1], broker.port));
+        relay.set_routes(Routes { leader: None, linked: vec![[127, 0, 0, 1].into()] });
+        assert!(is_at([192, 0, 2, 1], broker.port));
+    }
+
+    /// The kernel reaches 127.0.0.5 from 127.0.0.1, like any second address of a subnet.
+    #[test]
+    fn a_second_address_of_a_subnet_is_of_this_board() {
+        assert!(is_of_this_board(([127, 0, 0, 5], 1883).into()));
     }
 
     #[test]
@@ -185,7 +252,7 @@ mod tests {
         let mock = MockBroker::new(Protocol::V311);
         let (former, module) = (Former { is_shared: true, ..former(&mock) }, mock.module(&["me"]));
         let broker = async { [mock.short_login(RESUMED).await, mock.short_login(ACCEPTED).await] };
-        let (connects, outcome) = run(zip(broker, end(&former, &module, drop)));
+        let (connects, outcome) = run(zip(broker, end(&former, &module, None, drop)));
         assert_eq!((connects.map(|connect| connect.clean_start), outcome), ([false, true], Outcome::Ended));
     }
 }

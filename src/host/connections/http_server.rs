@@ -43,7 +43,9 @@ use crate::host::process::inbox::Inbox;
 use crate::http::Whole;
 use crate::http::server::body::Partial;
 use crate::http::server::request::Refusal;
-use crate::http::server::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Times};
+use crate::http::server::{
+    BODY_BYTES_MAX, CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Times,
+};
 
 /// A server for any number of ports, which share its bounds.
 pub(in crate::host) struct HttpServer {
@@ -55,6 +57,7 @@ pub(in crate::host) struct HttpServer {
     /// The weak count is the number of connected clients.
     clients: Rc<()>,
     body_bytes: Rc<Cell<usize>>,
+    bodies_bytes_max: usize,
     sockets: Rc<Counters>,
     refused: Cell<u64>,
     stalled: Cell<u64>,
@@ -79,6 +82,16 @@ impl HttpServer {
         requests: RequestsPerConnection,
         inbox: &Arc<Inbox<Event>>,
     ) -> Rc<Self> {
+        Self::with_bodies(connections_max, requests, BODY_BYTES_MAX, inbox)
+    }
+
+    /// A server that holds at most `bodies_bytes_max` of all requests' bodies together.
+    pub(in crate::host) fn with_bodies(
+        connections_max: usize,
+        requests: RequestsPerConnection,
+        bodies_bytes_max: usize,
+        inbox: &Arc<Inbox<Event>>,
+    ) -> Rc<Self> {
         Rc::new(Self {
             connections_max,
             requests,
@@ -87,6 +100,7 @@ impl HttpServer {
             scratch: Rc::new(RefCell::new(vec![0; READ_BYTES])),
             clients: Rc::default(),
             body_bytes: Rc::default(),
+            bodies_bytes_max,
             sockets: Rc::default(),
             refused: Cell::new(0),
             stalled: Cell::new(0),
@@ -106,6 +120,16 @@ impl HttpServer {
             let handler = handler.clone();
             async move { handler(request).await }.boxed_local()
         });
+        self.serve_boxed(name, listener, executor, handler)
+    }
+
+    fn serve_boxed(
+        self: &Rc<Self>,
+        name: &str,
+        listener: Async<TcpListener>,
+        executor: &Rc<LocalExecutor<'static>>,
+        handler: Rc<Handler>,
+    ) -> Task<()> {
         let (server, full) = (Rc::clone(self), Rc::clone(self));
         let accept = async move || listener.accept().await.map(|(stream, _)| stream);
         let serve = move |stream| Rc::clone(&server).serve_connection(stream, Rc::clone(&handler));
@@ -121,6 +145,7 @@ impl HttpServer {
     ) -> Result<Partial, Refusal> {
         let read = async {
             let mut partial = Partial::new(&self.body_bytes, body.size_hint().lower(), bytes_max)?;
+            partial.budget = self.bodies_bytes_max;
             while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
                 let frame = frame.map_err(|error| {
                     Refusal::new(StatusCode::BAD_REQUEST, format!("the request body is incomplete: {error}"))

@@ -5,6 +5,7 @@ pub(super) mod dial;
 pub(super) mod farewells;
 pub mod http;
 pub(super) mod http_server;
+pub mod listener;
 pub mod mqtt_client;
 pub mod network;
 pub mod programs;

@@ -1,5 +1,5 @@
-//! Thread 0's own wait: one `ppoll` for the broker sockets, a wake-up by another thread, and the next
-//! timeout.
+//! Thread 0's own wait: one `ppoll` for the broker sockets, the listener's epoll, a wake-up by another
+//! thread, and the next timeout.
 //!
 //! smol's reactor needs about six system calls for the same wait: it re-arms each socket, its timerfd and its
 //! eventfd. While thread 0 waits here, smol's background thread watches all other sockets and timers, and
@@ -15,6 +15,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -25,7 +26,6 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::stream::Stream;
 use crate::host::process::bell::Bell;
 
 /// How long a busy thread may go without a look at its sockets. Chosen: about one turn of the shell.
@@ -40,7 +40,7 @@ pub struct Reactor {
 }
 
 struct Watched {
-    stream: Weak<Stream>,
+    stream: Weak<dyn AsFd>,
     is_readable: Cell<bool>,
 }
 
@@ -92,15 +92,18 @@ impl Reactor {
 
     /// Returns whether a read of `stream` would return bytes, its end, or an error. If not, input makes
     /// [`block_on`](Self::block_on) poll its future again.
-    pub(super) fn poll_readable(&self, stream: &Rc<Stream>) -> bool {
+    pub(super) fn poll_readable(&self, stream: &Rc<impl AsFd + 'static>) -> bool {
         let mut sockets = self.sockets.borrow_mut();
-        match sockets.iter().position(|socket| socket.stream.as_ptr() == Rc::as_ptr(stream)) {
+        match sockets.iter().position(|socket| std::ptr::addr_eq(socket.stream.as_ptr(), Rc::as_ptr(stream)))
+        {
             Some(at) if sockets[at].is_readable.get() => {
                 sockets.swap_remove(at);
                 return true;
             }
             Some(_) => {}
-            None => sockets.push(Watched { stream: Rc::downgrade(stream), is_readable: Cell::new(false) }),
+            None => {
+                sockets.push(Watched { stream: Rc::downgrade(stream) as _, is_readable: Cell::new(false) })
+            }
         }
         false
     }
@@ -110,7 +113,7 @@ impl Reactor {
         sockets.retain(|socket| 0 < socket.stream.strong_count());
         let unread = sockets.iter().filter(|socket| !socket.is_readable.get());
         let watched: Vec<_> = unread.filter_map(|socket| Some((socket.stream.upgrade()?, socket))).collect();
-        let streams = watched.iter().map(|(stream, _)| PollFd::new(&**stream, PollFlags::IN));
+        let streams = watched.iter().map(|(stream, _)| PollFd::new(stream, PollFlags::IN));
         let mut files: Vec<_> = streams.chain([PollFd::new(&*self.sleeper.bell, PollFlags::IN)]).collect();
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         // After a signal no file is marked as ready, and the caller's loop waits again.
@@ -160,6 +163,7 @@ mod tests {
     use smol::future::{or, poll_once, yield_now};
 
     use super::*;
+    use crate::host::connections::stream::Stream;
 
     fn connected() -> (Rc<Stream>, UnixStream) {
         let (own, peer) = UnixStream::pair().unwrap();

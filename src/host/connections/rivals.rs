@@ -8,6 +8,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use super::mqtt_client::{ClientError, Dialer};
+use crate::host::process::spawn_thread;
 use crate::module::{Declared, Specification};
 use crate::mqtt::codec::Connect;
 use crate::mqtt::config::SessionConfig;
@@ -20,7 +21,7 @@ pub(in crate::host) fn find(module: &Specification, cluster: u64) -> Option<Stri
         let (session, sender) = (session.clone(), sender.clone());
         let check = move || drop(sender.send(smol::block_on(client_id_in_use(&session, cluster))));
         // If no thread can be started, this session stays unchecked.
-        let _no_thread = std::thread::Builder::new().name("rivals".to_owned()).spawn(check);
+        let _no_thread = spawn_thread("rivals", check);
     }
     drop(sender);
     let until = Instant::now() + TIME_MAX;

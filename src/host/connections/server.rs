@@ -5,9 +5,11 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Context;
 
 use smol::LocalExecutor;
 
+use super::reactor::Reactor;
 use crate::admin::status::HostStatus;
 use crate::connector::io::Parcel;
 use crate::host::event::Event;
@@ -38,6 +40,20 @@ pub trait Server {
 
     /// Handles a function's committed reply to the client that waits under the id `waiter`.
     fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {}
+
+    /// For a server without tasks: returns whether [`receive`](Self::receive) has work. If not, input wakes
+    /// the caller: through `reactor`, or else through smol's reactor.
+    fn poll_readable(&mut self, context: &mut Context<'_>, reactor: Option<&Reactor>) -> bool {
+        false
+    }
+
+    /// Reads the sockets once a turn. Returns a parcel for a connector on worker 0.
+    fn receive(&mut self) -> Option<(SessionIndex, Parcel)> {
+        None
+    }
+
+    /// Writes to the sockets, at the end of a turn.
+    fn flush(&mut self) {}
 
     /// Stops taking records. Parcels still arrive afterwards.
     fn handle_stop(&mut self) {}

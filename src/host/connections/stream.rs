@@ -225,7 +225,7 @@ impl AsFd for Stream {
     }
 }
 
-fn consume(queue: &mut VecDeque<Bytes>, mut count: usize) {
+pub(super) fn consume(queue: &mut VecDeque<Bytes>, mut count: usize) {
     while let Some(front) = queue.front_mut() {
         let taken = count.min(front.len());
         front.advance(taken);

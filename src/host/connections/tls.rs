@@ -7,12 +7,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use data_encoding::BASE64_MIME_PERMISSIVE;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{CertificateError, ClientConfig, ClientConnection, RootCertStore};
 
+use crate::host::process::unblock;
 use crate::value::credentials::{Secret, TlsFiles};
 
 pub(in crate::host) fn connection(
@@ -29,7 +30,15 @@ pub(in crate::host) fn connection(
 pub(in crate::host) fn cause(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let Some(rustls::Error::InvalidCertificate(certificate)) = inner else {
-        return error.to_string();
+        // A port without TLS answers in its own protocol, or hangs up.
+        let what = match (inner, error.kind()) {
+            (Some(garbled @ rustls::Error::InvalidMessage(_)), _) => garbled.to_string(),
+            (None, io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
+                "the other side hung up".to_owned()
+            }
+            _ => return error.to_string(),
+        };
+        return format!("{what}; is the port one without TLS?");
     };
     let why = match certificate {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired",
@@ -51,7 +60,7 @@ pub(in crate::host) fn cause(error: &io::Error) -> String {
 /// Runs [`config`] on another thread, because decrypting a key may take a second.
 pub(in crate::host) async fn read(files: &TlsFiles) -> io::Result<ClientConfig> {
     let files = files.clone();
-    Ok(smol::unblock(move || config(&files)).await?)
+    Ok(unblock(move || config(&files)).await?)
 }
 
 /// Builds a configuration that trusts the authorities and presents the client certificate in `files`.
@@ -78,8 +87,8 @@ fn private_key(path: &Path, password: Option<&Secret>) -> Result<PrivateKeyDer<'
     let Some(password) = password else {
         return Err(wrong("the key is encrypted and no password is given".to_owned()));
     };
-    let encrypted = BASE64_MIME_PERMISSIVE
-        .decode(encrypted.trim().as_bytes())
+    let encrypted = BASE64_STANDARD
+        .decode(encrypted.split_whitespace().collect::<String>())
         .map_err(|error| wrong(format!("invalid PEM: {error}")))?;
     let decrypted = EncryptedPrivateKeyInfoRef::try_from(encrypted.as_slice())
         .map_err(|error| wrong(format!("the key's encryption is not supported: {error}")))?

@@ -11,6 +11,8 @@ use smol::LocalExecutor;
 use super::http::HttpClient;
 use super::programs::Programs;
 use super::timeout::timeout;
+use crate::host::event::Event;
+use crate::host::process::inbox::Inbox;
 use crate::host::process::runtime;
 use crate::module::{Application, Binding};
 use crate::remote::call::{Call, CallNumber, CallOutcome, Trial};
@@ -24,22 +26,32 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Starts all programs, probes their targets, and stops them again. No function runs.
 pub fn try_programs(application: &Application) -> Result<(), String> {
+    with_programs(application, &Arc::default(), |executor, programs, client| {
+        let trial = async {
+            programs.all_serve().await?;
+            probe_targets(application, &client).await
+        };
+        smol::block_on(executor.run(timeout(PATIENCE, trial))).unwrap_or_else(|| Err(hanging(programs)))
+    })
+}
+
+/// Runs the programs while `work` lasts, with their sockets in a temporary directory.
+pub(in crate::host) fn with_programs(
+    application: &Application,
+    inbox: &Arc<Inbox<Event>>,
+    work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Programs, HttpClient) -> Result<(), String>,
+) -> Result<(), String> {
     let sockets = std::env::temp_dir().join(format!("fogfun-{:08x}", fastrand::u32(..)));
     let created = fs::DirBuilder::new().mode(0o700).create(&sockets);
     created.map_err(|error| format!("{}: {error}", sockets.display()))?;
     let executor = Rc::new(LocalExecutor::new());
-    let programs = Programs::start(application, &sockets, &executor, &Arc::default());
+    let programs = Programs::start(application, &sockets, &executor, inbox);
     let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
     let client =
         HttpClient::new(endpoints, &executor, Arc::default()).with_module(application, programs.clone());
-    let trial = async {
-        programs.all_serve().await?;
-        probe_targets(application, &client).await
-    };
-    let outcome = smol::block_on(executor.run(timeout(PATIENCE, trial)));
-    let outcome = outcome.unwrap_or_else(|| Err(hanging(&programs)));
-    // A program may wait for its open connections before it ends.
-    drop(client);
+
+    // `work` drops the client, because a program may wait for its open connections before it ends.
+    let outcome = work(&executor, &programs, client);
     programs.end(&executor);
     for directory in [runtime::directory(&sockets), sockets] {
         let _left_behind = fs::remove_dir_all(directory);

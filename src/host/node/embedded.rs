@@ -3,11 +3,11 @@
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
-use super::start::{Purpose, Start, assemble, no_thread};
+use super::start::{Purpose, Start, assemble};
 use super::threads::Teardown;
 use crate::host::event::Event;
-use crate::host::process::AbortOnPanic;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::{AbortOnPanic, no_thread};
 
 #[derive(Debug)]
 pub struct Embedded {

@@ -1,7 +1,7 @@
 //! Starts a node in a cluster: the board follows until it is elected, then serves as after any restart.
 //!
 //! ```text
-//! read the log ─▶ follow: replicate, answer `status` ─▶ lead: read base and log, build workers ─▶ serve
+//! read the log ─▶ follow: replicate, pass clients on ─▶ lead: read base and log, build workers ─▶ serve
 //!      ▲                                                                                            │
 //!      └──────────────── re-execute the process ◀──────────────── leadership is lost ───────────────┘
 //! ```
@@ -20,7 +20,7 @@ use smol::LocalExecutor;
 
 use super::shell::{Joined, common_status, open_signals_and_admin};
 use super::snapshot::{self, Source};
-use super::start::{self, Services, Start, entropy, no_thread};
+use super::start::{self, Services, Start, entropy};
 use super::threads::{self, StoreJob, StorePath};
 use super::wall_clock::WallClockReader;
 use super::watchdog::Watchdog;
@@ -44,6 +44,8 @@ use crate::host::cluster::member::{MemberThread, Names, Order, Report, Wiring};
 use crate::host::cluster::outside::{self, GIVES_WAY, LEFT_BEHIND};
 use crate::host::cluster::replace;
 use crate::host::compute::{self, Compute};
+use crate::host::connections::listener::Ports;
+use crate::host::connections::listener::relay::Relay;
 use crate::host::connections::programs::Programs;
 use crate::host::connections::rivals;
 use crate::host::connections::timeout::timeout;
@@ -53,7 +55,7 @@ use crate::host::operator::{admin, metrics};
 use crate::host::process::clock::{Clock, now, wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
-use crate::host::process::{AbortOnPanic, last_addresses, sensors};
+use crate::host::process::{AbortOnPanic, last_addresses, no_thread, sensors, spawn_thread};
 use crate::host::storage::base::{LmdbBase, LmdbReader};
 use crate::host::storage::clock_file;
 use crate::host::storage::files::FileDisk;
@@ -92,7 +94,12 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
     let supervisor = Supervisor::from_environment();
     let _progress = StartProgress::new(&supervisor);
     last_addresses::keep_in(&start.data);
+    let application = Arc::clone(&start.application);
+    let listener = application.listener.as_deref();
+    let early = listener.and_then(|listener| Ports::bind(listener).ok());
     let (mut store, recovered, reader) = open(&start, &others, &supervisor)?;
+    // The previous process may have had the port until it released the data directory.
+    let ports = listener.map(|listener| early.map_or_else(|| Ports::bind(listener), Ok)).transpose()?;
     copy::end_alarm(&start.data, &mut store).map_err(|error| format!("{}: {error}", start.data.display()))?;
     let (links, left_behind) = open_links(&mut store, &recovered, &others, &start.data)?;
     let brings = (!recovered.is_shared).then_some(recovered.identity);
@@ -110,7 +117,6 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
     let (path, kept) = (StorePath::default(), start.kept.clone());
     let snapshots = Source::new(path.clone(), reader.clone(), recovered.identity, kept);
     let metrics = start.metrics.take();
-    let application = Arc::clone(&start.application);
     let mut services = Services::new(start, true, supervisor.clone())?;
     replace::reap_children();
     let executor = Rc::new(LocalExecutor::new());
@@ -145,7 +151,7 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
     let suspects = services.notes.suspects().into_iter();
     let repairs = copy::repairs(&data);
     let settings = MemberSettings {
-        sessions: application.sessions.len(),
+        sessions: application.brokered_count(),
         wall_ms: wall_ms(),
         membership: membership::Settings {
             boards: others.boards,
@@ -165,6 +171,8 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
             died_on: suspects.map(|of| (of.address_hash, of.message_hash, of.ends)).collect(),
             code: Some(Vec::new()),
             repaired_ms: Some(repairs.at_ms),
+            listener_port: Some(listener.map_or(0, |listener| listener.port)),
+            listener_address: listener.and_then(|it| it.address).filter(|it| !it.is_unspecified()),
             ..PeerInfo::default()
         },
     };
@@ -172,6 +180,8 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
     let (probed, prober) = (Arc::clone(&orders), trial::Prober::new(&application));
     let followed = clock_file::Follower::new(&data);
     let wall_clock = application.follows_clock().then(|| Mutex::new(WallClockReader::new(Some(&data))));
+    let relay = Relay::new(Arc::clone(&main));
+    let routed = Arc::clone(&relay);
     let emit = move |report| match report {
         Report::Member(MemberOutput::Runtime { cluster, runtime }) => {
             followed.follow(cluster, runtime);
@@ -202,6 +212,7 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
         Report::Copy(job) => drop(copies.send(job)),
         Report::Compute(input) => compute.as_ref().map_or((), |compute| compute.push(input)),
         Report::Alarm { kind, text } => main.push(Event::Alarm { kind, text }),
+        Report::Routes(routes) => routed.set_routes(routes),
         Report::Summary(text) => {
             log::info!("{text}");
             notified.status(&text);
@@ -225,7 +236,7 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
         replace::take_signals();
         member.run();
     };
-    let member = std::thread::Builder::new().name("member".to_owned()).spawn(body).map_err(no_thread)?;
+    let member = spawn_thread("member", body).map_err(no_thread)?;
 
     supervisor.ready();
     let (paths, watchdog) = (services.paths.clone(), Arc::clone(&services.watchdog));
@@ -237,16 +248,33 @@ pub fn serve(mut start: Start, others: ClusterOptions) -> Result<(), String> {
         snapshots,
         compute,
         about,
-        application,
+        application: Arc::clone(&application),
         programs: programs.clone(),
+        relay: Arc::clone(&relay),
     };
-    let served = match smol::block_on(executor.run(follower.wait_for_lead())) {
+    let pass_on = async {
+        match ports.as_ref().zip(listener) {
+            Some((ports, listener)) => Err(relay.run(ports, listener.connections_max).await),
+            None => std::future::pending().await,
+        }
+    };
+    let served = match smol::block_on(executor.run(smol::future::or(follower.wait_for_lead(), pass_on))) {
         Ok(Some(lead)) => {
+            // The clients that wait at the ports become this board's own.
+            services.ports = ports;
+            readiness::watch_versions(&application, &executor, &services.paths.main, &orders);
             let (suspects, is_takeover) = (lead.suspects.clone(), lead.is_takeover);
             let (executor, programs) = (Rc::clone(&executor), programs.clone());
             let clock = lead.handoff.runtime.read(now()).map(Clock::start);
-            let joined =
-                Joined { executor, programs, orders: Arc::clone(&orders), clock, suspects, is_takeover };
+            let joined = Joined {
+                executor,
+                programs,
+                relay,
+                orders: Arc::clone(&orders),
+                clock,
+                suspects,
+                is_takeover,
+            };
             lead.serve(services, &path, placement, &reader, joined)
         }
         Ok(None) => Ok(()),
@@ -369,6 +397,7 @@ struct Follower {
     about: HostStatus,
     application: Arc<Application>,
     programs: Programs,
+    relay: Arc<Relay>,
 }
 
 /// What a newly elected board needs to build its node.
@@ -450,9 +479,11 @@ impl Follower {
         }
         let mut node = common_status(&self.about, &self.snapshots, self.compute.as_ref());
         node.programs = self.programs.status();
+        let [passed, not_passed] =
+            self.relay.counts().map(|it| self.application.listener.as_ref().and(Some(it)));
         let asked = move |cluster: ClusterStatus| {
             let reply = if question == AdminRequest::Status {
-                node.cluster = Some(cluster);
+                node.cluster = Some(ClusterStatus { passed, not_passed, ..cluster });
                 AdminAnswer::Status(Box::new(Status { node, workers: Vec::new() }))
             } else {
                 let text = match cluster.serves {
@@ -500,7 +531,7 @@ impl Follower {
                 }
             };
             // If the thread cannot start, the client sees that its request went unanswered.
-            let _no_thread = std::thread::Builder::new().name("rivals".to_owned()).spawn(check);
+            let _no_thread = spawn_thread("rivals", check);
         };
         self.orders.push(Order::Status(Box::new(asked)));
     }

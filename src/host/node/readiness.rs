@@ -1,25 +1,36 @@
-//! Tells the member thread which code this board runs, and whether its functions work.
+//! Tells the member thread which code and users this board has, and whether its functions work. Tells the
+//! listener and the gateway to Flink which boards run older code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use smol::{LocalExecutor, Timer};
 
 use crate::admin::judgement::obstacles;
+use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminAnswer, AdminRequest};
 use crate::cluster::MemberInput;
 use crate::cluster::peer_info::Fault;
+use crate::compact::Gather;
+use crate::connector::io::Parcel;
+use crate::connector::moving::GATEWAY;
+use crate::flink::{FlinkConfig, LaggingBoards};
 use crate::host::cluster::member::Order;
 use crate::host::event::Event;
 use crate::host::operator::admin;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::unblock;
 use crate::host::storage::files::hash;
 use crate::module::Application;
+use crate::mqtt::listener::ListenerConfig;
+use crate::mqtt::listener::io::Input;
 use crate::remote::config::UrlTemplate;
 use crate::remote::program::Program;
+use crate::value::key_group::KeyGroup;
 
 /// Starts a task that outlasts this board's time as a standby.
 pub(super) fn watch(
@@ -32,14 +43,22 @@ pub(super) fn watch(
     let task = async move {
         let report_code = async |binary: &Option<(String, u64)>| {
             let module = Arc::clone(&module);
-            let programs = smol::unblock(move || of_programs(&module)).await;
+            let programs = unblock(move || of_programs(&module)).await;
             orders.input(MemberInput::Code(binary.iter().cloned().chain(programs).collect()));
         };
-        let binary = smol::unblock(of_binary).await;
+        let binary = unblock(of_binary).await;
         report_code(&binary).await;
         let mut starts = None;
-        while !module.endpoints.is_empty() {
-            if let Some(AdminAnswer::Status(status)) = admin::request(&main, AdminRequest::Status).await {
+        let users = module.listener.as_ref().and_then(|listener| listener.users_file.as_ref());
+        while !module.endpoints.is_empty() || users.is_some() {
+            if let Some(file) = users.cloned()
+                && let Ok(hash) = unblock(move || hash(&file, 0)).await
+            {
+                orders.input(MemberInput::Users(hash));
+            }
+            if !module.endpoints.is_empty()
+                && let Some(AdminAnswer::Status(status)) = admin::request(&main, AdminRequest::Status).await
+            {
                 let seen = obstacles::seen(&status).into_iter().map(|it| Fault::new(&it.kind, &it.text));
                 orders.input(MemberInput::Seen(seen.collect()));
                 // A program runs the files that it found at its start.
@@ -52,6 +71,51 @@ pub(super) fn watch(
         }
     };
     executor.spawn(task).detach();
+}
+
+/// Names the members that may not understand what the leader's listener or gateway stores.
+pub(super) fn watch_versions(
+    module: &Application,
+    executor: &LocalExecutor<'static>,
+    main: &Arc<Inbox<Event>>,
+    orders: &Arc<Inbox<Order>>,
+) {
+    let listener = module.of_kind::<ListenerConfig>().pop().map(|(session, _)| session);
+    let gateway = module.of_kind::<FlinkConfig>().pop().map(|(session, _)| session);
+    let (main, orders) = (Arc::clone(main), Arc::clone(orders));
+    let task = async move {
+        // The listener asks only until it has begun. A move may begin at any time.
+        let is_done = Arc::new(AtomicBool::new(listener.is_none()));
+        while gateway.is_some() || !is_done.load(Ordering::Relaxed) {
+            let (main, is_done) = (Arc::clone(&main), Arc::clone(&is_done));
+            orders.push(Order::Status(Box::new(move |cluster: ClusterStatus| {
+                if let Some(session) = gateway {
+                    let parcel = Parcel::new(lagging_boards(&cluster));
+                    main.push(Event::Parcel { session, group: KeyGroup::of(GATEWAY.as_str()), parcel });
+                }
+                if let Some(session) = listener.filter(|_| !is_done.load(Ordering::Relaxed)) {
+                    let older = cluster.boards.into_iter().filter(|board| board.lacks_listener);
+                    let older: Vec<_> = older.map(|board| board.name).collect();
+                    is_done.store(older.is_empty(), Ordering::Relaxed);
+                    let parcel = Parcel::new(vec![Input::OlderBoards(older)]);
+                    main.push(Event::Parcel { session, group: KeyGroup::FIRST, parcel });
+                }
+            })));
+            Timer::after(POLL_INTERVAL).await;
+        }
+    };
+    executor.spawn(task).detach();
+}
+
+/// A version without a gateway cannot load the module, so a board with this module understands a move.
+fn lagging_boards(cluster: &ClusterStatus) -> LaggingBoards {
+    let silent = cluster.boards.iter().filter(|board| board.away_ms.is_some() || board.version.is_none());
+    let away = silent.map(|board| format!("the board {} is away", board.name));
+    let other = cluster
+        .other_module
+        .iter()
+        .map(|name| format!("the board {name} has another module or an older FogFun"));
+    LaggingBoards(away.chain(other).collect())
 }
 
 fn of_binary() -> Option<(String, u64)> {
@@ -68,7 +132,7 @@ fn of_programs(module: &Application) -> BTreeMap<String, u64> {
         UrlTemplate::Program(program) => Some(program),
         UrlTemplate::Text(_) => None,
     });
-    programs.flat_map(|program| of_program(program)).take(FILES_MAX).collect()
+    programs.flat_map(|program| of_program(program)).take(FILES_MAX).gather()
 }
 
 /// Fingerprints the files that a program's arguments name. If they name none, the command is the program and
@@ -94,14 +158,15 @@ fn with_imports(path: &Path) -> BTreeSet<PathBuf> {
     let entries =
         path.parent().and_then(|directory| directory.read_dir().ok()).into_iter().flatten().flatten();
     let is_alike = |other: &PathBuf| path.extension().is_some() && other.extension() == path.extension();
-    let siblings: BTreeSet<PathBuf> = entries.map(|entry| entry.path()).filter(is_alike).collect();
-    let (mut found, mut unread) = (BTreeSet::from([path.to_owned()]), vec![path.to_owned()]);
+    let siblings: BTreeSet<PathBuf> = entries.map(|entry| entry.path()).filter(is_alike).gather();
+    let (mut found, mut unread) =
+        (std::iter::once(path.to_owned()).gather::<BTreeSet<_>>(), vec![path.to_owned()]);
     while let Some(file) = unread.pop().filter(|_| found.len() < FILES_MAX) {
         let text = String::from_utf8_lossy(&head(&file)).into_owned();
         let lines =
             text.lines().filter(|line| ["import", "require", "from"].iter().any(|it| line.contains(it)));
         let is_gap = |letter: char| !letter.is_alphanumeric() && !"_-".contains(letter);
-        let words: BTreeSet<&str> = lines.flat_map(|line| line.split(is_gap)).collect();
+        let words: BTreeSet<&str> = lines.flat_map(|line| line.split(is_gap)).gather();
         let is_named =
             |it: &&PathBuf| it.file_stem().is_some_and(|stem| words.contains(&*stem.to_string_lossy()));
         unread.extend(siblings.iter().filter(is_named).filter(|it| found.insert((*it).clone())).cloned());

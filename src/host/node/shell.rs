@@ -22,15 +22,18 @@ use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
 use crate::backoff::ticks;
 use crate::cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
 use crate::compute::io::{ComputeInput, Job};
-use crate::connector::io::{ConnectionNumber, Notice, SessionInput, SocketRequest};
+use crate::connector::io::{ConnectionNumber, Notice, Parcel, SessionInput, SocketRequest};
 use crate::engine::leadership_check::LeadershipCheck;
 use crate::engine::node::NodeInput;
 use crate::engine::{Delivery, Engine};
+use crate::flink::FunctionsLeft;
 use crate::host::cluster::member::Order;
 use crate::host::compute::Compute;
 use crate::host::connections::SERVERS;
 use crate::host::connections::farewells::Farewells;
 use crate::host::connections::http::HttpClient;
+use crate::host::connections::listener::relay::Relay;
+use crate::host::connections::listener::{self, Ports};
 use crate::host::connections::network::Network;
 use crate::host::connections::programs::Programs;
 use crate::host::connections::reactor::Reactor;
@@ -81,6 +84,8 @@ pub struct ShellConfig {
     pub metrics: Option<std::net::SocketAddr>,
     /// The address of the live page.
     pub page: Option<std::net::SocketAddr>,
+    /// The listener's ports, if the start has bound them already.
+    pub ports: Option<Ports>,
     pub snapshots: snapshot::Source,
     /// Set if helper processes may invoke functions.
     pub compute: Option<Compute>,
@@ -93,6 +98,7 @@ pub struct Joined {
     /// The executor that already serves signals and the admin socket.
     pub executor: Rc<LocalExecutor<'static>>,
     pub programs: Programs,
+    pub relay: Arc<Relay>,
     /// The inbox of the cluster thread, which connects the node, its store and the other boards.
     pub orders: Arc<Inbox<Order>>,
     /// The invocations during which other boards crashed.
@@ -154,6 +160,7 @@ struct Question {
 enum Held {
     Connect { session: SessionIndex, connection: ConnectionNumber },
     Input { session: SessionIndex, input: SessionInput },
+    Parcel { session: SessionIndex, parcel: Parcel },
     Question { question: AdminRequest, answer: Sender<AdminAnswer> },
     Operate { worker: WorkerIndex, number: OperationNumber, operation: TypeName, request: TypedValue },
 }
@@ -161,7 +168,7 @@ enum Held {
 impl Shell {
     /// Creates the shell. Worker 0 and the other threads must already have started.
     pub fn new(
-        config: ShellConfig,
+        mut config: ShellConfig,
         clock: Arc<Clock>,
         board: Engine<LmdbReader, WorkerNotes>,
         watchdog: Arc<Watchdog>,
@@ -173,9 +180,7 @@ impl Shell {
         let brokers =
             application.sessions.iter().map(|it| (it.broker.clone(), it.password_file().map(Path::to_owned)));
         let network = Network::new(brokers.collect(), Rc::clone(&executor), Arc::clone(inbox));
-        let is_mqtt_only =
-            application.endpoints.is_empty() && application.connectors().len() == application.sessions.len();
-        let reactor = is_mqtt_only.then(Reactor::new).and_then(Result::ok).map(Rc::new);
+        let reactor = application.is_mqtt_only().then(Reactor::new).and_then(Result::ok).map(Rc::new);
         let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
         let programs = match (&config.member, &config.data) {
             (Some(member), _) => member.programs.clone(),
@@ -185,7 +190,9 @@ impl Shell {
         let http = HttpClient::new(endpoints, &executor, Arc::clone(inbox));
         let http = http.with_module(application, programs.clone());
         let node = ServerStart { application, boot: config.boot, executor: &executor, inbox };
-        let servers = SERVERS.iter().map(|start| start(&node)).collect();
+        let relay = config.member.as_ref().map(|member| Arc::clone(&member.relay));
+        let listener = listener::start(&node, config.ports.take(), relay.clone());
+        let servers = SERVERS.iter().map(|start| start(&node)).chain(listener).collect();
         let attempts = Some(vec![Attempt::UnderWay; application.sessions.len()]);
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = clock.now() + ticks(clock::CLOCK_PROOF_INTERVAL);
@@ -199,7 +206,7 @@ impl Shell {
             store,
             reactor,
             network,
-            farewells: Farewells::default(),
+            farewells: Farewells::new(relay),
             http,
             programs,
             servers,
@@ -307,10 +314,17 @@ impl Shell {
                 self.on_network(now, session, SessionInput::Received { connection, bytes });
                 self.drain(now);
             }
+            for at in 0..self.servers.len() {
+                if let Some((session, parcel)) = self.servers[at].receive() {
+                    self.release(now, Held::Parcel { session, parcel });
+                    self.drain(now);
+                }
+            }
             self.on_timeouts(now);
             let work = if self.invoke(now) { Work::Runnable } else { Work::Done };
             self.drain(now);
             self.network.flush();
+            self.servers.iter_mut().for_each(|server| server.flush());
             self.report_ready();
             if self.failure.is_some() || self.is_stopped() {
                 return;
@@ -386,6 +400,7 @@ impl Shell {
                 let owner = Placement::new(self.worker_count()).owner(group);
                 self.deliver(now, Delivery::Worker(owner, WorkerInput::Parcel { session, parcel }));
             }
+            Event::Confirm { session, parcel } => self.confirm(now, None, Held::Parcel { session, parcel }),
             // Only wakes the loop, which checks after every turn whether the node may stop.
             Event::Served => {}
             Event::Alarm { kind, text } => self.on_counted(now, kind, &text),
@@ -422,6 +437,9 @@ impl Shell {
             Held::Connect { session, connection } => self.network.connect(session, connection),
             Held::Input { session, input } => {
                 self.take_from_network(now, session, input);
+            }
+            Held::Parcel { session, parcel } => {
+                self.deliver(now, Delivery::Worker(WorkerIndex(0), WorkerInput::Parcel { session, parcel }));
             }
             Held::Question { question, answer } => self.ask_workers(now, question, answer, None),
             Held::Operate { worker, number, operation, request } => {
@@ -508,6 +526,9 @@ impl Shell {
                 };
                 compute.push(ComputeInput::Submit(Job { worker, number, request }));
             }
+            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsLeft>().is_some() => {
+                self.programs.stop()
+            }
             ShellRequest::Parcel { session, parcel } => {
                 self.servers.iter_mut().for_each(|server| server.handle_parcel(session, &parcel));
             }
@@ -532,19 +553,21 @@ impl Shell {
             }
             SocketRequest::Read { is_wanted } => self.network.read(session, is_wanted),
             SocketRequest::Close { connection } => self.network.close(session, connection),
-            SocketRequest::Reached { is_reached } if session.0 < self.config.application.sessions.len() => {
+            SocketRequest::Reached { is_reached } => {
                 // A session in a damaged key group makes no attempt to connect.
                 if let Some(attempt @ Attempt::UnderWay) =
-                    self.attempts.as_mut().map(|all| &mut all[session.0])
+                    self.attempts.as_mut().and_then(|all| all.get_mut(session.0))
                 {
                     *attempt = Attempt::Failed;
                 }
-                if let Some(member) = &self.config.member {
-                    member.orders.input(MemberInput::Session { session: session.0, is_reached });
+                if let Some(member) = &self.config.member
+                    && let Some(session) = self.config.application.brokered_position(session)
+                {
+                    member.orders.input(MemberInput::Session { session, is_reached });
                 }
             }
-            // An offline command has no network, and a cluster compares only the brokers that boards reach.
-            SocketRequest::Connect { .. } | SocketRequest::Open { .. } | SocketRequest::Reached { .. } => {}
+            // An offline command has no network.
+            SocketRequest::Connect { .. } | SocketRequest::Open { .. } => {}
         }
     }
 

@@ -22,6 +22,7 @@ use crate::admin::status::SnapshotsStatus;
 use crate::cluster::Members;
 use crate::host::operator::admin;
 use crate::host::process::clock::wall_ms;
+use crate::host::process::spawn_thread;
 use crate::host::storage::base::{LmdbReader, decode_mark};
 use crate::limits::{EFFECTS_BYTES_MAX, KEY_GROUPS};
 use crate::state::frame::take_record;
@@ -194,7 +195,7 @@ pub fn spawn(
             refuse(&to, text);
         }
     };
-    std::thread::Builder::new().name("snapshot".to_owned()).spawn(body).map(drop)
+    spawn_thread("snapshot", body).map(drop)
 }
 
 /// Sends the client an error in place of the snapshot or its remainder.

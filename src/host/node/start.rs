@@ -30,13 +30,14 @@ use crate::engine::time::Readings;
 use crate::engine::{Delivery, Engine};
 use crate::host::cluster::{copy, outside};
 use crate::host::compute::{self, Compute, Report};
+use crate::host::connections::listener::Ports;
 use crate::host::event::{Event, Paths};
 use crate::host::operator::admin;
 use crate::host::process::clock::{Clock, proven_wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
 use crate::host::process::signals::Reload;
-use crate::host::process::{allocator, failpoint, runtime};
+use crate::host::process::{allocator, failpoint, no_thread, runtime};
 use crate::host::storage::base::{DATA, LmdbBase, LmdbReader};
 use crate::host::storage::clock_file;
 use crate::host::storage::files::{self, FileDisk, LOCK_WAIT_MAX, create_directory};
@@ -171,6 +172,9 @@ pub(in crate::host) fn assemble(
     } else {
         Supervisor::default()
     };
+    // The previous process may still have the port. The shell then tries again, and reports the error.
+    let listener = start.application.listener.as_ref().filter(|_| is_served);
+    let ports = listener.and_then(|listener| Ports::bind(listener).ok());
     let mut progress = StartProgress::new(&supervisor);
     let mut replay = |key: &[u8], value: Option<&[u8]>| {
         progress.step();
@@ -187,7 +191,7 @@ pub(in crate::host) fn assemble(
         );
     }
     let is_embedded = start.embedded.is_some();
-    let mut services = Services::new(start, is_served, supervisor)?;
+    let mut services = Services { ports, ..Services::new(start, is_served, supervisor)? };
     services.start_compute(None, drop)?;
     services.compute.iter().for_each(|compute| compute.push(ComputeInput::Lead { term: 0 }));
     let (main, path) =
@@ -210,6 +214,7 @@ pub(in crate::host) struct Services {
     pub(in crate::host) paths: Paths,
     pub(in crate::host) watchdog: Arc<Watchdog>,
     pub(in crate::host) compute: Option<Compute>,
+    pub(in crate::host) ports: Option<Ports>,
 }
 
 impl Services {
@@ -235,7 +240,7 @@ impl Services {
             let watchdog = Arc::clone(&watchdog);
             teardown.defer(move || watchdog.end(thread));
         }
-        Ok(Self { start, is_served, supervisor, notes, paths, watchdog, compute: None })
+        Ok(Self { start, is_served, supervisor, notes, paths, watchdog, compute: None, ports: None })
     }
 
     /// Starts the compute thread if `--compute` asks for helpers. `board` is `None` outside a cluster.
@@ -260,7 +265,7 @@ impl Services {
         store: StorePath,
         member: Option<Joined>,
     ) -> Result<Shell, String> {
-        let Self { start, is_served, supervisor, notes, paths, watchdog, compute } = self;
+        let Self { start, is_served, supervisor, notes, paths, watchdog, compute, ports } = self;
         let Start { application, board, data, reload, metrics, page, kept, compute: options, embedded } =
             start;
         reader.distrust();
@@ -273,11 +278,8 @@ impl Services {
             clock_file::save(&data, recovered.identity, *clock);
         }
         Clock::install(Arc::clone(&clock));
-        let session_workers = application
-            .connectors()
-            .iter()
-            .map(|config| placement.owner_of(config.name().as_str()))
-            .collect();
+        let session_workers =
+            application.connectors().iter().map(|config| placement.owner_of(config.home_id())).collect();
         let mut suspects = notes.suspects();
         suspects.extend(member.iter().flat_map(|joined| &joined.suspects));
         let config = ShellConfig {
@@ -292,14 +294,16 @@ impl Services {
             reload,
             metrics,
             page,
+            ports,
             snapshots: Source::new(store.clone(), reader.clone(), recovered.identity, kept),
             compute,
             member,
         };
+        let of_listener = application.listener.as_ref().map_or(0, |listener| listener.memory_bytes);
         let blueprint = Blueprint {
             application,
             placement,
-            limits: WorkerLimits::of(&board),
+            limits: WorkerLimits::sharing(&board, of_listener),
             pause: embassy_time::Duration::from_millis(board.epoch_pause_ms),
             epoch_age: embassy_time::Duration::from_micros(board.epoch_age_us),
             seed: entropy()?,
@@ -489,8 +493,4 @@ pub(in crate::host) fn about(recovered: &Recovered, board: &module::BoardProfile
 
 pub(in crate::host) fn entropy() -> Result<u64, String> {
     files::random().map(u64::from_le_bytes).map_err(|error| format!("/dev/urandom: {error}"))
-}
-
-pub(in crate::host) fn no_thread(error: std::io::Error) -> String {
-    format!("cannot start a thread: {error}")
 }

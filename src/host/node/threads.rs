@@ -21,7 +21,7 @@ use crate::engine::start::Replay;
 use crate::host::event::{Event, Paths};
 use crate::host::process::clock::Clock;
 use crate::host::process::inbox::Inbox;
-use crate::host::process::{AbortOnPanic, allocator};
+use crate::host::process::{AbortOnPanic, allocator, spawn_thread};
 use crate::host::storage::base::LmdbReader;
 use crate::host::storage::notes::WorkerNotes;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
@@ -64,7 +64,7 @@ pub fn spawn_worker(
             Err(text) => paths.main.push(Event::WorkerFailed { worker: index, text }),
         }
     };
-    std::thread::Builder::new().name(format!("worker-{}", index.0)).spawn(body)
+    spawn_thread(&format!("worker-{}", index.0), body)
 }
 
 struct WorkerThread {
@@ -216,7 +216,17 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
 ) -> std::io::Result<JoinHandle<()>> {
     let summary = Arc::clone(&path.summary);
     let (mut damaged, events) = (store.status().damaged, Arc::clone(&main));
+    let mut was_blocked = false;
     let mut publish = move |now: StoreStatus| {
+        match (std::mem::replace(&mut was_blocked, now.write_blocked.is_some()), &now.write_blocked) {
+            (false, Some((_, why))) => {
+                let text =
+                    format!("cannot write to storage: {why}; this board acknowledges nothing, and retries");
+                events.push(Event::Alarm { kind: "latched", text });
+            }
+            (true, None) => log::info!("storage takes writes again"),
+            _ => {}
+        }
         if let Some(text) = now.damaged.as_ref().filter(|_| now.damaged != damaged) {
             events.push(Event::Alarm { kind: "base-damaged", text: text.clone() });
         }
@@ -293,7 +303,7 @@ pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'stati
             }
         }
     };
-    std::thread::Builder::new().name("store".into()).spawn(body)
+    spawn_thread("store", body)
 }
 
 /// Closes the store. A failure loses nothing: the next start is like one after a power cut.

@@ -12,8 +12,13 @@ use std::time::Duration;
 
 use crate::admin::judgement::obstacles::{NO_BROKER, NO_FUNCTIONS};
 use crate::cluster::peer_info::Fault;
+use crate::compact::Gather;
+use crate::connector::ConnectorConfig;
 use crate::host::connections::mqtt_client::{ClientError, Dialer};
 use crate::host::connections::{dial, network};
+use crate::host::operator::examine;
+use crate::host::process::detach;
+use crate::kafka::config::KafkaConfig;
 use crate::module::{Declared, Specification};
 use crate::mqtt::codec::Connect;
 use crate::mqtt::config::SessionConfig;
@@ -22,6 +27,7 @@ use crate::remote::url::Server;
 /// The brokers and endpoints that a board probes.
 pub(super) struct Prober {
     logins: Vec<Login>,
+    kafka: Vec<Declared<KafkaConfig>>,
     servers: BTreeSet<Server>,
 }
 
@@ -48,7 +54,8 @@ impl Prober {
         }
         Arc::new(Self {
             logins,
-            servers: module.endpoints.iter().filter_map(|it| it.config.url.server()).collect(),
+            kafka: module.kafka.clone(),
+            servers: module.endpoints.iter().filter_map(|it| it.config.url.server()).gather(),
         })
     }
 
@@ -56,8 +63,21 @@ impl Prober {
     /// could serve.
     pub(super) fn count_sessions(self: &Arc<Self>, report: impl FnOnce(usize) + Send + 'static) {
         let prober = Arc::clone(self);
-        let served = |login: &Login| smol::block_on(login.probe("trial")).ok().map(|()| login.sessions);
-        smol::unblock(move || report(concurrently(&prober.logins, served).iter().sum())).detach();
+        let count = move || {
+            let all = 0..prober.logins.len() + prober.kafka.len();
+            report(concurrently(all, |index| prober.served(index)).iter().sum());
+        };
+        detach(count);
+    }
+
+    /// Probes one of the logins, or after those one of Kafka's connectors. Returns its number of sessions.
+    fn served(&self, index: usize) -> Option<usize> {
+        match self.logins.get(index) {
+            Some(login) => smol::block_on(login.probe("trial")).ok().map(|()| login.sessions),
+            None => {
+                examine::kafka(&self.kafka[index - self.logins.len()].config).failure().is_none().then_some(1)
+            }
+        }
     }
 
     /// Probes all endpoints in the background, and the brokers if asked. Then calls `report` with those that
@@ -69,10 +89,25 @@ impl Prober {
     ) {
         let prober = Arc::clone(self);
         let find = move || {
-            let brokers = concurrently(prober.logins.iter().filter(|_| with_brokers), Login::obstacle);
+            let count = if with_brokers { prober.logins.len() + prober.kafka.len() } else { 0 };
+            let brokers = concurrently(0..count, |index| prober.broker_obstacle(index));
             report([brokers, concurrently(&prober.servers, endpoint_obstacle)].concat());
         };
-        smol::unblock(find).detach();
+        detach(find);
+    }
+
+    /// Probes like [`served`](Self::served), but each login at Kafka only for its first connector.
+    fn broker_obstacle(&self, index: usize) -> Option<Fault> {
+        let Some(index) = index.checked_sub(self.logins.len()) else { return self.logins[index].obstacle() };
+        let login =
+            |it: &KafkaConfig| (it.place(), it.cluster.login.as_ref().map(|login| login.user.clone()));
+        let kafka = &self.kafka[index];
+        if self.kafka[..index].iter().any(|earlier| login(earlier) == login(kafka)) {
+            return None;
+        }
+        let probe = examine::kafka(&kafka.config);
+        let text = format!("There is no connection to Kafka at {}: {}", kafka.place(), probe.failure()?);
+        Some(Fault::new(NO_BROKER, &text))
     }
 }
 
@@ -158,6 +193,22 @@ mod tests {
         let (connect, probed) = run(zip(mock.short_login(ACCEPTED), login.probe("ready")));
         assert!(probed.is_ok() && connect.clean_start && connect.client_id.starts_with("out0-ready-"));
         assert_eq!(connect.login, Some(("me".into(), "new".into())));
+    }
+
+    #[test]
+    fn a_kafka_that_closes_each_connection_is_one_obstacle() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        std::thread::spawn(move || listener.incoming().for_each(drop));
+        let egress =
+            |id| format!("kind: io.statefun.kafka.v1/egress\nspec: {{id: {id}, address: '{address}'}}");
+        let module =
+            Specification::parse("m", &["a/b", "a/c"].map(egress).join("\n---\n"), &|_| None).unwrap();
+        let (sender, found) = std::sync::mpsc::channel();
+        Prober::new(&module).find_obstacles(true, move |obstacles| sender.send(obstacles).unwrap());
+        let [obstacle] = &found.recv().unwrap()[..] else { panic!("one obstacle") };
+        assert_eq!(obstacle.kind, NO_BROKER);
+        assert!(obstacle.text.starts_with(&format!("There is no connection to Kafka at {address}: ")));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use embassy_time::{Duration, Instant};
 
 use crate::connector::io::{ClockSource, WallClock};
 use crate::host::process::clock::{Clock, boot_micros, boot_name, proven_wall_ms, wall_ms};
+use crate::host::process::spawn_thread;
 use crate::host::storage::files::read_small_text;
 
 pub(super) struct WallClockReader {
@@ -74,8 +75,7 @@ impl WallClockReader {
             (known.synchronised_ms, known.expects_synchronisation) = (Some(boot_ms), true);
             let (file, text) = (self.file.clone(), format!("{}{boot_ms}", self.boot));
             // The disk may hang. Without the file, only a restart knows less.
-            let _detached =
-                std::thread::Builder::new().spawn(move || file.map(|file| std::fs::write(file, text)));
+            let _detached = spawn_thread("clock", move || drop(file.map(|file| std::fs::write(file, text))));
         }
         (if is_synchronised { ClockSource::Synchronised } else { source }, unix_ms)
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use crate::host::process::clock::monotonic_micros;
 use crate::host::process::notify::Supervisor;
+use crate::host::process::spawn_thread;
 use crate::host::storage::notes::NotesFile;
 
 /// Notifications per watchdog interval, so that the service manager may miss one or two.
@@ -47,7 +48,7 @@ impl Watchdog {
         let own = Arc::clone(&watchdog);
         let feeder = Feeder::new(supervisor, workers);
         let body = move || own.watch(&notes, invocation_max, feeder, &wake_up);
-        Ok((watchdog, std::thread::Builder::new().name("watchdog".into()).spawn(body)?))
+        Ok((watchdog, spawn_thread("watchdog", body)?))
     }
 
     /// Ends the thread that [`start`](Self::start) returned.

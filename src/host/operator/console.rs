@@ -13,6 +13,8 @@ use crate::mqtt::codec::{Connect, Filter, Packet, Publish, RetainHandling};
 use crate::mqtt::config::{Qos, SessionConfig};
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+/// The pause while the node restarts. It is short, because the client misses what the node sends meanwhile.
+const RESTART_PAUSE: Duration = Duration::from_millis(20);
 /// Larger than any record that a node accepts or publishes.
 const PACKET_BYTES_MAX: u32 = 1024 * 1024;
 /// The lowest MQTT 5 reason code that means failure.
@@ -20,6 +22,8 @@ const REFUSED: u8 = 0x80;
 
 pub struct Console {
     pub session: Declared<SessionConfig>,
+    /// Whether the server is the node's own listener, which is away during every restart.
+    pub is_at_node: bool,
     pub filters: Vec<String>,
     /// The topic and payload of each record to publish. The client ends when the channel closes.
     pub records: Receiver<(String, String)>,
@@ -35,19 +39,31 @@ enum Input {
 impl Console {
     /// Runs the client on this thread, and reconnects after failures.
     pub fn run(self) {
-        let mut reported = None;
+        // One id for all attempts, so that the server's log takes their refusals for one problem.
+        let (client_id, mut reported) = (format!("fogfun-dev-{:08x}", fastrand::u32(..)), None);
         while !self.records.is_closed()
-            && let Err(error) = smol::block_on(self.serve())
+            && let Err(error) = smol::block_on(self.serve(&client_id))
         {
-            if reported.replace(error.to_string()) != reported {
+            if self.is_at_node
+                && matches!(error, ClientError::Io(_) | ClientError::Closed | ClientError::Reason(_))
+            {
+                std::thread::sleep(RESTART_PAUSE);
+                continue;
+            }
+            if !self.records.is_closed() && reported.replace(error.to_string()) != reported {
                 log::warn!("cannot show or publish records at {}: {error}", self.session.broker.place());
+            }
+            while matches!(error, ClientError::Refused(..))
+                && let Ok((topic, _)) = self.records.try_recv()
+            {
+                log::warn!("Not sent: the record on `{topic}`: {error}");
             }
             std::thread::sleep(RECONNECT_PAUSE);
         }
     }
 
-    async fn serve(&self) -> Result<(), ClientError> {
-        let (mut client, ack) = Dialer::of(&self.session).connect(self.connect()).await?;
+    async fn serve(&self, client_id: &str) -> Result<(), ClientError> {
+        let (mut client, ack) = Dialer::of(&self.session).connect(self.connect(client_id)).await?;
         client.send(&[self.subscribe()]).await?;
         // One request is in flight at a time, so one packet id suffices.
         let mut is_idle = false;
@@ -62,7 +78,9 @@ impl Console {
                 Input::Closed => return Ok(()),
                 Input::Record((topic, payload)) => {
                     is_idle = ack.qos_max == Qos::AtMostOnce;
-                    client.send(&[Packet::Publish(Publish::new(topic, payload, ack.qos_max))]).await?;
+                    // The node's `status` would warn of QoS 2 in a clean session.
+                    let qos = if self.is_at_node { Qos::AtLeastOnce } else { ack.qos_max };
+                    client.send(&[Packet::Publish(Publish::new(topic, payload, qos))]).await?;
                 }
                 Input::Packet(packet) => match packet {
                     Packet::Publish(record) => (self.on_record)(&record),
@@ -78,8 +96,8 @@ impl Console {
         }
     }
 
-    fn connect(&self) -> Connect {
-        let connect = Connect::of_session(&self.session, format!("fogfun-dev-{:08x}", fastrand::u32(..)));
+    fn connect(&self, client_id: &str) -> Connect {
+        let connect = Connect::of_session(&self.session, client_id.to_owned());
         Connect { packet_bytes_max: Some(PACKET_BYTES_MAX), ..connect.clean() }
     }
 

@@ -20,6 +20,7 @@ use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors;
+use crate::host::process::unblock;
 use crate::http::server::answer;
 
 pub(in crate::host) mod mqtt;
@@ -66,7 +67,7 @@ async fn respond<B>(inbox: &Inbox<Event>, request: Request<B>) -> Response<Respo
 /// The node's status and the board's sensors; `None` if the node is about to end.
 async fn measured(inbox: &Inbox<Event>) -> Option<(Box<Status>, HostSensors)> {
     let AdminAnswer::Status(status) = admin::request(inbox, AdminRequest::Status).await? else { return None };
-    Some((status, smol::unblock(sensors::read).await))
+    Some((status, unblock(sensors::read).await))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::detach;
 use super::names;
 
 static KNOWN: Known = Known::new();
@@ -77,7 +78,7 @@ impl Known {
             return Ok(last);
         }
         let (name, (answer, answered)) = (host.to_owned(), std::sync::mpsc::channel());
-        smol::unblock(move || drop(answer.send(self.note(&name, ask(&name))))).detach();
+        detach(move || drop(answer.send(self.note(&name, ask(&name)))));
         Ok(answered
             .recv_timeout(WAIT_MAX)
             .ok()
@@ -98,7 +99,7 @@ impl Known {
                 && let Some(file) = table.file.clone()
             {
                 // The disk may hang.
-                smol::unblock(move || self.save(&file)).detach();
+                detach(move || self.save(&file));
             }
         }
         Ok(addresses)

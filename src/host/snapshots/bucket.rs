@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::io::{self, Read};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use data_encoding::{BASE64, HEXLOWER};
 use hyper::header::{ETAG, RANGE};
 use hyper::{Method, Request, Response, StatusCode};
 use md5::{Digest, Md5};
@@ -166,9 +166,9 @@ impl Bucket {
         let Site { endpoint, region } = &*self.site.borrow();
         let path = format!("{}/{}{}", endpoint.path.trim_end_matches('/'), self.name, levels.join("/"));
         let host = endpoint.host_header();
-        let hash = HEXLOWER.encode(digest::digest(&digest::SHA256, &body).as_ref());
+        let hash = hex::encode(digest::digest(&digest::SHA256, &body).as_ref());
         // Buckets with Object Lock require a checksum, and MD5 is the one that all stores support.
-        let checksum = BASE64.encode(&Md5::digest(&body));
+        let checksum = BASE64_STANDARD.encode(Md5::digest(&body));
         let mut headers = Vec::new();
         headers.extend((method == Method::PUT).then_some(("content-md5", &checksum[..])));
         headers.extend([("host", &host[..]), ("x-amz-content-sha256", &hash), ("x-amz-date", now)]);
@@ -178,13 +178,13 @@ impl Bucket {
         let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
         let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{signed}\n{hash}");
         let scope = format!("{day}/{region}/s3/aws4_request");
-        let canonical = HEXLOWER.encode(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+        let canonical = hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
         let mut key = format!("AWS4{}", self.secret.0).into_bytes();
         let to_sign = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{canonical}");
         for part in scope.split('/').chain([&to_sign[..]]) {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
         }
-        let signature = HEXLOWER.encode(&key);
+        let signature = hex::encode(&key);
         let who = format!("{}/{scope}", self.key_id);
         let authorization =
             format!("AWS4-HMAC-SHA256 Credential={who}, SignedHeaders={signed}, Signature={signature}");

@@ -18,9 +18,12 @@ use self::place::{Destination, Saved, name_end};
 use crate::admin::judgement::THIS_BOARD;
 use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminRequest, Status};
+use crate::connector::moving::{PHASE_KEY, Phase};
+use crate::flink;
 use crate::host::node::snapshot::{Incoming, Kept, WAIT_MAX, spawn};
 use crate::host::node::start;
 use crate::host::operator::admin;
+use crate::host::process::spawn_thread;
 use crate::host::storage::base::LmdbBase;
 use crate::host::storage::files::{self, FileDisk, create_directory};
 use crate::mqtt::session;
@@ -81,7 +84,7 @@ impl SnapshotTask {
                 std::thread::sleep(pause);
             }
         };
-        std::thread::Builder::new().name("snapshots".to_owned()).spawn(body).map(drop)
+        spawn_thread("snapshots", body).map(drop)
     }
 
     /// Makes a snapshot, unless the newest is recent or up to date. Returns the time until the next is due.
@@ -160,9 +163,9 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
 
 /// Restores a snapshot into a data directory that has no state. No node starts after an interrupted restore.
 ///
-/// Returns what the snapshot lacks. Until the operator accepts that loss, the directory is degraded, and the
-/// key groups that are not whole count as damaged, so their ids are not invoked.
-pub fn restore(file: &str, data: &Path) -> Result<Option<String>, String> {
+/// Until the operator accepts what the snapshot lacks, the directory is degraded, and the key groups that are
+/// not whole count as damaged, so their ids are not invoked.
+pub fn restore(file: &str, data: &Path) -> Result<Restored, String> {
     let (place, name) = Destination::of(file)?;
     let mut input = place.open(&name)?;
     let of_file = |error: String| format!("{file}: {error}");
@@ -184,9 +187,10 @@ pub fn restore(file: &str, data: &Path) -> Result<Option<String>, String> {
     let done = set_aside(&mut disk, identity)
         .map_err(failed)
         .and_then(|()| fill(incoming, file, &base, &mark))
-        .and_then(|lacks| {
-            let noted = lacks.as_ref().map(|lacks| format!("the restored snapshot was not whole: {lacks}"));
-            found(&mut disk, identity, noted).map(|()| lacks).map_err(failed)
+        .and_then(|restored| {
+            let noted =
+                restored.lacks.as_ref().map(|lacks| format!("the restored snapshot was not whole: {lacks}"));
+            found(&mut disk, identity, noted).map(|()| restored).map_err(failed)
         });
     if done.is_err() {
         // Clean up, so that the restore can be repeated.
@@ -197,7 +201,14 @@ pub fn restore(file: &str, data: &Path) -> Result<Option<String>, String> {
     done
 }
 
-fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Result<Option<String>, String> {
+pub struct Restored {
+    /// What the snapshot lacks.
+    pub lacks: Option<String>,
+    /// Whether its application had moved to Flink.
+    pub has_moved: bool,
+}
+
+fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Result<Restored, String> {
     // LMDB may report a full disk as an I/O error.
     let failed = |error: BaseError| format!("{}: {error}; is there room?", directory.display());
     let map_bytes = start::map_bytes(&crate::module::BoardProfile::default());
@@ -210,16 +221,18 @@ fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Re
     let random = files::random().map(u32::from_le_bytes).map_err(|error| error.to_string())?;
     let restored = Audit::decode(&reader.sums().map_err(failed)?);
     renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)?;
+    let mut phase = Vec::new();
+    reader.get(&PHASE_KEY.to_vec(), &mut phase).map_err(failed)?;
     let sum = |sums: &Option<Audit>, group| sums.as_ref().map(|sums| sums.of(group));
     base.withhold(KeyGroup::all().filter(|group| sum(&committed, *group) != sum(&restored, *group)));
     // A repair may fall back on the commit before the last, so that one must be complete too.
     (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(mark))).map_err(failed)?;
-    Ok(lacks)
+    Ok(Restored { lacks, has_moved: Phase::decode(&phase).has_left() })
 }
 
 /// Advances the message ids of key groups that went back in time, far beyond any that may have been used
-/// since, and further each time. Also makes their sessions start clean. Otherwise consumers and brokers would
-/// take new records for duplicates.
+/// since, and further each time. Also makes their sessions start clean, and ends those of the listener's
+/// clients. Otherwise new records would be taken for duplicates. A gateway to Flink waits for the operator.
 pub fn renew(
     base: &mut impl Base,
     reader: &impl BaseRead,
@@ -235,16 +248,28 @@ pub fn renew(
         value.clear();
         encode_counter(next, &mut value);
         encode_record(&mut records, &key, Some(&value));
-        let prefix = kind_prefix(group, Kind::Session);
-        reader.seek(&prefix, &mut |key, value| {
-            if !key.starts_with(&prefix) {
-                return ControlFlow::Break(());
-            }
-            if let Some(value) = session::outdated(value) {
-                encode_record(&mut records, key, Some(&value));
-            }
-            ControlFlow::Continue(())
-        })?;
+        let key = PHASE_KEY.to_vec();
+        if group == PHASE_KEY.group()
+            && reader.get(&key, &mut value)?
+            && let Some(value) = flink::outdated(&value)
+        {
+            encode_record(&mut records, &key, Some(&value));
+        }
+        for kind in [Kind::Session, Kind::Client] {
+            let prefix = kind_prefix(group, kind);
+            reader.seek(&prefix, &mut |key, value| {
+                if !key.starts_with(&prefix) {
+                    return ControlFlow::Break(());
+                }
+                if kind == Kind::Client {
+                    // CBOR's null is no session, so the listener ends it and says so.
+                    encode_record(&mut records, key, Some(&[0xf6]));
+                } else if let Some(value) = session::outdated(value) {
+                    encode_record(&mut records, key, Some(&value));
+                }
+                ControlFlow::Continue(())
+            })?;
+        }
     }
     Part { records, next_key: Vec::new() }.put(base, None)
 }

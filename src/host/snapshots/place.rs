@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::bucket::Bucket;
+use crate::compact;
 use crate::host::node::snapshot::{Head, Incoming};
 use crate::host::process::clock::utc;
 use crate::host::storage::files::{private, sync_directory};
@@ -63,7 +64,7 @@ impl Destination {
         };
         let mut names = self.with_path("", listed)?;
         names.retain(|(name, _)| name.ends_with(EXTENSION));
-        names.sort_unstable();
+        compact::sort_by(&mut names, Ord::cmp);
         Ok(names)
     }
 

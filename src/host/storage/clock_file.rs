@@ -15,6 +15,7 @@ use embassy_time::Instant;
 use super::files::{private, read_small};
 use crate::engine::time::Readings;
 use crate::host::process::clock::{Clock, boot_name};
+use crate::host::process::spawn_thread;
 use crate::store::sealed::{seal, unseal};
 
 #[derive(minicbor::Encode, minicbor::Decode)]
@@ -83,8 +84,7 @@ impl Follower {
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
         if saved.is_none_or(|saved| DRIFT_MS_MAX < saved.now().as_millis().abs_diff(runtime.as_millis())) {
             let (data, clock) = (self.data.clone(), Clock::start(runtime));
-            let thread = std::thread::Builder::new().name(NAME.to_owned());
-            *saved = thread.spawn(move || save(&data, identity, clock)).ok().map(|_| clock);
+            *saved = spawn_thread(NAME, move || save(&data, identity, clock)).ok().map(|_| clock);
         }
     }
 }

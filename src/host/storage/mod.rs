@@ -10,3 +10,4 @@ pub mod survey;
 
 #[cfg(test)]
 mod tests;
+pub(crate) mod users;

@@ -17,6 +17,7 @@ use std::path::Path;
 use self::pages::{Entries, Pages};
 use self::plan::Plan;
 use self::tree::{Keys, Leaf};
+use crate::compact::{self, Gather};
 use crate::limits::{FOLD_TRANSACTION_BYTES, KEY_GROUPS};
 use crate::state::frame::encode_record;
 use crate::state::key::{Key, describe, group_number};
@@ -95,7 +96,7 @@ impl Salvage {
         let mut lost: Vec<String> = self.plan.holes(group).map(|keys| describe_hole(keys, group)).collect();
         lost.dedup();
         let mut broken: Vec<String> = self.plan.broken(group).map(describe).collect();
-        broken.sort_unstable();
+        compact::sort_by(&mut broken, Ord::cmp);
         lost.extend(broken.chunk_by(String::eq).map(|same| match same.len() {
             1 => format!("{} is lost", same[0]),
             count => format!("{} is lost, and {} more like it", same[0], count - 1),
@@ -133,10 +134,10 @@ impl Salvage {
         put: &mut dyn FnMut(&Entries) -> Result<(), SalvageError>,
         ids: &mut impl Write,
     ) -> Result<(), SalvageError> {
-        let mut named: BTreeSet<String> = self.plan.broken(group).filter_map(address).collect();
+        let mut named: BTreeSet<String> = self.plan.broken(group).filter_map(address).gather();
         let logged = self.sessions.iter().filter(|(of, _)| *of == group).map(|(_, name)| name.clone());
         let mut sessions: BTreeSet<String> =
-            logged.chain(self.plan.broken(group).filter_map(session)).collect();
+            logged.chain(self.plan.broken(group).filter_map(session)).gather();
         let mut kept = BTreeSet::new();
         let mut keep = |entries: &Entries| {
             kept.extend(entries.keys().filter_map(|key| address(key)));

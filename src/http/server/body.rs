@@ -18,6 +18,8 @@ pub(crate) struct Partial {
     held: usize,
     /// Bytes of all bodies in flight.
     under_way: Rc<Cell<usize>>,
+    /// The bound of `under_way`.
+    pub(crate) budget: usize,
 }
 
 impl Partial {
@@ -27,7 +29,13 @@ impl Partial {
         announced: u64,
         bytes_max: usize,
     ) -> Result<Self, Refusal> {
-        let body = Self { bytes: Vec::new(), bytes_max, held: 0, under_way: Rc::clone(under_way) };
+        let body = Self {
+            bytes: Vec::new(),
+            bytes_max,
+            held: 0,
+            under_way: Rc::clone(under_way),
+            budget: BODY_BYTES_MAX,
+        };
         let fits = usize::try_from(announced).is_ok_and(|announced| announced <= bytes_max);
         if fits { Ok(body) } else { Err(body.too_large()) }
     }
@@ -53,7 +61,7 @@ impl Partial {
             return Err(self.too_large());
         }
         let under_way = self.under_way.get() + bytes;
-        if BODY_BYTES_MAX < under_way {
+        if self.budget < under_way {
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "too many bodies are under way"));
         }
         self.under_way.set(under_way);

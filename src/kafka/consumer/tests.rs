@@ -12,6 +12,7 @@ fn a_topic_that_is_created_again_loses_its_offsets_and_alarms() {
         topics: Vec::new(),
         group: None,
         start: Start::Time(LATEST),
+        stored_as: None,
         reset: LATEST,
         skips_after_gap: false,
         is_read_committed: true,
@@ -34,4 +35,17 @@ fn a_topic_that_is_created_again_loses_its_offsets_and_alarms() {
     }
     assert_eq!(consumer.partitions.values().map(|it| it.next).collect::<Vec<_>>(), [EARLIEST]);
     assert!(consumer.removed.contains(&of(1)));
+}
+
+#[test]
+fn a_topic_with_a_backlog_is_left_out_of_the_fetch_for_the_others() {
+    let mut all =
+        [("good", 0, false), ("slow", 0, false), ("slow", 1, true)].map(|(topic, partition, is_busy)| {
+            (TopicPartition { topic: topic.into(), partition }, Partition { is_busy, ..Partition::at(0) })
+        });
+    let mut partitions = all.iter_mut().map(|(of, partition)| (&*of, partition)).collect();
+    assert!(keep_idle_topics(&mut partitions));
+    assert_eq!(partitions.iter().map(|(of, _)| of.topic.as_str()).collect::<Vec<_>>(), ["good"]);
+    partitions[0].1.is_busy = true;
+    assert!(!keep_idle_topics(&mut partitions));
 }

@@ -9,8 +9,12 @@
 //! - E3: a batch is repeated only shortly after a read from its *floor*, an earlier end of the partition, has
 //!   not found it. The broker may have forgotten the producer, and would take the batch again.
 //! - E4: a repeat has the same records and stamp, so the broker drops it if the first attempt arrives late.
+//!
+//! If the broker has forgotten the producer, it drops nothing. So the lane looks at what was written between
+//! a read back and its repeat, and reports a doubt if that may be the first attempt.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
@@ -37,6 +41,19 @@ pub(super) struct Lane {
     floor: Option<(i64, Instant)>,
     /// Replaces the egress's bound on the size of a batch, after the broker has refused one.
     bytes_max: Option<usize>,
+    /// What must be read before anything else is sent.
+    between: Option<Between>,
+    doubt: Option<Doubt>,
+}
+
+/// The number of results that may be in the partition twice.
+type Doubt = usize;
+
+/// The offsets between the end of a read back and the delivered repeat of a batch.
+struct Between {
+    offsets: Range<i64>,
+    stamp: Stamp,
+    count: usize,
 }
 
 struct Batch {
@@ -46,7 +63,12 @@ struct Batch {
     step: Step,
     /// The attempts that the broker may have written.
     attempts: u32,
-    doubt: Doubt,
+    /// Where the last complete read back has ended.
+    read_to: Option<i64>,
+    /// Whether a read back has passed offsets that compaction has removed, and that the batch would fit into.
+    may_be_compacted: bool,
+    /// Whether a doubt about the batch was reported.
+    is_doubted: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -66,12 +88,19 @@ enum Step {
     },
 }
 
-/// Whether a batch that may have been written could not be read back.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Doubt {
-    None,
-    Unreported,
-    Reported,
+impl Batch {
+    fn new(stamp: Stamp, floor: i64, records: Vec<Record>, step: Step, attempts: u32) -> Self {
+        Self {
+            stamp,
+            floor,
+            records,
+            step,
+            attempts,
+            read_to: None,
+            may_be_compacted: false,
+            is_doubted: false,
+        }
+    }
 }
 
 /// What a lane asks its leader for, the most urgent first. Sending comes before reading back, which could
@@ -86,14 +115,7 @@ pub(super) enum Need {
 impl Lane {
     pub(super) fn recovered(stamp: Stamp, floor: i64, records: Vec<Record>) -> Self {
         let step = Step::Unsure { from: floor, bytes: 0 };
-        let batch = (!records.is_empty()).then(|| Batch {
-            stamp,
-            floor,
-            records,
-            step,
-            attempts: 1,
-            doubt: Doubt::None,
-        });
+        let batch = (!records.is_empty()).then(|| Batch::new(stamp, floor, records, step, 1));
         Self { is_changed: batch.is_none(), batch, ..Self::default() }
     }
 
@@ -109,6 +131,9 @@ impl Lane {
     pub(super) fn need(&mut self, now: Instant) -> Option<Need> {
         if self.is_asked {
             return None;
+        }
+        if self.between.is_some() {
+            return Some(Need::ReadBack);
         }
         let Some(batch) = &mut self.batch else {
             return (!self.queue.is_empty() && !self.can_form(now)).then_some(Need::Floor);
@@ -147,7 +172,7 @@ impl Lane {
         let first = Stamp { producer: id, epoch: id_epoch, sequence: 0 };
         let stamp = self.following.filter(|it| (it.producer, it.epoch) == (id, id_epoch)).unwrap_or(first);
         let step = Step::Committing { epoch, until: now + FRESH };
-        self.batch = Some(Batch { stamp, floor, records, step, attempts: 0, doubt: Doubt::None });
+        self.batch = Some(Batch::new(stamp, floor, records, step, 0));
         self.is_changed = true;
     }
 
@@ -179,26 +204,38 @@ impl Lane {
 
     /// The offset to fetch, for [`Need::ReadBack`].
     pub(super) fn reading_from(&self) -> i64 {
-        match self.batch.as_ref().map(|batch| batch.step) {
-            Some(Step::Unsure { from, .. }) => from,
+        match (&self.between, self.batch.as_ref().map(|batch| batch.step)) {
+            (Some(between), _) => between.offsets.start,
+            (None, Some(Step::Unsure { from, .. })) => from,
             _ => unreachable!("only an unsure batch is read back"),
         }
     }
 
     /// Looks for the batch in fetched ones. `end` is the partition's end. Returns the delivered records.
     pub(super) fn read_back(&mut self, now: Instant, mut fetched: Bytes, end: i64) -> Vec<Record> {
+        if let Some(Between { mut offsets, stamp, count }) = self.between.take() {
+            while let Ok(Some(found)) = batch::Batch::take(&mut fetched)
+                && found.stamp != stamp
+            {
+                offsets.start = found.end;
+            }
+            self.doubt = (!offsets.is_empty()).then_some(count);
+            return Vec::new();
+        }
         let Some(batch) = &mut self.batch else { return Vec::new() };
         let Step::Unsure { from: before, bytes } = batch.step else { return Vec::new() };
         let (mut from, bytes) = (before, bytes + fetched.len());
         while let Ok(Some(found)) = batch::Batch::take(&mut fetched) {
             if found.stamp == batch.stamp {
+                batch.read_to = None;
                 return self.acknowledge(now, found.first);
             }
+            batch.may_be_compacted |= batch.records.len() as i64 <= found.first.saturating_sub(from);
             from = from.max(found.end);
         }
-        if end <= from {
-            batch.step = Step::Ready { until: now + FRESH };
-        } else if from == before || READ_BACK_BYTES_MAX < bytes {
+        if end <= from && !batch.may_be_compacted {
+            (batch.step, batch.read_to) = (Step::Ready { until: now + FRESH }, Some(from));
+        } else if end <= from || from == before || READ_BACK_BYTES_MAX < bytes {
             self.give_up_reading(now);
         } else {
             batch.step = Step::Unsure { from, bytes };
@@ -208,23 +245,28 @@ impl Lane {
 
     /// The batch cannot be read back. It is repeated, and only its stamp prevents a duplicate.
     pub(super) fn give_up_reading(&mut self, now: Instant) {
-        let Some(batch) = &mut self.batch else { return };
-        batch.step = Step::Ready { until: now + FRESH };
-        if 0 < batch.attempts && batch.doubt == Doubt::None {
-            batch.doubt = Doubt::Unreported;
+        if let Some(between) = self.between.take() {
+            self.doubt = Some(between.count);
+        } else if let Some(batch) = &mut self.batch {
+            (batch.step, batch.read_to) = (Step::Ready { until: now + FRESH }, None);
+            if 0 < batch.attempts && !batch.is_doubted {
+                (batch.is_doubted, self.doubt) = (true, Some(batch.records.len()));
+            }
         }
     }
 
-    /// Returns the number of records in the batch, once, if they may arrive twice.
-    pub(super) fn take_doubt(&mut self) -> Option<usize> {
-        let batch = self.batch.as_mut().filter(|batch| batch.doubt == Doubt::Unreported)?;
-        batch.doubt = Doubt::Reported;
-        Some(batch.records.len())
+    /// Returns a doubt once for each batch.
+    pub(super) fn take_doubt(&mut self) -> Option<Doubt> {
+        self.doubt.take()
     }
 
     /// The partition has the batch, at `offset` unless that is negative. Returns its records.
     pub(super) fn acknowledge(&mut self, now: Instant, offset: i64) -> Vec<Record> {
-        let Some(Batch { stamp, records, .. }) = self.batch.take() else { return Vec::new() };
+        let Some(Batch { stamp, records, attempts, read_to, is_doubted, .. }) = self.batch.take() else {
+            return Vec::new();
+        };
+        let from = read_to.filter(|from| 1 < attempts && *from < offset && !is_doubted);
+        self.between = from.map(|from| Between { offsets: from..offset, stamp, count: records.len() });
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         // Kafka's sequence numbers continue at 0 after the largest.
         self.following = Some(Stamp { sequence: stamp.sequence.wrapping_add(count) & i32::MAX, ..stamp });
@@ -263,3 +305,60 @@ impl Lane {
 const FRESH: Duration = Duration::from_secs(10);
 /// The bytes after the floor in which a batch is looked for (chosen: others rarely write more in `FRESH`).
 const READ_BACK_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connector::MessageId;
+
+    const NOW: Instant = Instant::MIN;
+    const OWN: i64 = 1;
+    const OTHER: i64 = 2;
+
+    /// A lane whose batch of one record may have been written after the offset 10.
+    fn unsure() -> Lane {
+        let stored =
+            [&b"\x84\x61t\xf6\x41v"[..], &minicbor::to_vec(MessageId::NONE.as_str()).unwrap()].concat();
+        Lane::recovered(stamp(OWN), 10, vec![Record::decode(0, &stored).unwrap().1])
+    }
+
+    fn stamp(producer: i64) -> Stamp {
+        Stamp { producer, epoch: 0, sequence: 0 }
+    }
+
+    /// Batches of one record, each given by its offset and producer.
+    fn log(batches: &[(i64, i64)]) -> Bytes {
+        let mut writer = Writer::default();
+        writer.push(None, None, ("", b""));
+        let encode = |&(offset, producer): &(i64, i64)| {
+            [&offset.to_be_bytes(), &writer.finish(stamp(producer), -1, 0)[8..]].concat()
+        };
+        batches.iter().flat_map(encode).collect()
+    }
+
+    #[test]
+    fn a_batch_that_compaction_may_have_removed_is_doubted() {
+        for (batches, doubt) in [
+            ([(10, OTHER), (11, OTHER)], None),
+            ([(11, OTHER), (12, OWN)], None),
+            ([(11, OTHER), (12, OTHER)], Some(1)),
+        ] {
+            let mut lane = unsure();
+            lane.read_back(NOW, log(&batches), batches[1].0 + 1);
+            assert_eq!(lane.take_doubt(), doubt, "{batches:?}");
+        }
+    }
+
+    #[test]
+    fn a_first_attempt_that_arrives_between_read_back_and_repeat_is_doubted() {
+        for (producer, doubt) in [(OTHER, None), (OWN, Some(1))] {
+            let mut lane = unsure();
+            lane.read_back(NOW, Bytes::new(), 10);
+            lane.send(-1);
+            assert_eq!(lane.acknowledge(NOW, 11).len(), 1);
+            assert!(lane.need(NOW) == Some(Need::ReadBack) && lane.reading_from() == 10);
+            lane.read_back(NOW, log(&[(10, producer), (11, OWN)]), 12);
+            assert!(lane.take_doubt() == doubt && lane.need(NOW).is_none());
+        }
+    }
+}

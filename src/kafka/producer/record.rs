@@ -23,7 +23,22 @@ pub(super) struct Record {
     message_id: MessageId,
 }
 
+/// Returns a function's value as the record that Flink's egress takes, or why there is none.
+pub(crate) fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValue, String> {
+    let (topic, record) =
+        Record::of(config, 0, &Outgoing { envelope, message_id: MessageId::NONE, has_room: true })?;
+    match (&record.value, record.key.as_deref().map(std::str::from_utf8)) {
+        (None, _) => Err("Flink's egress cannot write a record without a value".to_owned()),
+        (_, Some(Err(_))) => Err("Flink's egress takes only keys that are UTF-8".to_owned()),
+        _ => Ok(record.letter(&topic).argument),
+    }
+}
+
 impl Record {
+    pub(super) fn new(number: u64, key: &[u8], value: Vec<u8>, message_id: MessageId) -> Self {
+        Self { number, key: Some(Payload::copy_from(key)), value: Some(value.into()), message_id }
+    }
+
     /// Returns the topic and the record for a function's value, or why there is none.
     pub(super) fn of(
         config: &Egress,

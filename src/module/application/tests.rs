@@ -129,7 +129,7 @@ module.yaml:10:15: records of `oven/{id}` go nowhere: it has no `targets`, and t
     }
     assert_eq!(
         link(Module::new(), "kind: fogfun.mqtt.v1/egress\nspec: {id: a/b, address: mqtt://b}").unwrap_err(),
-        "module.yaml: the module has no ingress, so it cannot receive records\n  help: add a document of kind `fogfun.mqtt.v1/ingress` or `fogfun.http.v1/ingress`"
+        "module.yaml: the module has no ingress, so it cannot receive records\n  help: add a document of kind `fogfun.mqtt.v1/ingress`, `fogfun.http.v1/ingress` or `io.statefun.kafka.v1/ingress`"
     );
 }
 

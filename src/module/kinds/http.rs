@@ -70,15 +70,15 @@ pub(super) fn read_playground_egress(spec: &Yaml, report: &mut Report) -> Option
 }
 
 fn listen(fields: &mut Fields<'_>, default: Ipv4Addr, report: &mut Report) -> Option<SocketAddr> {
-    let address = fields.optional("address").and_then(|node| {
-        let text = fields::text(node, report)?;
-        let help = "for example `127.0.0.1`, `::1`, or `0.0.0.0` for every interface".to_owned();
-        text.parse::<IpAddr>()
-            .map_err(|_| report.add(node.place, format!("`{text}` is not an IP address"), help))
-            .ok()
-    });
+    let address = fields.optional("address").and_then(|node| ip_address(node, report));
     let port = fields::number(fields.required("port", "8090")?, 1, u16::MAX, report)?;
     Some(SocketAddr::new(address.unwrap_or(IpAddr::V4(default)), port))
+}
+
+pub(super) fn ip_address(node: &Yaml, report: &mut Report) -> Option<IpAddr> {
+    let text = fields::text(node, report)?;
+    let help = "for example `127.0.0.1`, `::1`, or `0.0.0.0` for every interface".to_owned();
+    text.parse().map_err(|_| report.add(node.place, format!("`{text}` is not an IP address"), help)).ok()
 }
 
 /// Reads a path such as `/a/b`, and removes a trailing slash.

@@ -16,6 +16,8 @@ use crate::module::fields::{self, Fields};
 use crate::module::yaml::{Value, Yaml};
 
 mod cluster;
+pub(super) mod flink;
+mod offsets;
 mod properties;
 
 use properties::Properties;
@@ -39,6 +41,7 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<
         topics: topics.map(|node| self::topics(node, report)).unwrap_or_default(),
         group,
         start: start.unwrap_or(Start::Time(LATEST)),
+        stored_as: fields.optional("storedAs").and_then(|node| fields::type_name(node, report)),
         reset: reset.unwrap_or(LATEST),
         skips_after_gap: reset == Some(LATEST),
         is_read_committed: isolation.unwrap_or(true),
@@ -141,8 +144,16 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
         report.add(fields.place(), format!("`{RECORD_TYPENAME}` describes MQTT records only"), None);
     }
     let targets = mqtt_ingress::targets(fields.optional("targets"), report);
-    fields.finish_leniently(&HOMES, report);
-    Some(Topic { name: name?, format: format?, value_type, targets })
+    let ignored = fields.optional("ignoreOffsetsOf").and_then(|node| fields::items(node, report));
+    let ignored = ignored.into_iter().flatten().filter_map(|node| fields::type_name(node, report)).collect();
+    // StateFun requires `targets`. Without them an unknown key may be their misspelling, and the error that
+    // the records go nowhere would hide a warning.
+    if targets.is_empty() {
+        fields.finish(report);
+    } else {
+        fields.finish_leniently(&HOMES, report);
+    }
+    Some(Topic { name: name?, format: format?, value_type, targets, ignored })
 }
 
 fn topic_name(node: &Yaml, report: &mut Report) -> Option<SmolStr> {
@@ -228,16 +239,17 @@ const DATE: &str = "2026-02-01 04:15:00.000 +0000";
 const BATCH_BYTES_MAX: usize = 512 * 1024;
 
 /// Where keys belong that are often written elsewhere.
-const HOMES: [(&[&str], &str); 6] = [
+const HOMES: [(&[&str], &str); 7] = [
     (&["transactionTimeout", "transactionTimeoutMillis"], "under `deliverySemantic` of an egress"),
     (&["deliverySemantic"], "directly under `spec` of an egress"),
     (&["offsets", "date"], "under `startupPosition`, with the `type` that uses it"),
-    (&["topic", "valueType", "targets", "format"], "in an entry of an ingress's `topics`"),
+    (&["topic", "valueType", "targets", "format", "ignoreOffsetsOf"], "in an entry of an ingress's `topics`"),
     (
-        &["consumerGroupId", "startupPosition", "autoOffsetResetPosition", "topics"],
+        &["consumerGroupId", "startupPosition", "autoOffsetResetPosition", "storedAs", "topics"],
         "directly under `spec` of an ingress",
     ),
-    (&["id", "address", "properties"], "directly under `spec`"),
+    (&["address", "properties"], "directly under `spec`"),
+    (&["id"], "only under `spec`, where it names the document. The id of the targets is the record's key"),
 ];
 
 #[cfg(test)]

@@ -9,12 +9,15 @@ use std::sync::Arc;
 use super::declared::Declared;
 use super::error::{LoadError, Report, Source, Span};
 use super::yaml::Yaml;
-use crate::connector::ConnectorConfig;
 use crate::connector::io::SessionIndex;
+use crate::connector::{ConnectorConfig, Leftover, Retired};
+use crate::flink::FlinkConfig;
 use crate::http::config::HttpConfig;
-use crate::kafka::config::KafkaConfig;
+use crate::kafka::config::{Cluster, KafkaConfig};
 use crate::mqtt::config::{MetricsConfig, Role, SessionConfig};
+use crate::mqtt::listener::ListenerConfig;
 use crate::remote::config::{EndpointConfig, Served};
+use crate::state::key::{Direction, Writer};
 use crate::value::TypeName;
 
 mod dead_letters;
@@ -28,6 +31,7 @@ mod mqtt;
 mod mqtt_broker;
 mod mqtt_egress;
 mod mqtt_ingress;
+mod mqtt_listener;
 mod program;
 mod schedule;
 mod transport;
@@ -55,6 +59,7 @@ pub(super) const KINDS: &[Kind] = &[
         read: |spec, module, report| module.sessions.extend(mqtt_egress::read(spec, report)),
     },
     Kind { name: mqtt_broker::KIND, read: |spec, _, report| mqtt_broker::check(spec, report) },
+    Kind { name: "fogfun.mqtt.v1/listener", read: mqtt_listener::read },
     Kind {
         name: "fogfun.http.v1/ingress",
         read: |spec, module, report| module.add_port(http::read_ingress(spec, report)),
@@ -81,6 +86,7 @@ pub(super) const KINDS: &[Kind] = &[
         name: kafka::EGRESS,
         read: |spec, module, report| module.add_kafka(kafka::read_egress(spec, report)),
     },
+    Kind { name: kafka::flink::KIND, read: Specification::read_flink },
     Kind {
         name: "io.statefun.playground.v1/ingress",
         read: |spec, module, report| module.add_port(http::read_playground_ingress(spec, report)),
@@ -89,6 +95,13 @@ pub(super) const KINDS: &[Kind] = &[
         name: "io.statefun.playground.v1/egress",
         read: |spec, module, report| module.add_port(http::read_playground_egress(spec, report)),
     },
+];
+
+/// For each kind, what becomes of the keys that it has stored under a name which the module no longer has.
+pub(super) const RETIRERS: [(Writer, fn(Leftover<'_>) -> Retired); 3] = [
+    (Writer::Plain, Retired::of_outbox),
+    (Writer::Mqtt, crate::mqtt::connector::retire),
+    (Writer::Kafka, Retired::of_outbox),
 ];
 
 /// Remote functions, since StateFun 3.1.
@@ -100,8 +113,12 @@ pub(super) const ENDPOINT_V1: &str = "io.statefun.endpoints.v1/http";
 /// alone; [`Application::link`](super::Application::link) checks it against the program.
 #[derive(Debug, Clone, Default)]
 pub struct Specification {
-    /// The MQTT sessions: one for each ingress and egress.
+    /// The MQTT sessions: one for each ingress and egress at a broker.
     pub sessions: Vec<Declared<SessionConfig>>,
+    /// The MQTT ingresses and egresses at the listener.
+    pub at_listener: Vec<Declared<SessionConfig>>,
+    /// `None` if no document names the listener.
+    pub listener: Option<Declared<ListenerConfig>>,
     /// The ingresses and egresses of all other kinds.
     pub(super) others: Vec<Declared<dyn ConnectorConfig>>,
     pub endpoints: Vec<Declared<EndpointConfig>>,
@@ -109,6 +126,8 @@ pub struct Specification {
     pub http: Vec<Declared<HttpConfig>>,
     /// Kafka's ingresses and egresses among `others`.
     pub kafka: Vec<Declared<KafkaConfig>>,
+    /// The gateway to Flink, which follows `others` among the connectors.
+    pub flink: Option<Declared<FlinkConfig>>,
     pub metrics: Option<Declared<MetricsConfig>>,
     pub when_full: WhenFull,
     pub warnings: Vec<LoadError>,
@@ -120,7 +139,45 @@ impl Specification {
     /// The settings of all ingresses and egresses. Their order gives each its `SessionIndex`.
     pub fn connectors(&self) -> Vec<Arc<dyn ConnectorConfig>> {
         let sessions = self.sessions.iter().map(|session| Arc::clone(&session.config) as _);
-        sessions.chain(self.others.iter().map(|other| Arc::clone(&other.config))).collect()
+        let others = self.others.iter().map(|other| Arc::clone(&other.config));
+        let at_listener = self.at_listener.iter().map(|session| Arc::clone(&session.config) as _);
+        let listener = self.listener.iter().map(|listener| Arc::clone(&listener.config) as _);
+        let gateway = self.flink.iter().map(|flink| Arc::clone(&flink.config) as _);
+        sessions.chain(others).chain(gateway).chain(at_listener).chain(listener).collect()
+    }
+
+    /// The ingresses or the egresses that the module's documents name, each with its index.
+    pub fn named(&self, direction: Direction) -> Vec<(usize, Arc<dyn ConnectorConfig>)> {
+        let all = self.connectors().into_iter().enumerate();
+        all.filter(|(_, config)| config.direction() == direction && config.is_addressable()).collect()
+    }
+
+    /// The MQTT ingresses and egresses, at brokers and at the listener.
+    pub fn mqtt(&self) -> impl Iterator<Item = &Declared<SessionConfig>> {
+        self.sessions.iter().chain(&self.at_listener)
+    }
+
+    /// Whether all records travel over MQTT.
+    pub fn is_mqtt_only(&self) -> bool {
+        self.endpoints.is_empty() && self.others.is_empty() && self.flink.is_none()
+    }
+
+    /// Each connector that uses Kafka, with its way there.
+    pub(crate) fn kafka_clusters(&self) -> Vec<(&TypeName, &Cluster)> {
+        let gateway = self.flink.iter().map(|flink| (flink.name(), &flink.cluster));
+        self.kafka.iter().map(|kafka| (&kafka.name, &kafka.cluster)).chain(gateway).collect()
+    }
+
+    /// The number of ingresses and egresses that have brokers, which the boards of a cluster compare.
+    pub fn brokered_count(&self) -> usize {
+        self.sessions.len() + self.kafka.len()
+    }
+
+    /// The position of a connector among those that have brokers.
+    pub fn brokered_position(&self, SessionIndex(index): SessionIndex) -> Option<usize> {
+        let Some(other) = index.checked_sub(self.sessions.len()) else { return Some(index) };
+        let name = self.others.get(other)?.name();
+        Some(self.sessions.len() + self.kafka.iter().position(|kafka| kafka.name == *name)?)
     }
 
     /// The ingresses and egresses whose settings have this type, each with its index.
@@ -133,7 +190,7 @@ impl Specification {
 
     /// Whether any connector needs readings of the wall clock.
     pub fn follows_clock(&self) -> bool {
-        self.others.iter().any(|other| other.follows_clock())
+        self.flink.is_some() || self.others.iter().any(|other| other.follows_clock())
     }
 
     /// Adds an ingress or egress, unless its reader has reported an error.
@@ -163,7 +220,11 @@ impl Specification {
     pub(super) fn ids(&self) -> Vec<(&TypeName, Span)> {
         let sessions = self.sessions.iter().map(|session| (&session.name, session.place(&["id"])));
         // The playground's kinds have no key for their ids.
-        sessions.chain(self.others.iter().map(|other| (other.name(), other.place(&["id", "port"])))).collect()
+        let others = self.others.iter().map(|other| (other.name(), other.place(&["id", "port"])));
+        sessions
+            .chain(others)
+            .chain(self.flink.iter().map(|flink| (flink.name(), flink.place(&[]))))
+            .collect()
     }
 
     /// Returns the function types that the `targets` of all ingresses name, each once.
@@ -182,7 +243,7 @@ impl Specification {
     /// Returns the `targets` of all ingresses.
     pub(super) fn targets(&self) -> Vec<(Served, Span)> {
         let mut targets = Vec::new();
-        for session in &self.sessions {
+        for session in self.mqtt() {
             let Role::Ingress { subscriptions } = &session.role else { continue };
             for (subscription, topic) in subscriptions.iter().zip(session.spec.items_of("topics")) {
                 let named = subscription.targets.iter().cloned().map(Served::Function);
@@ -206,6 +267,13 @@ impl Specification {
             report.add(spec.begin(), "metrics can be published to only one broker", help);
         } else {
             module.metrics = Some(metrics);
+        }
+    }
+
+    fn read_flink(spec: &Yaml, module: &mut Self, report: &mut Report) {
+        match &module.flink {
+            Some(first) => twice(spec.begin(), "the kind", kafka::flink::KIND, first.place(&[]), report),
+            None => module.flink = kafka::flink::read(spec, report),
         }
     }
 

@@ -10,9 +10,12 @@ use crate::module::declared::{FileUse, NamedFile};
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
 use crate::module::yaml::Yaml;
-use crate::mqtt::config::{Broker, Format, IDENTITY, Protocol, Qos, Role, SessionConfig, TopicTemplate};
+use crate::mqtt::config::{
+    Broker, Format, IDENTITY, LISTENER, Protocol, Qos, Role, SessionConfig, TopicTemplate,
+};
 use crate::value::TypeName;
 use crate::value::credentials::TlsFiles;
+use crate::value::suggest::nearest;
 
 /// Reads the fields that both kinds share. Returns a session even if fields are invalid, so that the checks
 /// across documents see it. Returns `None` only without a valid id.
@@ -99,10 +102,26 @@ pub(super) fn keep_alive(fields: &mut Fields<'_>, report: &mut Report) -> Durati
 
 pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Broker {
     let address_node = fields.required("address", "mqtt://localhost");
-    let url = address_node.and_then(|node| {
-        BrokerUrl::parse(fields::text(node, report)?)
-            .map_err(|(message, help)| report.add(node.place, message, help))
-            .ok()
+    let is_listener = address_node.and_then(Yaml::text) == Some(LISTENER);
+    let url = address_node.filter(|_| !is_listener).and_then(|node| {
+        let (text, meant) = (fields::text(node, report)?, "did you mean `listener`?".to_owned());
+        let word = text.split(':').next().unwrap_or_default();
+        match BrokerUrl::parse(text) {
+            Ok(url) if url.host == LISTENER => {
+                let help = "for the node's own listener the whole address is `listener`, without `mqtt://`";
+                report.warn(node.place, "this is a broker on a host named `listener`", help.to_owned());
+                Some(url)
+            }
+            Ok(url) => Some(url),
+            Err((message, help)) => {
+                report.add(
+                    node.place,
+                    message,
+                    if nearest(word, [LISTENER]).is_some() { meant } else { help },
+                );
+                None
+            }
+        }
     });
     let protocols = [("5", Protocol::V5), ("3.1.1", Protocol::V311)];
     let protocol = fields.one_of("protocol", &protocols, report).unwrap_or(Protocol::V5);
@@ -123,7 +142,8 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
         (None, Some(node)) => report.add(node.place, "a client key requires `clientCertificateFile`", None),
         _ => {}
     }
-    let (host, port) = url.map_or_else(|| (String::new(), 0), |url| (url.host, url.port));
+    let without_url = if is_listener { LISTENER } else { "" };
+    let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
     Broker {
         host,
         port,
@@ -183,7 +203,7 @@ fn default_client_id(name: &TypeName) -> String {
 const SESSION_EXPIRY: Duration = Duration::from_secs(7 * 86_400);
 const SESSION_EXPIRY_MIN: Duration = Duration::from_secs(1);
 /// MQTT counts seconds with 32 bits, and the highest value means "never expires".
-const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(u32::MAX as u64 - 1);
+pub(super) const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(u32::MAX as u64 - 1);
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// A loaded board on a slow network cannot meet a shorter keep-alive.
 const KEEP_ALIVE_MIN: Duration = Duration::from_secs(1);

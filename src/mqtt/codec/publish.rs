@@ -75,6 +75,11 @@ impl Publish {
 /// The user property that carries a record's message id.
 pub const MESSAGE_ID_PROPERTY: &str = "fogfun-message-id";
 
+pub fn message_id_of(publish: &Publish) -> Option<&str> {
+    let id = publish.user_properties.iter().find(|(name, _)| name == MESSAGE_ID_PROPERTY);
+    id.map(|(_, id)| id.as_str())
+}
+
 /// The header of a PUBLISH that exceeds the size limit.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PublishHead {

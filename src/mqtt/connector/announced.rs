@@ -13,33 +13,35 @@ use embassy_time::Instant;
 use foldhash::fast::FixedState;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::MqttConnector;
+use super::round::Round;
 use crate::connector::{Port, RENEWAL_MS};
-use crate::mqtt::config::Role;
-use crate::mqtt::home_assistant::{BIRTH, announcement, entity_id, withdrawal};
-use crate::mqtt::io::{OutboxRecord, ReceivedPublish};
+use crate::mqtt::config::{Role, SessionConfig};
+use crate::mqtt::home_assistant::{announcement, entity_id, withdrawal};
+use crate::mqtt::io::OutboxRecord;
 use crate::state::key::{Key, address_of};
 use crate::value::Address;
 
-/// Caches the hashes of announced topics, combined with the session's incarnation, to save reads of the base.
-#[derive(Default, Debug)]
-pub(super) struct Announced(HashSet<u64, FixedState>);
+/// The announcements of an egress that has entities. The egress sends the records that it returns.
+#[derive(Debug)]
+pub(super) struct Announcer {
+    config: SessionConfig,
+    /// The hashes of announced topics, combined with the session's incarnation, to save reads of the base.
+    known: HashSet<u64, FixedState>,
+    pub(super) round: Round,
+}
 
 /// Cached topics per egress, about 100 KiB. At this bound the cache is cleared.
 const TOPICS_KNOWN_MAX: usize = if cfg!(test) { 2 } else { 8_192 };
 
-impl Announced {
-    /// Caches a topic. Returns whether it was missing from the cache.
-    fn is_new(&mut self, now: Instant, topic: u64, incarnation: u64) -> bool {
-        if TOPICS_KNOWN_MAX <= self.0.len() {
-            self.0.clear();
-        }
-        // A miss in each renewal period keeps the stored entry from expiring.
-        self.0.insert(topic ^ incarnation ^ ((now.as_millis() / RENEWAL_MS) << 32))
+impl Announcer {
+    /// Returns `None` unless the settings are those of an egress with entities.
+    pub(super) fn of(config: &SessionConfig, incarnation: u64) -> Option<Box<Self>> {
+        matches!(&config.role, Role::Egress(egress) if !egress.home_assistant.is_empty()).then(|| {
+            let round = Round::new(config.name.clone(), incarnation);
+            Box::new(Self { config: config.clone(), known: HashSet::default(), round })
+        })
     }
-}
 
-impl MqttConnector {
     /// The node's status has moved to the topic without `$`, so each topic's next record announces it again.
     pub(super) fn move_availability(&mut self) {
         let Role::Egress(egress) = &mut self.config.role else { return };
@@ -47,27 +49,27 @@ impl MqttConnector {
         {
             if let Some(plain) = topic.strip_prefix('$') {
                 *topic = plain.to_owned();
-                self.announced = Announced::default();
+                self.known = HashSet::default();
             }
         }
     }
 
-    /// Announces the entities of `topic` before a record is sent there, unless Home Assistant knows them.
+    /// Returns what must precede a record on `topic`, so that Home Assistant knows its entities.
     pub(super) fn announce(
         &mut self,
         now: Instant,
+        incarnation: u64,
         caller: Option<&Address>,
         topic: &str,
         port: &mut dyn Port,
-    ) {
-        // A session that was never connected has no incarnation yet.
-        let incarnation = self.session.incarnation().max(1);
-        if !self.announced.is_new(now, xxh3_64(topic.as_bytes()), incarnation) {
-            return;
+    ) -> Vec<OutboxRecord> {
+        let mut records = Vec::new();
+        if !self.is_new(now, xxh3_64(topic.as_bytes()), incarnation) {
+            return records;
         }
-        let Role::Egress(egress) = &self.config.role else { return };
+        let Role::Egress(egress) = &self.config.role else { return records };
         for entity in &egress.home_assistant {
-            let Some(record) = announcement(&self.config, entity, caller, topic) else { return };
+            let Some(record) = announcement(&self.config, entity, caller, topic) else { break };
             // When a contest ends, the broker may still hold the other egress's announcement.
             let seed = if entity.is_contested { !incarnation } else { incarnation };
             let hash = xxh3_64_with_seed(&record.payload, seed).to_be_bytes();
@@ -80,33 +82,31 @@ impl MqttConnector {
             }
             // An entity of another kind had another discovery topic.
             if let Some(earlier) = texts_of(&before).next().filter(|earlier| *earlier != record.topic) {
-                self.session.send(withdrawal(&self.config, earlier));
+                records.push(withdrawal(&self.config, earlier));
             }
-            self.session.send(record);
+            records.push(record);
         }
+        records
     }
 
-    /// Begins a round for a birth message. A retained one is old, and may arrive on each connection.
-    pub(super) fn on_home_assistant_status(
+    /// Returns the next page of a round, if one is due.
+    pub(super) fn announce_again(
         &mut self,
         now: Instant,
-        status: &ReceivedPublish,
+        outbox_bytes: usize,
         port: &mut dyn Port,
-    ) {
-        if let Some(round) = self.round.as_mut().filter(|_| status.payload == BIRTH && !status.retain) {
-            round.begin(now, port);
-        }
+    ) -> Vec<OutboxRecord> {
+        let page = self.round.poll_page(now, outbox_bytes, port);
+        page.iter().filter_map(|(key, stored)| self.announcement_of(*key, stored)).collect()
     }
 
-    /// Sends the next page of a round, if one is due.
-    pub(super) fn announce_again(&mut self, now: Instant, port: &mut dyn Port) {
-        let Some(round) = self.round.as_mut().filter(|_| self.reached_since.is_some()) else { return };
-        round.on_incarnation(now, self.session.incarnation(), port);
-        for (key, stored) in round.poll_page(now, self.session.outbox_bytes(), port) {
-            if let Some(record) = self.announcement_of(key, &stored) {
-                self.session.send(record);
-            }
+    /// Caches a topic. Returns whether it was missing from the cache.
+    fn is_new(&mut self, now: Instant, topic: u64, incarnation: u64) -> bool {
+        if TOPICS_KNOWN_MAX <= self.known.len() {
+            self.known.clear();
         }
+        // A miss in each renewal period keeps the stored entry from expiring.
+        self.known.insert(topic ^ incarnation ^ ((now.as_millis() / RENEWAL_MS) << 32))
     }
 
     /// Rebuilds a stored announcement. Returns `None` if the settings no longer have its entity, or if a

@@ -9,52 +9,62 @@ use std::any::Any;
 use std::sync::Arc;
 
 use crate::connector::io::Parcel;
-use crate::connector::{ConnectorConfig, Retired, Stored};
+use crate::connector::{ConnectorConfig, Leftover, Retired};
 use crate::mqtt::config::{Broker, Protocol, SessionConfig};
 use crate::mqtt::farewell::Former;
+use crate::mqtt::listener::ListenerConfig;
 use crate::mqtt::session::{Abandoned, Location, RecoveredSession};
+use crate::state::key::Key;
 use crate::value::credentials::{Secret, TlsFiles};
 
+/// Decides how to end a stored session.
+pub fn retire(leftover: Leftover<'_>) -> Retired {
+    if !leftover.stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. }))) {
+        return Retired::of_outbox(leftover);
+    }
+    let Leftover { name, stored, identity, module } = leftover;
+    CurrentSessions::of(module, identity).retire(name, &RecoveredSession::of(stored))
+}
+
 /// The sessions that the module names. A former session may share a broker or a client id with them.
-pub struct CurrentSessions {
+pub(super) struct CurrentSessions {
     sessions: Vec<Arc<SessionConfig>>,
+    listener: Option<Arc<ListenerConfig>>,
     identity: u64,
 }
 
 impl CurrentSessions {
-    pub fn of(module: &[Arc<dyn ConnectorConfig>], identity: u64) -> Self {
+    pub(super) fn of(module: &[Arc<dyn ConnectorConfig>], identity: u64) -> Self {
         let all = module.iter().cloned().map(|config| config as Arc<dyn Any + Send + Sync>);
-        Self { sessions: all.filter_map(|config| config.downcast().ok()).collect(), identity }
+        let listener = all.clone().find_map(|config| config.downcast().ok());
+        let sessions = all.filter_map(|config| config.downcast::<SessionConfig>().ok());
+        Self {
+            sessions: sessions.filter(|session| !session.broker.is_listener()).collect(),
+            listener,
+            identity,
+        }
     }
 
-    /// Decides how to end the stored session of this name.
-    pub fn retire(&self, name: &str, stored: Stored) -> Retired {
-        let recovered = RecoveredSession::of(stored);
+    pub(super) fn retire(&self, name: &str, recovered: &RecoveredSession) -> Retired {
         let Abandoned { marked, locations, ended } = recovered.abandon();
         let (formers, unsent) = (self.formers(name, &locations), recovered.waiting() as u64);
         if !formers.is_empty() {
-            return Retired {
-                unsent,
-                has_offsets: false,
-                marked,
-                farewell: Some((Parcel::new(formers), ended)),
-            };
+            return Retired { unsent, marked, farewell: Some((Parcel::new(formers), ended)) };
         }
         // If a session of the module uses the same client id, it has taken over the broker's session.
-        Retired {
-            unsent,
-            has_offsets: false,
-            marked: if locations.is_empty() { marked } else { Some(ended) },
-            farewell: None,
-        }
+        Retired { unsent, marked: if locations.is_empty() { marked } else { Some(ended) }, farewell: None }
     }
 
     pub(super) fn formers(&self, name: &str, locations: &[Location]) -> Vec<Former> {
         locations.iter().filter_map(|location| self.former(name, location)).collect()
     }
 
-    /// Describes how to end a broker's session. `None` if a session of the module uses it.
+    /// Describes how to end a broker's session. `None` if a session of the module uses it, or if the listener
+    /// has taken the broker's place.
     fn former(&self, name: &str, location: &Location) -> Option<Former> {
+        if self.listener.as_ref().is_some_and(|listener| listener.is_at(&location.host, location.port)) {
+            return None;
+        }
         let sessions = &self.sessions;
         let same =
             sessions.iter().filter(|session| session.client_id_of(self.identity) == location.client_id);

@@ -6,6 +6,7 @@ use crate::connector::{Decoded, Port, Reason, UNDECODED_TYPENAME, Undecodable};
 use crate::mqtt::config::{Format, Qos, Retained, Role, SessionConfig, Subscription};
 use crate::mqtt::format::record_of;
 use crate::mqtt::io::{OutboxRecord, ReceivedPublish};
+use crate::mqtt::listener::record::Record;
 use crate::mqtt::record::MqttRecord;
 use crate::state::value::Envelope;
 use crate::value::TypedValue;
@@ -15,6 +16,36 @@ use crate::value::payload::Payload;
 /// Has the worker route a PUBLISH, or make a dead letter of it.
 pub(crate) fn accept(config: &SessionConfig, publish: &ReceivedPublish, port: &mut dyn Port) {
     port.accept(decode(config, publish), &|| envelope_of(publish));
+}
+
+/// Accepts a record that the listener has posted, or one that was stored undecoded. `may_bury` is asked with
+/// the hash of the client's id before a posted record becomes a dead letter.
+pub(super) fn accept_message(
+    config: &SessionConfig,
+    message: &Envelope,
+    may_bury: &mut dyn FnMut(u64) -> bool,
+    port: &mut dyn Port,
+) {
+    let Some((record, occasion)) = Record::of_message(message) else {
+        return accept(config, &publish_of(message), port);
+    };
+    let parts = record.parts();
+    let mut publish = record.received(&parts, occasion);
+    publish.qos =
+        subscription_of(config, parts.topic).map_or(publish.qos, |topic| topic.qos.min(publish.qos));
+    let is_oversized = (config.packet_bytes_max as usize) < parts.packet_bytes();
+    let decoded = (!is_oversized).then(|| decode(config, &publish));
+    if matches!(decoded, None | Some(Err(Undecodable::Invalid(_)))) && !parts.origin.is_none_or(may_bury) {
+        let topic = parts.topic.escape_debug();
+        port.event(
+            "client-letters-dropped",
+            &format!("dropped an invalid record on `{topic}`: its client has sent too many"),
+        );
+    } else if let Some(decoded) = decoded {
+        port.accept(decoded, &|| envelope_of(&publish));
+    } else {
+        bury_oversized(config, &publish, parts.packet_bytes(), port);
+    }
 }
 
 fn decode<'a>(config: &'a SessionConfig, publish: &ReceivedPublish) -> Result<Decoded<'a>, Undecodable> {
@@ -77,7 +108,7 @@ fn envelope_of(publish: &ReceivedPublish) -> Envelope {
 }
 
 /// The inverse of [`envelope_of`], for routing a record again.
-pub(super) fn publish_of(envelope: &Envelope) -> ReceivedPublish {
+fn publish_of(envelope: &Envelope) -> ReceivedPublish {
     let headers = envelope.headers.as_deref();
     let properties = headers.into_iter().flat_map(Headers::iter).filter_map(|(name, value)| {
         let name = name.strip_prefix("property.")?;

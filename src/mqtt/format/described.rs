@@ -10,9 +10,10 @@
 
 use std::collections::BTreeMap;
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Serialize;
 
+use crate::compact::Gather;
 use crate::connector::format::{Format, RECORD_TYPENAME};
 use crate::mqtt::session::ReceivedPublish;
 use crate::value::TypedValue;
@@ -40,7 +41,7 @@ pub(super) fn described<'a>(
     payload: &TypedValue,
 ) -> TypedValue {
     let (format, payload) = match format {
-        Format::Raw => ("raw", text(&BASE64.encode(payload.bytes()))),
+        Format::Raw => ("raw", text(&BASE64_STANDARD.encode(payload.bytes()))),
         Format::Json => ("json", payload.bytes().to_vec()),
         Format::Text => ("text", text(&payload.get::<String>().unwrap_or_default())),
         Format::Number => (
@@ -50,12 +51,12 @@ pub(super) fn described<'a>(
     };
     let described = Described {
         topic: &publish.topic,
-        captures: captures.collect(),
+        captures: captures.gather(),
         retained: publish.retain,
         qos: publish.qos as u8,
         properties: &publish.user_properties,
         response_topic: publish.response_topic.as_deref(),
-        correlation_data: publish.correlation_data.as_ref().map(|data| BASE64.encode(data)),
+        correlation_data: publish.correlation_data.as_ref().map(|data| BASE64_STANDARD.encode(data)),
         format,
     };
     let Ok(mut json) = serde_json::to_vec(&described) else { unreachable!("names and texts always encode") };

@@ -72,7 +72,7 @@ class Record:
     retained: bool
     """Whether the broker had retained the record from before the node subscribed."""
     properties: List[Tuple[str, str]]
-    """The user properties of MQTT 5, or HTTP's `fogfun-property-…` headers, in order. A name may occur more than once."""
+    """MQTT 5's user properties, Kafka's headers or HTTP's `fogfun-property-…` headers, in order. Names may repeat."""
     payload: Any
     """The payload, decoded by the ingress's `format`: a number, a string, a JSON value or bytes."""
     time: datetime = field(default_factory=lambda: datetime.now().astimezone(), compare=False)
@@ -174,8 +174,9 @@ def send_egress(context: Context, egress: str, value: Any, topic: Optional[str] 
 
     With `topic`, publishes to that topic instead: strings and bytes unchanged, other values as JSON.
     `None` is an empty payload, except with `topic` at an egress with `format: json`, where it is `null`.
+    In Kafka, the key is the sender's id.
     """
-    context.send_egress(_egress_message(egress, value, topic))
+    context.send_egress(_egress_message(context, egress, value, topic))
 
 
 def _message(function: str, id: str, value: Any) -> Message:
@@ -188,7 +189,7 @@ def _message(function: str, id: str, value: Any) -> Message:
     return LazyMessage(function, id, to_value(_type_of(value), value))
 
 
-def _egress_message(egress: str, value: Any, topic: Optional[str]) -> EgressMessage:
+def _egress_message(context: Context, egress: str, value: Any, topic: Optional[str]) -> EgressMessage:
     _check_name(egress)
     if value is None and topic is None:
         return EgressMessage(egress, TypedValue(typename=JSON_TYPE))
@@ -197,7 +198,7 @@ def _egress_message(egress: str, value: Any, topic: Optional[str]) -> EgressMess
     if topic is None:
         return LazyEgressMessage(egress, to_value(_type_of(value), value))
     payload = value if isinstance(value, (str, bytes, bytearray)) else _to_json(value)
-    return LazyEgressMessage(egress, kafka_record(topic, payload))
+    return LazyEgressMessage(egress, kafka_record(topic, context.address.id, payload))
 
 
 def _check_name(name: str) -> None:

@@ -25,9 +25,10 @@ class Module:
         self._folder = Path(path).absolute().parent
         self._targets: list[str] = described.get("targets", [])
         self._schedules: list[Any] = described.get("schedules", [])
-        self._topics = described["mqttTopics"]
+        self._topics = described["mqttTopics"] + described.get("kafkaTopics", [])
         self.egresses: list[str] = described["egresses"]
         self.mqtt_egresses = {egress["id"]: egress for egress in described["mqttEgresses"]}
+        self.kafka_egresses = {egress["id"]: egress for egress in described.get("kafkaEgresses", [])}
 
     @classmethod
     def beside(cls, functions: StatefulFunctions) -> Module | None:

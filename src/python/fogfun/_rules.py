@@ -1,7 +1,8 @@
 """What the node refuses, for a `Harness`. Each check raises `ValueError`.
 
-The node's rules are in src/limits.rs, src/remote/reply.rs, src/function/context.rs and
-src/mqtt/format/outbound.rs. tests/functions/programs/agreement.py holds both to the same cases.
+The node's rules are in src/limits.rs, src/remote/reply.rs, src/function/context.rs,
+src/mqtt/format/outbound.rs and src/kafka/producer/record.rs. tests/functions/programs/agreement.py holds
+both to the same cases.
 """
 
 from __future__ import annotations
@@ -90,8 +91,10 @@ def check_result(result: Any, module: Module | None) -> None:
 
 
 def check_published(sender: tuple[str, str], sent: Any, module: Module | None) -> None:
-    """Checks what makes an MQTT egress turn one record into a dead letter."""
+    """Checks what makes an egress for MQTT or Kafka turn one record into a dead letter."""
     name, typed = f"{sent.egress_namespace}/{sent.egress_type}", sent.argument
+    if module and name in module.kafka_egresses:
+        return _check_produced(module.kafka_egresses[name], typed)
     egress = module.mqtt_egresses.get(name) if module else None
     if (module and not egress) or typed.typename == _MQTT_RECORD:
         return
@@ -109,6 +112,24 @@ def check_published(sender: tuple[str, str], sent: Any, module: Module | None) -
         topic = _filled(egress, sender)
     if topic is not None:
         _check_topic(topic)
+
+
+def _check_produced(egress: Any, typed: Any) -> None:
+    topic = None
+    if typed.typename == _MQTT_RECORD:
+        raise ValueError("an MQTT record cannot be sent to Kafka")
+    if typed.typename == _NOTHING_AT:
+        topic = typed.value.decode()
+    elif typed.typename == KAFKA_RECORD:
+        topic = KafkaProducerRecord.FromString(typed.value).topic
+    elif typed.has_value:
+        _check_format(egress["format"], typed)
+    topic = topic or egress["topic"]
+    if not topic:
+        raise ValueError(f"neither the egress `{egress['id']}` nor the record names a topic")
+    if not re.fullmatch("[A-Za-z0-9._-]{1,249}", topic) or topic in (".", ".."):
+        rule = "a name has 1 to 249 letters, digits, `.`, `_` and `-`"
+        raise ValueError(f"`{topic[:60]}` is not a Kafka topic: {rule}")
 
 
 def _check_count(what: str, size: int, bytes_max: int) -> None:

@@ -50,14 +50,14 @@ def to_value(kind: Type, value: Any) -> Value:
     return _with_bytes(kind.typename, _serialize(kind, value))
 
 
-def kafka_record(topic: str, payload: str | bytes | bytearray) -> Value:
-    """A `KafkaProducerRecord`: 2 value_bytes, 3 topic."""
+def kafka_record(topic: str, key: str, payload: str | bytes | bytearray) -> Value:
+    """A `KafkaProducerRecord`: 1 key, 2 value_bytes, 3 topic."""
     if not topic:
         raise ValueError("A destination Kafka topic is missing")
     topic = checked(topic, str, KafkaProducerRecord, "topic")
     content = payload.encode() if isinstance(payload, str) else bytes(payload)
-    record = (field(b"\x12", content) if content else b"") + text_field(b"\x1a", topic)
-    return _with_bytes(KAFKA_RECORD, record)
+    value = field(b"\x12", content) if content else b""
+    return _with_bytes(KAFKA_RECORD, text_field(b"\x0a", key) + value + text_field(b"\x1a", topic))
 
 
 def _with_bytes(typename: str, content: bytes) -> Value:

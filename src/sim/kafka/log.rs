@@ -40,11 +40,15 @@ impl Log {
 
     /// Appends one batch of another client. With `transaction`, a marker follows that commits or aborts it.
     pub fn write(&mut self, records: &[(String, String)], transaction: Option<bool>) {
+        self.write_bytes(records, transaction);
+    }
+
+    pub fn write_bytes(&mut self, records: &[(String, impl AsRef<[u8]>)], transaction: Option<bool>) {
         let (mut writer, first) = (Writer::default(), self.end);
         for (key, value) in records {
             writer.push(
                 Some(key.as_bytes()).filter(|key| !key.is_empty()),
-                Some(value.as_bytes()),
+                Some(value.as_ref()),
                 ("from", b"sim"),
             );
         }

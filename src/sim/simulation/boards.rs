@@ -389,6 +389,8 @@ impl Simulation {
         let machines = Engine { node, workers: board_workers };
         board.running = Some(Running { machines, recovered_bytes });
         self.post_all_again();
+        self.start_listener(index);
+        self.tell_gateway(index, Vec::new());
         self.show_wall_clock(index);
         for worker in 0..workers {
             self.schedule_run(index, WorkerIndex(worker));

@@ -10,8 +10,11 @@ use embassy_time::{Duration, Instant};
 
 use super::boards::WALL_MS;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
-use crate::connector::io::{ConnectionNumber, Intake, SessionIndex, SessionInput, SocketRequest};
+use crate::connector::io::{ConnectionNumber, Intake, Parcel, SessionIndex, SessionInput, SocketRequest};
+use crate::connector::moving::GATEWAY;
+use crate::flink::{FlinkConfig, LaggingBoards};
 use crate::sim::kafka::{BROKERS, Caller, Kafka, Mistake, PORT, PRODUCE};
+use crate::value::key_group::Placement;
 use crate::worker::io::WorkerInput;
 
 #[derive(Default)]
@@ -58,6 +61,19 @@ impl Simulation {
     #[cfg(test)]
     pub(crate) fn crash_now(&mut self) {
         self.crash(BoardIndex(0));
+    }
+
+    /// Tells a gateway to Flink which boards could not go on with a move.
+    pub(super) fn tell_gateway(&mut self, board: BoardIndex, lagging: Vec<String>) {
+        let Some((session, _)) = self.application.of_kind::<FlinkConfig>().pop() else { return };
+        let worker = Placement::new(self.boards[board.0].workers()).owner_of(GATEWAY.as_str());
+        let input = WorkerInput::Parcel { session, parcel: Parcel::new(LaggingBoards(lagging)) };
+        self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
+    }
+
+    #[cfg(test)]
+    pub(crate) fn let_boards_lag(&mut self, lagging: Vec<String>) {
+        self.serving().into_iter().for_each(|board| self.tell_gateway(board, lagging.clone()));
     }
 
     /// Puts the wall clocks of all boards ahead of Kafka's.

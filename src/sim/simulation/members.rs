@@ -59,6 +59,11 @@ pub(super) enum Held {
         connection: ConnectionNumber,
     },
     Event(Box<BoardEvent>),
+    /// The admission of a client of the listener. `is_late`: another board had taken over before its CONNECT.
+    Admit {
+        event: Box<BoardEvent>,
+        is_late: bool,
+    },
     /// An operation. `is_late`: another board had taken over before the worker requested it.
     Operate {
         worker: WorkerIndex,
@@ -404,6 +409,12 @@ impl Simulation {
             }
             Held::Connect { session, connection } => self.open_link(board, session, connection),
             Held::Event(event) => self.dispatch(board, *event),
+            Held::Admit { event, is_late } => {
+                if is_late {
+                    self.boards[board.0].watch.violation("a deposed leader admits a client".to_owned());
+                }
+                self.dispatch(board, *event);
+            }
             Held::Operate { worker, number, operation, request, is_late } => {
                 if is_late {
                     let text = "an operation begins that another board has told to be unknown";

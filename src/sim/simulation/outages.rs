@@ -115,7 +115,10 @@ impl Simulation {
 
     /// A session has reached the broker, or lost it.
     pub(super) fn note_reached(&mut self, index: BoardIndex, session: SessionIndex, is_reached: bool) {
-        self.handle_member(index, MemberInput::Session { session: session.0, is_reached });
+        // All boards reach the simulated Kafka alike.
+        if !self.is_kafkas(session) {
+            self.handle_member(index, MemberInput::Session { session: session.0, is_reached });
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use embassy_time::Duration;
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex};
-use super::sabotage::Sabotage;
+use super::sabotage::{ListenerMistake, Sabotage};
 use crate::cluster::founding::MemberList;
 use crate::cluster::members::Relation;
 use crate::cluster::message::Rpc;
@@ -85,6 +85,10 @@ impl Simulation {
                 self.schedule_for(board, self.now + Duration::from_millis(100), event);
                 return None;
             }
+            (
+                Sabotage::Listener(ListenerMistake::ServesWithoutMajority),
+                MemberOutput::Restart(Restart::Deposed),
+            ) => return None,
             (Sabotage::WaitsForEver, MemberOutput::Restart(Restart::Recheck)) => return None,
             (
                 Sabotage::LateYes,

@@ -18,13 +18,20 @@ use crate::sim::disk::SimDisk;
 use crate::store::{Base, Mark, Recovered, Store, found, set_aside};
 use crate::value::key_group::KeyGroup;
 
+type Snapshot = (BTreeMap<Vec<u8>, Vec<u8>>, Mark);
+
 impl Simulation {
     /// Takes a snapshot and restores it, with faults suspended. Returns whether the board became active.
     pub fn restore(&mut self) -> bool {
+        self.restore_from(None)
+    }
+
+    /// Restores an `older` snapshot, or else a new one.
+    pub(crate) fn restore_from(&mut self, older: Option<Snapshot>) -> bool {
         let all: Vec<BoardIndex> = self.all_boards().collect();
         let restored = all[below(&mut self.random, all.len() as u64)];
         self.recovery.returning.insert(restored);
-        let Some((values, mark)) = self.snapshot() else { return false };
+        let Some((values, mark)) = older.or_else(|| self.snapshot()) else { return false };
         self.trace.remark(self.now, &format!("board {} gets a snapshot of entry {}", restored.0, mark.entry));
         for board in &all {
             self.boards[board.0].is_off = true;
@@ -62,7 +69,7 @@ impl Simulation {
     }
 
     /// Returns the committed state, as the leader holds it.
-    fn snapshot(&mut self) -> Option<(BTreeMap<Vec<u8>, Vec<u8>>, Mark)> {
+    pub(crate) fn snapshot(&mut self) -> Option<Snapshot> {
         for _ in 0..TRIES_MAX {
             self.run_until(self.now + Duration::from_secs(1));
             let Some(board) =

@@ -8,6 +8,8 @@ use crate::compute::io::Job;
 use crate::connector::io::SocketRequest;
 use crate::engine::Delivery;
 use crate::engine::node::NodeInput;
+use crate::flink::FunctionsLeft;
+use crate::mqtt::listener::io::Output;
 use crate::mqtt::session::{ConnectionNumber, SessionInput};
 use crate::sim::broker::{BrokerInput, BrokerOutput};
 use crate::value::{TypeName, TypedValue};
@@ -146,7 +148,13 @@ impl Simulation {
             ShellRequest::Socket { request: SocketRequest::Reached { .. }, .. } => {
                 unreachable!("it was noted when it came out of the machines")
             }
-            ShellRequest::Parcel { parcel, .. } => self.answer_post(&parcel),
+            ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsLeft>().is_some() => {}
+            ShellRequest::Parcel { parcel, .. } => match parcel.get::<Vec<Output>>() {
+                Some(outputs) => {
+                    outputs.iter().for_each(|output| self.run_listener_output(board, output.clone()))
+                }
+                None => self.answer_post(&parcel),
+            },
             ShellRequest::Replied { waiter, value } => self.take_reply(board, &waiter, &value),
         }
     }

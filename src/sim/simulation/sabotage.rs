@@ -145,11 +145,29 @@ pub enum Sabotage {
     /// A late reply is applied, although its request has gone to another board.
     TakesLateReply,
     Kafka(Mistake),
+    Listener(ListenerMistake),
+}
+
+/// A planted mistake of the listener. Those that concern its frames are other kinds of [`Sabotage`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ListenerMistake {
+    /// PUBACK leaves as soon as its PUBLISH is read.
+    AcknowledgesAtReading,
+    /// The PUBACKs of one turn leave in reverse order.
+    ReversesAnswers,
+    /// Records leave before their sync.
+    PublishesUncommitted,
+    /// Records are handed to a socket that takes none.
+    IgnoresFullSocket,
+    /// A CONNECT is admitted without a leadership check.
+    AnswersFromOldSession,
+    /// A leader that has lost its majority keeps its process, and with it its connections.
+    ServesWithoutMajority,
 }
 
 impl Sabotage {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 82] = [
+    pub const NAMED: [(&'static str, Self); 95] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -232,6 +250,19 @@ impl Sabotage {
         ("kafka-reads-aborted", Self::Kafka(Mistake::ReadsAborted)),
         ("kafka-hides-gap", Self::Kafka(Mistake::HidesGap)),
         ("kafka-ignores-intake", Self::Kafka(Mistake::IgnoresIntake)),
+        ("listener-acknowledges-at-reading", Self::Listener(ListenerMistake::AcknowledgesAtReading)),
+        ("listener-reverses-answers", Self::Listener(ListenerMistake::ReversesAnswers)),
+        ("listener-publishes-uncommitted", Self::Listener(ListenerMistake::PublishesUncommitted)),
+        ("listener-ignores-full-socket", Self::Listener(ListenerMistake::IgnoresFullSocket)),
+        ("listener-forgets-session", Self::Forgets(Kind::Client)),
+        ("listener-forgets-subscription", Self::Forgets(Kind::Filter)),
+        ("listener-forgets-handshake", Self::Forgets(Kind::Held)),
+        ("listener-forgets-queue", Self::Forgets(Kind::Queued)),
+        ("listener-commits-record-before-copies", Self::Defers(Kind::Queued)),
+        ("listener-forgets-retained", Self::Forgets(Kind::Retained)),
+        ("listener-sends-old-value-last", Self::Defers(Kind::Retained)),
+        ("listener-answers-from-old-session", Self::Listener(ListenerMistake::AnswersFromOldSession)),
+        ("listener-serves-without-majority", Self::Listener(ListenerMistake::ServesWithoutMajority)),
     ];
 
     pub fn named(name: &str) -> Option<Self> {
@@ -271,6 +302,9 @@ impl Sabotage {
                 | Self::ServesWithoutFunctions
                 | Self::HidesDamage
                 | Self::Kafka(Mistake::SendsAsFollower)
+                | Self::Listener(
+                    ListenerMistake::AnswersFromOldSession | ListenerMistake::ServesWithoutMajority
+                )
         ) || self.is_of_helpers()
     }
 

@@ -40,15 +40,20 @@ impl Simulation {
         }
     }
 
-    /// Restarts the board with another application, as after a change of `module.yaml`, and runs until the
-    /// session with this index has subscribed. Returns false on timeout.
-    pub fn change_application(&mut self, application: Arc<Application>, session: usize) -> bool {
+    /// Restarts the board with another application, as after a change of `module.yaml`.
+    pub fn restart_with(&mut self, application: Arc<Application>) {
         self.trace.remark(self.now, "module.yaml changes");
         self.next_application = Some(application);
         self.stop();
         while self.next_application.is_some() {
             self.run_until(self.now + Duration::from_millis(100));
         }
+    }
+
+    /// Restarts the board with another application, and runs until the session with this index has
+    /// subscribed. Returns false on timeout.
+    pub fn change_application(&mut self, application: Arc<Application>, session: usize) -> bool {
+        self.restart_with(application);
         // The broker may still have an old subscription under this name, which the board will discard.
         let client_id = self.application.sessions[session].client_id_of(self.identity());
         let end = self.now + LISTENING_MAX;

@@ -130,6 +130,7 @@ impl Scratch {
                 self.numbers([40, request.link]);
                 self.bytes(&request.bytes);
             }
+            Event::DeviceDials(device) => self.numbers([42, *device as u64]),
             Event::BrokerClosed { link } => self.numbers([10, *link]),
         }
     }
@@ -190,7 +191,9 @@ impl Scratch {
                         ChannelItem::Message(message) => self.message(message),
                         ChannelItem::Barrier(epoch) => self.numbers([1, epoch.0]),
                         ChannelItem::Credit(bytes) => self.numbers([2, u64::from(*bytes)]),
-                        ChannelItem::IdQuery(_) | ChannelItem::IdPage(_) => self.text(item),
+                        ChannelItem::IdQuery(_) | ChannelItem::IdPage(_) | ChannelItem::Move(_) => {
+                            self.text(item)
+                        }
                     }
                 }
             }

@@ -6,6 +6,7 @@ mod unproven;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Duration;
 
 use self::meddler::Meddler;
@@ -691,7 +692,7 @@ pub(in crate::sim) fn state_of<T: Value>(
     match simulation.ask(&question)? {
         AdminReply::State { entries, .. } => {
             let entry = entries.first()?;
-            T::decode(&data_encoding::BASE64.decode(entry.value.bytes.as_bytes()).ok()?).ok()
+            T::decode(&BASE64_STANDARD.decode(&entry.value.bytes).ok()?).ok()
         }
         _ => None,
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use data_encoding::{BASE64, HEXLOWER};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Instant;
 
 use crate::admin::{AdminReply, AdminValue, IdEntry, IdState, StateEntry, StateFilter};
@@ -165,7 +165,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             Go::On
         })?;
         let next = if is_cut { Some(last) } else { ended };
-        Ok((entries, next.map(|key| HEXLOWER.encode(&key))))
+        Ok((entries, next.map(|key| hex::encode(&key))))
     }
 
     /// Lists the ids that have state or are in memory.
@@ -229,7 +229,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             let address = address_of(function_type, id)?;
             let instance = self.instances.get(&address);
             Some(IdEntry {
-                key: HEXLOWER.encode(&cursor),
+                key: hex::encode(&cursor),
                 function_type: function_type.to_owned(),
                 id: id.to_owned(),
                 last_at_ms: last_calls.get(&(function_type, id)).copied(),
@@ -238,7 +238,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             })
         };
         let ids = found.into_iter().filter_map(entry).collect();
-        Ok(AdminReply::Ids { ids, next: until.map(|cursor| HEXLOWER.encode(&cursor)) })
+        Ok(AdminReply::Ids { ids, next: until.map(|cursor| hex::encode(&cursor)) })
     }
 
     /// Returns up to `count_max` addresses of a function that have state, and the cursor to continue from;
@@ -458,11 +458,11 @@ fn state_entry(key: &[u8], value: StateValue, wanted: &Wanted, now_ms: u64) -> O
         return None;
     };
     wanted.has_text(id, Some(&value)).then(|| StateEntry {
-        key: HEXLOWER.encode(key),
+        key: hex::encode(key),
         function_type: function_type.to_owned(),
         id: id.to_owned(),
         name: name.to_owned(),
-        subkey: BASE64.encode(subkey),
+        subkey: BASE64_STANDARD.encode(subkey),
         value: AdminValue::new(&value.typename, &value.value),
         expires_in_ms: value.expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms)),
     })

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use data_encoding::HEXLOWER;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::decode_hex;
@@ -160,7 +159,7 @@ impl<'a> WantedLetters<'a> {
 fn shown(key: &[u8], [function_type, id]: [&str; 2], dead: DeadLetter) -> DeadLetterEntry {
     let argument = &dead.letter.argument;
     DeadLetterEntry {
-        key: HEXLOWER.encode(key),
+        key: hex::encode(key),
         function_type: function_type.to_owned(),
         id: id.to_owned(),
         caller: dead.letter.caller.as_ref().map(ToString::to_string),

@@ -6,7 +6,7 @@ use crate::admin::{AdminValue, StateEntry};
 use crate::function::effects::StateValue;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::value::{Builtin, UnknownFields};
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 
 /// Checks that the function that wrote `before` can read `value`.
 pub(super) fn check(before: &[StateEntry], name: &str, value: &StateValue) -> Result<(), String> {
@@ -25,7 +25,7 @@ pub(super) fn check(before: &[StateEntry], name: &str, value: &StateValue) -> Re
         ));
     }
     let is_json = |bytes: &[u8]| serde_json::from_slice::<IgnoredAny>(bytes).is_ok();
-    let was_json = BASE64.decode(before.bytes.as_bytes()).is_ok_and(|bytes| is_json(&bytes));
+    let was_json = BASE64_STANDARD.decode(&before.bytes).is_ok_and(|bytes| is_json(&bytes));
     if was_json && Builtin::decode(typename, &[]).is_none() && !is_json(&value.value) {
         return Err(format!("`{name}` holds JSON, and the new value is not JSON"));
     }
@@ -33,7 +33,7 @@ pub(super) fn check(before: &[StateEntry], name: &str, value: &StateValue) -> Re
 }
 
 pub(super) fn decode_value(value: &AdminValue) -> Result<StateValue, String> {
-    let bytes = BASE64.decode(value.bytes.as_bytes()).map_err(|error| format!("not base64: {error}"))?;
+    let bytes = BASE64_STANDARD.decode(&value.bytes).map_err(|error| format!("not base64: {error}"))?;
     if VALUE_BYTES_MAX < bytes.len() {
         return Err(format!("a value has at most {VALUE_BYTES_MAX} bytes"));
     }

@@ -2,7 +2,6 @@
 
 use std::ops::ControlFlow;
 
-use data_encoding::HEXLOWER;
 use embassy_time::Instant;
 
 use crate::admin::{AdminReply, IdCalls, TimerEntry, WaitingEntry};
@@ -73,7 +72,7 @@ pub(super) fn list_timers(
         ControlFlow::Continue(())
     });
     visited.map_err(|error| error.to_string())?;
-    let next = last.filter(|_| is_cut).map(|last| HEXLOWER.encode(last.bytes()));
+    let next = last.filter(|_| is_cut).map(|last| hex::encode(last.bytes()));
     Ok(AdminReply::Timers { now_ms: now.as_millis(), timers, next })
 }
 
@@ -114,7 +113,7 @@ pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Opti
 fn timer(key: &TimerKey, delayed: &Delayed) -> TimerEntry {
     TimerEntry {
         // Sorts in firing order, also across workers.
-        key: HEXLOWER.encode(key.bytes()),
+        key: hex::encode(key.bytes()),
         due_ms: key.due_ms(),
         function_type: delayed.target.function_type().to_string(),
         id: delayed.target.id().to_owned(),

@@ -6,8 +6,8 @@
 //! ```
 //! A backlog begins when the peer is away and the outbox has its share of the account. It is the stored
 //! mailbox of the connector's address, so recovery also finds there the late messages of the last epoch.
-//! An ingress has a backlog only while its key group is damaged. An egress that damage keeps closed stores
-//! all its records there.
+//! An ingress has a backlog while its key group is damaged, and for posted records that outlive an epoch. An
+//! egress that damage keeps closed stores all its records there.
 //!
 //! Invariants:
 //! - While a backlog has records, new ones queue behind them. Records that may be lost never enter it.

@@ -1,16 +1,21 @@
 //! Opens a worker's connectors, passes inputs and values to them, and moves backlogs to outboxes.
 
+use std::ops::ControlFlow;
+
 use embassy_time::Instant;
 
 use super::StoredSessions;
 use super::backlog::{Backlog, MOVED_BYTES};
 use super::listings::Parts;
+use super::moving::{damage, read_page, unbound};
 use super::records::{Link, Via};
-use crate::connector::io::{SessionInput, SessionStart, SocketRequest};
+use crate::admin::LISTENER_NAME;
+use crate::connector::io::{Intake, Notice, Parcel, SessionInput, SessionStart, SocketRequest};
+use crate::connector::moving::{Census, NO_GATEWAY, Phase, Query, Report};
 use crate::connector::{
-    Connector, MessageId, Opening, Outgoing, Port, Reason, Retired, SendError, UNDECODED_TYPENAME,
+    Connector, MessageId, Opening, Outgoing, Port, Reason, Retired, SendError, Stored, UNDECODED_TYPENAME,
 };
-use crate::state::key::{Direction, Key};
+use crate::state::key::{Direction, Key, Kind, group_of, kind_prefix};
 use crate::state::value::Envelope;
 use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
@@ -19,7 +24,7 @@ use crate::worker::mailbox::key_of;
 use crate::value::{Address, TypedValue};
 use crate::worker::channels::join;
 use crate::worker::damage::unless_damaged;
-use crate::worker::io::{Leaving, LeftBy, SessionIndex, ShellRequest};
+use crate::worker::io::{ChannelItem, Leaving, LeftBy, MoveItem, SessionIndex, ShellRequest};
 use crate::worker::memory::{Share, Stage};
 use crate::worker::{Notes, Worker, WorkerStart};
 
@@ -32,9 +37,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         start: SessionStart,
         mut sessions: StoredSessions,
     ) -> Result<(), BaseError> {
+        if self.connectors.phase() != Phase::Here && self.connectors.moving.gateway().is_none() {
+            return Err(BaseError::Conflict(NO_GATEWAY.to_owned()));
+        }
+        if let Some(why) = self.config.application.obstacle().filter(|_| self.connectors.phase().has_left()) {
+            return Err(BaseError::Conflict(format!("this application has moved to Flink, and {why}")));
+        }
         let module = &self.config.application.connectors();
+        // What is stored under each home id, less what its connectors have taken.
+        let mut homes = Vec::<(&str, Stored)>::new();
         for (index, config) in module.iter().enumerate() {
-            let (name, mut stored) = (config.name().as_str(), Vec::new());
+            let (name, mut stored) = (config.home_id(), Vec::new());
             let group = KeyGroup::of(name);
             if let Some(address) = self.connectors.slots[index].home.as_ref().map(|home| home.address.clone())
             {
@@ -47,7 +60,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     self.outputs.request(ShellRequest::Socket { session: SessionIndex(index), request });
                     continue;
                 }
-                stored = sessions.take(self.storage.base(), name)?;
+                if homes.iter().all(|(id, _)| *id != name) {
+                    homes.push((name, sessions.take(self.storage.base(), name)?));
+                }
+                for (_, rest) in homes.iter_mut().filter(|(id, _)| *id == name) {
+                    stored = std::mem::take(rest);
+                    rest.extend(stored.extract_if(.., |(key, value)| !config.uses(key, value)));
+                }
                 self.connectors.slots[index].backlog = Backlog::recover(&self.storage, &address)?;
             }
             let seed = self.config.seed ^ u64::from(group.number());
@@ -61,12 +80,32 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.read_condition(index);
             self.connectors.flush_later(index);
         }
-        for (name, retired) in self.retire_unnamed(node.identity, sessions)? {
+        for (id, rest) in &homes {
+            self.config.application.survey_offsets(id, rest, &mut self.connectors.unused);
+        }
+        let unnamed = self.retire_unnamed(node.identity, sessions)?;
+        self.config.application.check_offsets(&self.connectors.unused.topics).map_err(BaseError::Conflict)?;
+        for (name, retired) in unnamed {
             if self.storage.is_sound(KeyGroup::of(&name)) {
                 self.end_session(now, &name, retired);
             }
         }
+        if self.config.application.listener.is_none() {
+            self.report_queued_for_clients(now);
+        }
         Ok(())
+    }
+
+    /// Reports the records that a listener has left in its clients' queues.
+    fn report_queued_for_clients(&mut self, now: Instant) {
+        let (group, mut unsent) = (KeyGroup::FIRST, 0);
+        if self.storage.owns(group) && self.storage.is_sound(group) {
+            let _audited = self.storage.scan(&kind_prefix(group, Kind::Queued), &[], &mut |_, _| {
+                unsent += 1;
+                ControlFlow::Continue(())
+            });
+            self.end_session(now, LISTENER_NAME, Retired { unsent, ..Retired::default() });
+        }
     }
 
     /// Counts the records that wait for peers. An offline command has no module, so it names no connector.
@@ -86,6 +125,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let is_named = |name: &str| slots.iter().any(|slot| slot.is_named(name));
         let mut all = Vec::new();
         for (name, stored) in sessions.take_unnamed(self.storage.base(), groups, is_named)? {
+            self.config.application.survey_offsets(&name, &stored, &mut self.connectors.unused);
             let mut retired = self.config.application.retire(&name, stored, identity);
             if let Some(address) = sessions.backlog_of(&name) {
                 let backlog = unless_damaged(Backlog::recover(&self.storage, address))?;
@@ -98,13 +138,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Ends a session, unless it has records to send when the module names it again.
     fn end_session(&mut self, now: Instant, name: &str, retired: Retired) {
-        let Retired { unsent, has_offsets, marked, farewell } = retired;
-        if has_offsets {
-            let text = format!(
-                "module.yaml does not name `{name}` any more, which has stored offsets. Under another id an ingress begins at its `startupPosition`, and so skips or repeats records"
-            );
-            self.outputs.event("ingress-removed", text);
-        }
+        let Retired { unsent, marked, farewell } = retired;
         if 0 < unsent {
             self.connectors.orphans.iter_mut().for_each(|all| all.push((name.to_owned(), unsent)));
             let text = format!(
@@ -132,6 +166,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
+    pub(in crate::worker) fn handle_notice(&mut self, now: Instant, notice: Notice) {
+        if notice == Notice::LossAccepted {
+            self.connectors.unused.gaps.clear();
+            for (key, value) in std::mem::take(&mut self.connectors.unused.accepted) {
+                if group_of(&key).is_some_and(|group| self.storage.is_sound(group)) {
+                    self.handle_left(now, LeftBy::Unnamed { key, value });
+                }
+            }
+        }
+        self.notify_connectors(now, || SessionInput::Notice(notice));
+    }
+
     pub(in crate::worker) fn handle_session(
         &mut self,
         now: Instant,
@@ -145,6 +191,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(in crate::worker) fn notify_connectors(&mut self, now: Instant, input: impl Fn() -> SessionInput) {
         for position in 0..self.connectors.open.len() {
             self.handle_session(now, SessionIndex(self.connectors.open[position]), input());
+        }
+    }
+
+    /// Tells the connectors whether they may pass records in. A move closes all ingresses but its gateway.
+    pub(in crate::worker) fn tell_intake(&mut self, now: Instant) {
+        for position in 0..self.connectors.open.len() {
+            let index = self.connectors.open[position];
+            let is_closed = self.connectors.is_closed_by_move(index);
+            let intake = if is_closed { Intake::Closed } else { self.account.intake() };
+            self.handle_session(now, SessionIndex(index), SessionInput::Intake(intake));
         }
     }
 
@@ -171,6 +227,49 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some((session, page)) = self.connectors.listings.step(now, parts) {
             self.handle_session(now, session, SessionInput::Ids(page));
         }
+        self.advance_move(now);
+    }
+
+    /// Answers the gateway's next query, or takes the next answer to one.
+    fn advance_move(&mut self, now: Instant) {
+        let Some((from, item)) = self.connectors.moving.pop() else { return };
+        let report = match item {
+            MoveItem::Report(report) => report,
+            MoveItem::Query(Query::Census(_)) => self.census(now),
+            MoveItem::Query(Query::States(after)) => {
+                read_page(now, &self.storage, &self.instances, &after, self.account.page_bytes())
+            }
+        };
+        let Some(gateway) = self.connectors.moving.gateway() else { return };
+        if !self.connectors.open.contains(&gateway.0) {
+            self.channels.pass(from, ChannelItem::Move(Box::new(MoveItem::Report(report))));
+        } else if let Some(report) = self.connectors.moving.gather(now, self.config.index, report) {
+            self.drive(now, gateway, |connector, port| connector.handle_parcel(&Parcel::new(report), port));
+        }
+    }
+
+    /// Acts on the phase, and counts what the worker has yet to run or to hand over.
+    fn census(&mut self, now: Instant) -> Report {
+        if self.connectors.moving.take_change() {
+            self.tell_intake(now);
+        }
+        let phase = self.connectors.phase();
+        if phase.has_left() {
+            self.downtime = None;
+            self.fire_timers(now);
+        } else if let Some(text) = damage(&self.storage) {
+            return Report::Obstacle(text);
+        } else if let Some(text) = (phase == Phase::Here).then(|| unbound(&self.instances)).flatten() {
+            return Report::Obstacle(text);
+        }
+        let (slots, unsent) = (&self.connectors.slots, self.channels.unsent_count() as u64);
+        let operations = (self.operations.running_count() + self.operations.waiting_count()) as u64;
+        let waiting = self.instances.held().envelopes + operations + unsent;
+        let backlog =
+            self.connectors.moving.gateway().map_or(0, |gateway| slots[gateway.0].backlog.records());
+        let (undelivered, (sent, received)) =
+            (self.timers.count() as u64 + unsent + backlog, self.channels.traffic());
+        Report::Census(Census { waiting, undelivered, sent, received })
     }
 
     /// Asks an ingress for the record of this name. Returns whether the ingress runs here.
@@ -209,7 +308,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Lends the worker to a connector for one call. No method of the port calls a connector.
+    /// Lends the worker to a connector for one call. Meanwhile the port calls only other connectors.
     #[inline]
     fn call_connector<T>(
         &mut self,
@@ -284,11 +383,27 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         false
     }
 
-    /// Passes a value to an outbox or its backlog. Returns whether it has entered the backlog.
+    /// Passes a value to a connector or its backlog. Returns whether it has entered the backlog.
     #[inline]
     fn queue_value(&mut self, now: Instant, index: usize, arrival: u64, envelope: Envelope) -> bool {
         let slot = &self.connectors.slots[index];
-        let has_room = slot.backlog.is_empty()
+        let is_ingress = slot.config.direction() == Direction::In;
+        let must_wait = !slot.backlog.is_empty() || slot.condition.is_closed;
+        // A value returns to a connector that is being called. Or a stop must end such a circle.
+        if slot.connector.is_none()
+            || is_ingress && (must_wait || self.lifecycle.is_stopping())
+            || self.connectors.is_closed_by_move(index)
+        {
+            if is_ingress {
+                self.count_record(index);
+            }
+            self.push_backlog(index, arrival, &envelope);
+            return true;
+        } else if is_ingress {
+            self.call_connector(now, index, Via::Peer, |ingress, port| ingress.accept_again(&envelope, port));
+            return false;
+        }
+        let has_room = !must_wait
             && (!slot.condition.is_away
                 || self.connectors.has_outbox_room(index, self.account.share(Share::Outboxes)));
         self.send_value(now, index, arrival, envelope, has_room)
@@ -342,9 +457,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub(in crate::worker) fn retry_record(&mut self, now: Instant, target: &Address, envelope: Envelope) {
-        let is_ingress = |index: &usize| self.connectors.slots[*index].config.direction() == Direction::In;
         let time_ms = envelope.time_ms();
-        match self.connectors.find(target.id()).filter(is_ingress) {
+        match self.connectors.find_ingress(target.id(), &envelope) {
             Some(index) => self.call_connector(now, index, Via::Retry { time_ms }, |ingress, port| {
                 ingress.accept_again(&envelope, port)
             }),
@@ -373,6 +487,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let is_sound = self.storage.is_sound(self.connectors.slots[index].home().group);
             if !self.lifecycle.is_stopping()
                 && is_sound
+                && !self.connectors.slots[index].condition.is_closed
+                && !self.connectors.is_closed_by_move(index)
                 && self.connectors.has_outbox_room(index, self.account.share(Share::Outboxes))
                 && self.has_room_to_refill(self.connectors.slots[index].condition.bytes.outbox)
                 && let Err(error) = unless_damaged(self.refill_outbox(now, index))

@@ -11,18 +11,21 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use embassy_time::Instant;
 
-use super::Slot;
+use super::{Slot, relayed};
 use crate::connector::id::RepeatKey;
-use crate::connector::io::{IdQuery, Parcel, SocketRequest};
+use crate::connector::io::{IdQuery, Notice, Parcel, SocketRequest};
+use crate::connector::moving::GatewayRequest;
 use crate::connector::{Decoded, Port, Reason, Taken, Undecodable};
 use crate::function::router::Downstream;
 use crate::function::{Directory, FunctionError, panic_text};
-use crate::state::key::Key;
+use crate::state::epoch::Epoch;
+use crate::state::key::{Key, SESSION_TYPE};
 use crate::state::value::{Envelope, decode_remembered};
+use crate::store::audit::Visit;
 use crate::store::{BaseError, BaseRead};
-use crate::value::Address;
 use crate::value::key_group::KeyGroup;
 use crate::value::message::{Headers, IngressRecord, Message};
+use crate::value::{Address, TypeName, TypedValue};
 use crate::worker::channels::credit_of;
 use crate::worker::io::{Broadcast, Leaving, LeftBy, SessionIndex, ShellRequest, WorkerOutput};
 use crate::worker::remembered::Remembered;
@@ -102,7 +105,8 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
     fn offer(&mut self, record: Decoded<'_>) -> Taken {
         let worker = &mut *self.worker;
         // A full epoch refuses nothing: only few senders wait at a time.
-        let taken = if worker.account.is_intake_open() && !worker.lifecycle.is_stopping() {
+        let is_open = worker.account.is_intake_open() && !worker.connectors.phase().closes_ingresses();
+        let taken = if is_open && !worker.lifecycle.is_stopping() {
             worker
                 .route(self.now, self.index, self.via, record)
                 .unwrap_or_else(|reason| Taken::Refused(reason.text))
@@ -121,6 +125,16 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
         let asked = (SessionIndex(self.index), query);
         connectors.listings.ask(self.now, asked, (config.index, config.placement), channels);
+    }
+
+    fn for_gateway(&mut self, request: GatewayRequest) {
+        match request {
+            GatewayRequest::Ask(query) => {
+                let Worker { config, connectors, channels, .. } = &mut *self.worker;
+                connectors.moving.ask(self.now, query, (config.index, config.placement), channels);
+            }
+            GatewayRequest::Deliver(message) => self.worker.take_from_gateway(self.now, self.index, message),
+        }
     }
 
     fn bury(&mut self, letter: Envelope, reason: Reason) {
@@ -170,9 +184,54 @@ impl<B: BaseRead, N: Notes> Port for Link<'_, B, N> {
         self.worker.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
     }
 
+    fn messages_waiting(&self) -> u64 {
+        self.worker.instances.held().envelopes
+    }
+
     fn event(&mut self, kind: &'static str, text: &str) {
         let text = format!("{}: {text}", self.worker.connectors.slots[self.index].config.name());
         self.worker.outputs.event(kind, text);
+    }
+
+    fn tell(&mut self, parcel: Parcel) {
+        self.worker.outputs.request(ShellRequest::Parcel { session: SessionIndex(self.index), parcel });
+    }
+
+    fn post(&mut self, to: SessionIndex, value: TypedValue) {
+        let from = self.worker.connectors.slots[self.index].home().group;
+        self.worker.egress(self.now, to, from, None, value);
+    }
+
+    fn notify(&mut self, notice: Notice) {
+        self.worker.outputs.push(WorkerOutput::Broadcast(Broadcast::Notice(notice)));
+    }
+
+    fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.worker.epochs.add_dirty(key.len() + value.as_ref().map_or(0, Vec::len));
+        self.worker.storage.write(key, value);
+        if self.worker.epochs.is_full() {
+            self.commit();
+        }
+    }
+
+    fn scan(&self, prefix: &[u8], after: &[u8], visit: &mut Visit<'_>) -> Result<(), String> {
+        self.worker.storage.scan(prefix, after, visit).map_err(|error| error.to_string())
+    }
+
+    fn commit(&mut self) {
+        self.worker.epochs.mark_dirty(self.now);
+    }
+
+    fn uncommitted(&self) -> Option<Epoch> {
+        self.worker.epochs.uncommitted()
+    }
+
+    fn is_intake_open(&self) -> bool {
+        self.worker.has_room_for_record() && !self.worker.connectors.phase().closes_ingresses()
+    }
+
+    fn has_room(&self) -> bool {
+        self.worker.has_room_to_write()
     }
 }
 
@@ -213,7 +272,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Headers::stamp(&mut message.headers, time_ms);
             }
             self.epochs.add_dirty(credit_of(&message) as usize);
-            if let Some(to) = self.send(now, from, message).to {
+            let to = if self.connectors.phase().has_left() {
+                let to = self.functions.index_of(message.target.function_type());
+                self.send(now, from, relayed(message));
+                Some(to)
+            } else {
+                self.send(now, from, message).to
+            };
+            if let Some(to) = to {
                 self.functions.flows().came_in(flow, to);
             }
         }
@@ -222,7 +288,26 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(Taken::Accepted)
     }
 
-    fn count_record(&mut self, index: usize) {
+    /// Delivers what a function that has left sends to the node.
+    fn take_from_gateway(&mut self, now: Instant, index: usize, message: Message) {
+        let from = self.connectors.slots[index].home().group;
+        self.epochs.add_dirty(credit_of(&message) as usize);
+        let name = TypeName::parse(message.target.id())
+            .ok()
+            .filter(|_| *message.target.function_type() == SESSION_TYPE);
+        let Some(egress) = name.and_then(|name| self.config.application.egress(&name)).map(SessionIndex)
+        else {
+            self.send(now, from, message);
+            return;
+        };
+        if let Some(caller) = &message.caller {
+            let function = self.functions.index_of(caller.function_type());
+            self.functions.flows().went_out(function, self.connectors.flow_of(egress));
+        }
+        self.egress(now, egress, from, message.caller, message.argument);
+    }
+
+    pub(super) fn count_record(&mut self, index: usize) {
         self.outputs.count("records-in");
         self.connectors.slots[index].records += 1;
     }

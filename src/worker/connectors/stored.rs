@@ -1,9 +1,10 @@
 //! The stored keys of connectors during a start: the replayed log, laid over the base.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use crate::connector::Stored;
-use crate::state::key::{Key, Kind, SESSION_TYPE, id_prefix, kind_prefix};
+use crate::state::key::{HASHED_INCARNATIONS, Key, Kind, SESSION_TYPE, id_prefix, kind_prefix};
 use crate::store::{BaseError, BaseRead};
 use crate::value::Address;
 use crate::value::key_group::KeyGroup;
@@ -54,9 +55,10 @@ impl StoredSessions {
     ) -> Result<BTreeMap<String, Stored>, BaseError> {
         let unnamed_of = |key: &[u8]| name_of(key).filter(|name| !is_named(name)).map(str::to_owned);
         for group in groups {
-            for kind in [Kind::Session, Kind::Progress, Kind::Outbox, Kind::Accepted] {
+            for kind in [Kind::Session, Kind::Progress, Kind::Outbox] {
                 unless_damaged(self.read(base, &kind_prefix(group, kind), |key| unnamed_of(key).is_some()))?;
             }
+            unless_damaged(self.read_offsets(base, group, &is_named))?;
             if base.is_damaged(group) {
                 self.glean(&Glean(base), group)?;
             }
@@ -64,13 +66,37 @@ impl StoredSessions {
         let with_backlog = self.backlogs.iter().map(Address::id).filter(|name| !is_named(name));
         let mut unnamed: BTreeMap<_, _> = with_backlog.map(|name| (name.to_owned(), Stored::new())).collect();
         for entry in std::mem::take(&mut self.entries) {
-            // Of this kind, only the keys with the incarnation's highest bit are of use: they may be offsets.
-            let is_accepted = matches!(Key::decode(&entry.0), Some(Key::Accepted { incarnation, .. }) if incarnation >> 63 == 0);
-            if let Some(name) = unnamed_of(&entry.0).filter(|_| !is_accepted) {
+            if let Some(name) = unnamed_of(&entry.0) {
                 unnamed.entry(name).or_default().extend(live(entry));
             }
         }
         Ok(unnamed)
+    }
+
+    /// Adds the `Accepted` keys of unnamed connectors that may be offsets, and seeks past all others.
+    fn read_offsets(
+        &mut self,
+        base: &impl BaseRead,
+        group: KeyGroup,
+        is_named: &dyn Fn(&str) -> bool,
+    ) -> Result<(), BaseError> {
+        let prefix = kind_prefix(group, Kind::Accepted);
+        let mut next = Some(prefix.to_vec());
+        while let Some(from) = next.take() {
+            base.peek(&from, &mut |key, value| {
+                let own = Key::decode(key).filter(|_| key.starts_with(&prefix) && *from <= *key);
+                let Some(Key::Accepted { id, incarnation, .. }) = own else { return ControlFlow::Break(()) };
+                if incarnation < HASHED_INCARNATIONS {
+                    next = Some(id_prefix(Kind::Accepted, id, Some(HASHED_INCARNATIONS)));
+                    return ControlFlow::Break(());
+                }
+                if !is_named(id) {
+                    self.entries.entry(key.to_vec()).or_insert_with(|| Some(value.to_vec()));
+                }
+                ControlFlow::Continue(())
+            })?;
+        }
+        Ok(())
     }
 
     /// Adds the sessions and backlogs that can still be read in a damaged group, for the status.
@@ -107,11 +133,5 @@ fn live((key, value): (Vec<u8>, Option<Vec<u8>>)) -> Option<(Vec<u8>, Vec<u8>)> 
 }
 
 fn name_of(key: &[u8]) -> Option<&str> {
-    match Key::decode(key)? {
-        Key::Session { id }
-        | Key::Progress { id, .. }
-        | Key::Outbox { id, .. }
-        | Key::Accepted { id, .. } => Some(id),
-        _ => None,
-    }
+    Key::decode(key).filter(|key| key.writer().is_some())?.session()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::bench::*;
 use crate::admin::{AdminReply, AdminRequest, AdminValue, DeadLetterEntry, DeadLetterFilter, StateFilter};
@@ -43,7 +43,7 @@ fn get(bench: &mut Bench, id: &str) -> Option<Vec<String>> {
 
 fn bytes_of(reply: AdminReply) -> Vec<String> {
     let AdminReply::State { entries, .. } = reply else { panic!("{reply:?}") };
-    let bytes = entries.iter().map(|entry| BASE64.decode(entry.value.bytes.as_bytes()).unwrap());
+    let bytes = entries.iter().map(|entry| BASE64_STANDARD.decode(&entry.value.bytes).unwrap());
     bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).collect()
 }
 
@@ -98,7 +98,7 @@ fn a_state_set_by_the_operator_goes_through_an_epoch_and_survives() {
     let state = get(&mut bench, "x").unwrap()[0].clone();
     let value = AdminValue {
         typename: "io.statefun.types/string".into(),
-        bytes: BASE64.encode(state.replace("first", "other").as_bytes()),
+        bytes: BASE64_STANDARD.encode(state.replace("first", "other").as_bytes()),
         is_cut: false,
     };
     let (function_type, id, name) = ("test/a".to_owned(), "x".to_owned(), "word".to_owned());

@@ -49,13 +49,15 @@ pub(super) struct Bench {
     pub(super) workers: Vec<Worker<SimBase, NoNotes>>,
     pub(super) events: Vec<(&'static str, String)>,
     pub(super) fold_wanted: bool,
-    application: Arc<Application>,
+    pub(super) application: Arc<Application>,
+    pub(super) sessions: SessionStart,
     pub(super) limits: WorkerLimits,
     pub(super) base: SimBase,
     log: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     channels: BTreeMap<(usize, usize), VecDeque<ChannelItem>>,
     sections: Vec<Option<Vec<u8>>>,
     answers: Vec<AdminReply>,
+    pub(super) broadcasts: Vec<Broadcast>,
     /// What went to the shell's HTTP ports.
     over_http: Vec<ShellRequest>,
     committed: Epoch,
@@ -89,18 +91,24 @@ pub(super) fn limits() -> WorkerLimits {
 
 impl Bench {
     pub(super) fn new(workers: usize, limits: WorkerLimits, module: Module) -> Self {
+        Self::of(workers, limits, linked(module))
+    }
+
+    pub(super) fn of(workers: usize, limits: WorkerLimits, application: Arc<Application>) -> Self {
         let mut bench = Self {
             now: Instant::from_millis(1_000),
             workers: Vec::new(),
             events: Vec::new(),
             fold_wanted: false,
-            application: linked(module),
+            application,
+            sessions: SessionStart::Resume,
             limits,
             base: SimBase::new(&SimDisk::default()),
             log: Vec::new(),
             channels: BTreeMap::new(),
             sections: Vec::new(),
             answers: Vec::new(),
+            broadcasts: Vec::new(),
             over_http: Vec::new(),
             committed: Epoch(0),
             is_log_full: false,
@@ -197,7 +205,7 @@ impl Bench {
             for (key, value) in &self.log {
                 worker.replay(key, value.as_deref()).unwrap();
             }
-            let sessions = Some(SessionStart::Resume);
+            let sessions = Some(self.sessions);
             let (epoch, is_log_full) = (self.committed, self.is_log_full);
             worker
                 .start(self.now, WorkerStart { epoch, identity: 1, ids: 0, sessions, is_log_full })
@@ -289,6 +297,7 @@ impl Bench {
                     assert_eq!(epoch, self.committed.next());
                     assert!(self.sections[worker].replace(sections).is_none());
                 }
+                WorkerOutput::Broadcast(broadcast) => self.broadcasts.push(broadcast),
                 WorkerOutput::FoldWanted => self.fold_wanted = true,
                 WorkerOutput::ShellRequest(shell_request) => self.run_request(worker, shell_request),
                 _ => {}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 
 use super::bench::*;
@@ -93,7 +94,7 @@ fn count(bench: &mut Bench, id: &str) -> Option<String> {
 
 fn long(number: i64) -> Option<String> {
     use crate::value::Value;
-    Some(data_encoding::BASE64.encode(&number.encode()))
+    Some(BASE64_STANDARD.encode(number.encode()))
 }
 
 #[test]
@@ -114,7 +115,7 @@ fn a_new_version_may_change_the_type_of_a_state() {
     fn overwrite(context: &mut Context<'_>, _: &TypedValue) -> Result<(), FunctionError> {
         PersistedValue::<f64>::new("count").set(context, 0.5)
     }
-    let half = Some(data_encoding::BASE64.encode(TypedValue::from(0.5).bytes()));
+    let half = Some(BASE64_STANDARD.encode(TypedValue::from(0.5).bytes()));
     // A function that writes another type than it declares still fails.
     for (declared, expected) in [("io.statefun.types/double", half), ("io.statefun.types/long", long(1))] {
         let mut bench = bench(&Ear::default(), 1);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use data_encoding::BASE64;
+use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::bench::*;
 use crate::admin::{AdminReply, AdminRequest, AdminValue};
@@ -234,7 +234,7 @@ fn state_set_accepts_only_readable_values_and_returns_the_old_one() {
             assert!(error.contains(wrong), "{error}");
         }
     }
-    let before = format!("{STRING} {}", BASE64.encode(&"a".to_owned().encode()));
+    let before = format!("{STRING} {}", BASE64_STANDARD.encode("a".to_owned().encode()));
     assert_eq!(set(&mut bench, ["test/a", "written"], STRING, &"z".to_owned().encode()), Ok(vec![before]));
     tell(&mut bench, &["read", "buffer", "table"]);
     assert_eq!(ear.take(), ["x Some(\"z\") None", "x b", "x c=d"]);

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use super::bench::*;
 use crate::admin::{
     AdminReply, AdminRequest, AdminValue, CallEntry, DeadLetterFilter, IdCalls, IdEntry, StateFilter,
@@ -65,7 +67,7 @@ fn why(bench: &mut Bench, id: &str) -> IdCalls {
 }
 
 fn text(value: &AdminValue) -> String {
-    let bytes = data_encoding::BASE64.decode(value.bytes.as_bytes()).unwrap();
+    let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap();
     String::decode(&bytes).unwrap()
 }
 

@@ -13,7 +13,7 @@ use fogfun::host::storage::base::{LmdbBase, LmdbReader};
 use fogfun::host::storage::files::FileDisk;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, read_records, read_sections};
-use fogfun::state::key::Key;
+use fogfun::state::key::{Key, Kind};
 use fogfun::state::value::decode_state;
 use fogfun::store::{
     BaseRead as _, Compression, LogEntry, Recovered, Store, StoreCommand, StoreEvent, StoreLimits,
@@ -131,9 +131,10 @@ impl Books {
     /// Checks the bytes sent on a socket: every packet must depend only on owed entries.
     fn sent(&mut self, socket: &str, bytes: &[u8]) -> Result<(), String> {
         const CONNECT: u8 = 0x10;
-        let is_client = bytes.first() == Some(&CONNECT);
-        let stream = self.streams.entry(socket.to_owned()).or_insert_with(|| is_client.then(Vec::new));
-        // Connections that do not begin with CONNECT belong to the admin socket.
+        const CONNACK: u8 = 0x20;
+        let is_mqtt = matches!(bytes.first(), Some(&(CONNECT | CONNACK)));
+        let stream = self.streams.entry(socket.to_owned()).or_insert_with(|| is_mqtt.then(Vec::new));
+        // Connections that begin otherwise belong to the admin socket.
         let Some(stream) = stream else { return Ok(()) };
         stream.extend_from_slice(bytes);
         let mut packets = Vec::new();
@@ -344,8 +345,11 @@ fn count_of(values: &Values, id: &str) -> u64 {
     count().unwrap_or(0)
 }
 
-/// Whether this is the accepted entry of an unfinished PUBLISH with this packet id.
+/// Whether this is the entry of a session or of the listener for an unfinished PUBLISH with this packet id.
 fn is_accepted(key: &[u8], value: &[u8], packet_id: u16) -> bool {
+    if key.get(2) == Some(&(Kind::Held as u8)) {
+        return key.ends_with(&packet_id.to_be_bytes());
+    }
     let field = || {
         let mut decoder = minicbor::Decoder::new(value);
         decoder.map().ok()?;

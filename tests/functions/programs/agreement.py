@@ -1,6 +1,6 @@
 """Cases in which the harness and a node must agree. A case is the id of `home/case`, and runs at `start`.
 
-As a program this file serves the cases. With `harness` or `ticks` it prints what the node must do.
+As a program this file serves the cases. With `harness`, `ticks` or `kafka` it prints what the node must do.
 """
 
 import json
@@ -94,6 +94,10 @@ ACCEPTED = {
     "bytes-as-json": (out("json", b"[1]"), []),
     "own-type": (lambda c: c.send_egress(egress_message_builder("home/raw", b"\xff", OWN)), []),
     "own-topic": (out("bare", b"\xff\0\0\0", "ä b/" * 200), []),
+    "kafka-number": (out("kafka-number", 1), []),
+    "kafka-tombstone": (out("kafka-number", None), []),
+    "kafka-packed": (lambda c: c.send_egress(kafka_egress_message("home/kafka-number", "t", 7)), []),
+    "kafka-own-topic": (out("kafka-bare", 1, "A.1_-" + "a" * 244), []),
 }
 
 # Each case: what it does, and words that both errors contain.
@@ -134,6 +138,11 @@ REFUSED = {
     "topic-control": (out("bare", 1, "a\n"), "U+000A"),
     "topic-deep": (out("bare", 1, "/" * 201), "200 slashes"),
     "topic-long": (out("bare", 1, "a" * 65_536), "65535"),
+    "kafka-text-as-number": (out("kafka-number", "text"), "not a finite number"),
+    "kafka-topic-missing": (out("kafka-bare", 1), "names a topic"),
+    "kafka-topic-slash": (out("kafka-bare", 1, "a/b"), "`a/b` is not a Kafka topic"),
+    "kafka-topic-dots": (out("kafka-bare", None, ".."), "`..` is not a Kafka topic"),
+    "kafka-topic-long": (out("kafka-bare", 1, "a" * 250), "1 to 249"),
 }
 
 # Each schedule: the ids that get its tick after two cases. Only the case `state` leaves a state.
@@ -181,6 +190,15 @@ def in_harness(name):
     return {"name": name, "error": words, "said": said, "kept": kept}
 
 
+def kafka_record_in_harness():
+    harness = Harness(functions)
+    assert harness.send("home/echo", "x", "hello", topic="words").egress == [("home/said", "hello")]
+    try:
+        harness.send("home/sink", "x", "hello", topic="words")
+    except ValueError as error:
+        return str(error)
+
+
 def ticks_in_harness():
     harness = Harness(functions)
     for name in ["state", "number"]:
@@ -202,5 +220,7 @@ if __name__ == "__main__":
         print(json.dumps([in_harness(name) for name in [*ACCEPTED, *REFUSED]]))
     elif sys.argv[1:] == ["ticks"]:
         print(json.dumps(ticks_in_harness()))
+    elif sys.argv[1:] == ["kafka"]:
+        print(json.dumps(kafka_record_in_harness()))
     else:
         fogfun.serve(functions)

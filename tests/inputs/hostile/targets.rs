@@ -3,6 +3,9 @@
 //! The stable test `tests/inputs/hostile.rs` and the coverage-guided targets in `tests/fuzz` call the same
 //! functions. A panic is a failure, and so is a value that changes in a round trip.
 
+#[path = "listener.rs"]
+mod listener;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -13,15 +16,19 @@ use fogfun::admin::{AdminReply, AdminRequest};
 use fogfun::cluster::founding::MemberList;
 use fogfun::cluster::peer_info::{PeerInfo, Table};
 use fogfun::cluster::{BoardId, Members, Message};
+use fogfun::flink::parcel::Parcel;
+use fogfun::flink::serve::{Exchange, Next};
 use fogfun::host::node::snapshot::Incoming;
 use fogfun::kafka::batch::{Fetched, seal};
-use fogfun::module::{BoardProfile, Specification};
+use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::mqtt::config::{Qos, Role, SessionConfig};
 use fogfun::mqtt::session::{
     ConnectionNumber, MessageId, OutboxRecord, RecoveredSession, Session, SessionInput, SessionOutput,
     SessionStart,
 };
 use fogfun::remote::reply::{Reply, apply_reply};
+use fogfun::remote::request::encode_request;
+use fogfun::remote::server::Request;
 use fogfun::remote::specs::{Spec, Specs, UNSET};
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::FrameBuilder;
@@ -34,6 +41,8 @@ use fogfun::store::{
 use fogfun::function::testing::Harness;
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
 
+pub use listener::run as mqtt_listener;
+
 /// A parser and its bound on peak memory: a fixed part, and a part per byte of input.
 pub struct Target {
     pub name: &'static str,
@@ -42,13 +51,17 @@ pub struct Target {
     pub bytes_per_byte_max: usize,
 }
 
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 11] = [
     // A start reads one segment as a whole and keeps its tail until it is written again.
     Target { name: "epoch_log", run: epoch_log, bytes_max: 8 << 20, bytes_per_byte_max: 64 },
     // The reserved intake: the Receive Maximum of the session below times its packets.
     Target { name: "mqtt_session", run: mqtt_session, bytes_max: 8 << 20, bytes_per_byte_max: 64 },
+    // The listener's memory and storage, and its sessions, which are read again at a restart.
+    Target { name: "mqtt_listener", run: mqtt_listener, bytes_max: 4 << 20, bytes_per_byte_max: 64 },
     // zstd's window of 8 MiB, which its decoder rounds up, and the bound for an inflated batch below.
     Target { name: "kafka_batch", run: kafka_batch, bytes_max: 20 << 20, bytes_per_byte_max: 4 },
+    // A message of two bytes may become a dead letter of 250, in a reply that grows and is copied.
+    Target { name: "flink_request", run: flink_request, bytes_max: 2 << 20, bytes_per_byte_max: 1024 },
     // The number of YAML nodes has a fixed bound, because aliases can multiply a short text.
     Target { name: "module_yaml", run: module_yaml, bytes_max: 128 << 20, bytes_per_byte_max: 1024 },
     Target { name: "admin", run: admin, bytes_max: 1 << 20, bytes_per_byte_max: 256 },
@@ -75,6 +88,43 @@ pub fn kafka_batch(data: &[u8]) {
         assert!(last < record.offset && record.offset < next, "offsets rise");
         last = record.offset;
         record.headers().for_each(drop);
+    }
+}
+
+/// Has `serve` answer the bytes as a request, and as a parcel at each function that takes parcels.
+pub fn flink_request(data: &[u8]) {
+    const MODULE: &str = "
+kind: fogfun.http.v1/ingress
+spec: {id: test/in, port: 8090, targets: [test/echo]}
+---
+kind: fogfun.flink.v1/cluster
+spec: {name: home, address: 'kafka:9092', functions: 'http://functions:8000'}";
+    fn echo(context: &mut Context<'_>, _: &TypedValue) -> Result<(), FunctionError> {
+        fogfun::PersistedValue::new("count").set(context, 1_i64)
+    }
+    static APPLICATION: OnceLock<Arc<Application>> = OnceLock::new();
+    let application = APPLICATION.get_or_init(|| {
+        let specification = Specification::parse("module.yaml", MODULE, &|_| None).unwrap();
+        Arc::new(
+            Application::link(fogfun::Module::new().function("test/echo", || echo), specification).unwrap(),
+        )
+    });
+    if let Ok(parcel) = Parcel::decode(data) {
+        assert_eq!(Parcel::decode(&parcel.encode()), Ok(parcel));
+    }
+    let [door, reception, function] = ["fogfun/door", "fogfun/reception", "test/echo"]
+        .map(|name| Address::new(TypeName::from_static(name), "a").unwrap());
+    let argument = TypedValue::new(Parcel::TYPENAME, data);
+    let parcel = value::Envelope { caller: Some(door.clone()), argument, headers: None };
+    let states = [("owner", None), ("fogfun_state", None)];
+    let bodies =
+        [door, reception, function].map(|to| encode_request(&to, states.into_iter(), [&parcel].into_iter()));
+    let mut endpoint = application.flink_endpoint().unwrap();
+    for request in
+        bodies.iter().map(|body| &**body).chain([data]).filter_map(|body| Request::decode(body).ok())
+    {
+        let next = Exchange::new(&endpoint, request, 1_000).advance(&mut endpoint, Instant::MIN, None);
+        assert!(matches!(next, Next::Reply(_) | Next::Wait(_)), "{next:?}");
     }
 }
 

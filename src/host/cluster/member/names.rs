@@ -8,6 +8,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::cluster::BoardId;
+use crate::compact::Gather;
+use crate::host::process::detach;
 
 pub struct Names {
     known: BTreeMap<BoardId, String>,
@@ -25,7 +27,7 @@ impl Names {
             let (board, name) = line.strip_suffix('\n')?.split_once(' ')?;
             Some((BoardId(u64::from_str_radix(board, 16).ok()?), name.to_owned()))
         };
-        let known = String::from_utf8_lossy(&bytes).split_inclusive('\n').filter_map(parse).collect();
+        let known = String::from_utf8_lossy(&bytes).split_inclusive('\n').filter_map(parse).gather();
         let (texts, unwritten) = channel();
         Self { known, file, texts, unwritten: Arc::new(Mutex::new(unwritten)) }
     }
@@ -49,6 +51,6 @@ impl Names {
                 log::warn!("{}: {error}; after a restart absent boards have no names", file.display());
             }
         };
-        smol::unblock(save).detach();
+        detach(save);
     }
 }

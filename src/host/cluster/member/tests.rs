@@ -265,7 +265,10 @@ fn a_board_stops_when_the_others_can_go_on_and_at_once_if_they_stop_too() {
     let (mut boards, peers) = three(Default::default());
     wait_until("a leader", || leader(&boards).is_some());
     let may_stop = |board: &Board| board.has_output(|output| matches!(output, MemberOutput::MayStop));
+    let here = |board: &Board| board.status().boards.iter().filter(|it| it.away_ms.is_none()).count();
+    wait_until("all links", || here(&boards[1]) == 3);
     boards[0].kill();
+    wait_until("the end of one link", || here(&boards[1]) == 2);
     boards[1].inbox.input(MemberInput::Leave);
     boards[1].status();
     assert!(!may_stop(&boards[1]), "the third could not go on alone");

@@ -1,6 +1,7 @@
 //! The cluster's status: which board is active, how current each copy is, and what this board waits for.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::Names;
@@ -9,7 +10,9 @@ use crate::cluster::checkpoint::Whole;
 use crate::cluster::membership::{Newcomer, Stage};
 use crate::cluster::peer_info::{Fault, PeerInfo, Table};
 use crate::cluster::{BoardId, Member, MemberStatus, Members, Membership};
+use crate::compact::Gather;
 use crate::host::cluster::links::Links;
+use crate::host::cluster::routes::{Route, Routes};
 use crate::host::compute::status_of;
 use crate::host::process::clock::wall_ms;
 
@@ -97,6 +100,13 @@ impl<'m> View<'m> {
                         faults: self.faults_of(*board, |peer_info| &peer_info.faults),
                         obstacles: self.faults_of(*board, |peer_info| &peer_info.obstacles),
                         other_code: self.other_code(*board),
+                        lacks_listener: self.member.about().listener_port.is_some_and(|port| 0 < port)
+                            && peer_info.is_none_or(|peer_info| peer_info.listener_port.is_none()),
+                        has_other_users: (self.member.about().users)
+                            .zip(peer_info.and_then(|peer_info| peer_info.users))
+                            .is_some_and(|(own, other)| {
+                                own != other && *board != self.own() && away.is_none()
+                            }),
                         compute: peer_info.and_then(|peer_info| peer_info.compute.as_ref()).map(status_of),
                     }
                 };
@@ -154,6 +164,26 @@ impl<'m> View<'m> {
         }
     }
 
+    /// The way to the leader's listener, and the boards that may pass connections on to this one.
+    pub(super) fn routes(&self) -> Routes {
+        let route = || {
+            let (term, leader) = self.leader()?;
+            let ((from, host), about) = (self.links.ends(leader.0)?, self.table.of(leader)?);
+            let port = about.listener_port.filter(|port| 0 < *port)?;
+            Some(Route { term, from, to: SocketAddr::new(about.listener_address.unwrap_or(host), port) })
+        };
+        let linked = self.links.boards().into_iter().filter_map(|board| Some(self.links.ends(board)?.1));
+        Routes { leader: route(), linked: linked.collect() }
+    }
+
+    /// The term and its leader. A board outside the cluster, such as a spare, knows them from gossip.
+    fn leader(&self) -> Option<(u64, BoardId)> {
+        match self.membership.status().filter(|_| !self.membership.is_replaced()) {
+            Some(MemberStatus { term, leader, .. }) => Some((term, leader?)),
+            None => self.connected().filter_map(|(board, row)| Some((row.leads_in?, board))).max(),
+        }
+    }
+
     /// The last comparison, unless it found no difference and a member or a base has been replaced since.
     fn compared(&self, member: &MemberStatus, now_ms: u64) -> Option<Comparison> {
         let Whole { checkpoint, same, other } = self.table.checkpoints().whole(&member.members)?;
@@ -185,7 +215,7 @@ impl<'m> View<'m> {
         let members = self.membership.member().into_iter().flat_map(|member| member.members().all());
         let boards = members.chain(self.membership.connected().iter().copied());
         let others = boards.filter(|board| *board != self.own());
-        others.filter_map(|board| Some((board, self.known_name(board)?))).collect()
+        others.filter_map(|board| Some((board, self.known_name(board)?))).gather()
     }
 
     /// A voter that this board has never heard of has no name. It is taken for one of the peers that are
@@ -196,7 +226,7 @@ impl<'m> View<'m> {
         let outside = self.links.boards().into_iter().filter(|board| !voters.contains(&BoardId(*board)));
         let outside = outside.filter_map(|board| self.links.name_of(board));
         let peers = self.links.status().not_reached.into_keys().chain(outside);
-        let peers: BTreeSet<_> = peers.filter(|peer| !known.contains(peer)).collect();
+        let peers: BTreeSet<_> = peers.filter(|peer| !known.contains(peer)).gather();
         let peers = Vec::from_iter(peers);
         (voters.contains(&board) && known.len() + peers.len() == voters.len()).then(|| match &peers[..] {
             [only] => only.clone(),

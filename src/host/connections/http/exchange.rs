@@ -40,17 +40,7 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> CallOutcome {
         },
         Err(text) => Err(Failure::new(CallFailure::Unreachable, text.as_str())),
     };
-    let Failure { kind, mut text } = match answered {
-        Ok(outcome) => return outcome,
-        Err(failure) => failure,
-    };
-    if kind == CallFailure::Broken
-        && let Server::Program(program) = &call.url.server
-        && let Some(why) = shared.programs.explain(program).await
-    {
-        text = format!("the program ended: {why}");
-    }
-    CallOutcome::Failed { failure: kind, text }
+    answered.unwrap_or_else(|Failure { kind, text }| CallOutcome::Failed { failure: kind, text })
 }
 
 struct Exchange<'a> {

@@ -42,6 +42,7 @@ use crate::admin::status::HttpStatus;
 use crate::engine::Delivery;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::unblock;
 use crate::http::client::Headers;
 use crate::module::{Declared, Specification};
 use crate::remote::call::{Call, CallOutcome};
@@ -101,7 +102,7 @@ impl HttpClient {
     }
 
     /// Performs a call for the caller itself instead of a worker.
-    pub(super) async fn perform(&self, call: &Call) -> CallOutcome {
+    pub(in crate::host) async fn perform(&self, call: &Call) -> CallOutcome {
         exchange::perform(&self.shared, call).await
     }
 
@@ -187,9 +188,7 @@ impl Endpoint {
         {
             self.read_at.set(Instant::now());
             let declared = declared.clone();
-            if let Some(config) =
-                smol::unblock(move || declared.read_again(&|path| std::fs::read(path))).await
-            {
+            if let Some(config) = unblock(move || declared.read_again(&|path| std::fs::read(path))).await {
                 *self.headers.borrow_mut() = Rc::new(Headers::new(&config.transport));
                 *self.files.borrow_mut() = config.transport.tls.clone();
             }

@@ -1,5 +1,7 @@
 //! Carries a call to a program across its starts and replacements, and replaces a program that hangs.
 
+use std::time::Instant;
+
 use super::{Programs, State};
 use crate::backoff::ticks;
 use crate::host::process::clock;
@@ -37,16 +39,26 @@ impl Programs {
                 let _closed = replaced.recv().await;
                 None
             };
-            let Some(result) = smol::future::or(interrupted, async { Some(attempt().await) }).await else {
+            let Some(mut result) = smol::future::or(interrupted, async { Some(attempt().await) }).await
+            else {
                 is_suspect |= trial != Trial::Probe && running.hangs.borrow().suspects_all();
                 continue;
             };
+            // A suspect keeps its turn meanwhile: the next one could still connect to the dying process.
+            if let Err(Failure { kind: CallFailure::Broken, text }) = &mut result
+                && let Some(why) = running.explain().await
+            {
+                *text = format!("the program ended: {why}");
+            }
             if start != running.starts.get() || !is_serving() {
                 return result;
             }
             let failure = result.as_ref().err().map(|failure| failure.kind);
             let finding = running.hangs.borrow_mut().judge(clock::now(), sent, failure);
-            let Err(failure) = result else { return result };
+            let Err(failure) = result else {
+                running.output.borrow_mut().on_answer(Instant::now());
+                return result;
+            };
             if finding != Finding::Nothing {
                 running.replace_hung(&failure.text);
             }

@@ -50,6 +50,7 @@ use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::runtime;
+use crate::host::process::unblock;
 use crate::host::storage::files::unless_missing;
 use crate::module::Application;
 use crate::remote::call::EndpointIndex;
@@ -58,7 +59,7 @@ use crate::remote::hangs::Hangs;
 use crate::remote::program::{Program, SOCKET_VARIABLE};
 use crate::worker::io::Broadcast;
 
-/// The pauses before a restart. They begin anew once the program has served for the longest.
+/// The pauses before a restart. On a node they begin anew once the program has served for the longest.
 const RESTART: Backoff = Backoff::millis(100, 30_000);
 /// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
@@ -109,6 +110,8 @@ struct Running {
     /// Held by the one suspect that may call.
     suspects_turn: Mutex<()>,
     start_patience: Cell<Duration>,
+    /// How long a process must serve for the pauses to begin anew.
+    proof_time: Cell<Duration>,
     /// When the first of the latest starts that were too slow began.
     silent_since: Cell<Option<Instant>>,
     inbox: Arc<Inbox<Event>>,
@@ -161,6 +164,7 @@ impl Programs {
                 hangs: RefCell::default(),
                 suspects_turn: Mutex::new(()),
                 start_patience: Cell::new(START_PATIENCE_MIN.max(endpoint.transport.call)),
+                proof_time: Cell::new(RESTART.max.into()),
                 silent_since: Cell::default(),
                 inbox: Arc::clone(inbox),
             });
@@ -178,6 +182,12 @@ impl Programs {
             executor.spawn(programs.clone().reload_on(signals, Arc::clone(inbox))).detach();
         }
         programs
+    }
+
+    /// Lets only failed starts lengthen the pause before a restart. For a caller with pauses of its own:
+    /// messages that end the program would otherwise make both grow, until no call meets a running program.
+    pub(in crate::host) fn restart_at_once(&self) {
+        self.all.iter().for_each(|running| running.proof_time.set(Duration::ZERO));
     }
 
     async fn reload_on(self, mut signals: Signals, inbox: Arc<Inbox<Event>>) {
@@ -214,19 +224,6 @@ impl Programs {
         }
     }
 
-    /// Returns the cause of the program's exit, if an exit explains a broken connection.
-    pub(in crate::host) async fn explain(&self, program: &Program) -> Option<String> {
-        let running = self.find(program);
-        let since = Instant::now();
-        while since.elapsed() < EXPLANATION_TIME_MAX {
-            if let State::Away { why, .. } = &*running.state.borrow() {
-                return Some(why.clone());
-            }
-            Timer::after(POLL_INTERVAL).await;
-        }
-        None
-    }
-
     /// Waits until all programs serve. Fails if one has ended.
     pub(super) async fn all_serve(&self) -> Result<(), String> {
         loop {
@@ -247,9 +244,14 @@ impl Programs {
         Some(&running.program)
     }
 
+    /// Stops all programs for good. `status` no longer lists them.
+    pub(in crate::host) fn stop(&self) {
+        self.all.iter().for_each(|running| running.stop());
+    }
+
     /// Stops all programs, and waits until they have ended.
     pub(in crate::host) fn end(&self, executor: &LocalExecutor<'static>) {
-        self.all.iter().for_each(|running| running.stop());
+        self.stop();
         let tasks = self.tasks.take();
         let ended = async {
             for task in tasks {
@@ -261,7 +263,7 @@ impl Programs {
 
     /// Returns the programs' part of `status`, or `None` if the module has no program.
     pub(in crate::host) fn status(&self) -> Vec<ProgramStatus> {
-        self.all.iter().map(|running| running.status()).collect()
+        self.all.iter().filter(|running| !running.is_stopping.get()).map(|running| running.status()).collect()
     }
 
     fn find(&self, program: &Program) -> &Running {
@@ -286,7 +288,7 @@ impl Running {
                 failures = 0;
                 continue;
             }
-            failures = if served < RESTART.max.into() { failures.saturating_add(1) } else { 1 };
+            failures = if served <= self.proof_time.get() { failures.saturating_add(1) } else { 1 };
             if served.is_zero() && is_under_dev() {
                 // The developer must fix a file first. Repeated tracebacks would only flood the terminal.
                 failures = u32::MAX;
@@ -308,8 +310,7 @@ impl Running {
     /// Runs the program once. Returns how it exited and how long it served.
     async fn live(&self) -> (String, Duration) {
         let (program, socket) = (Arc::clone(&self.program), self.socket.clone());
-        let Started { mut shim, socket, output } = match smol::unblock(move || spawn(&program, &socket)).await
-        {
+        let Started { mut shim, socket, output } = match unblock(move || spawn(&program, &socket)).await {
             Ok(started) => started,
             Err(error) => return (error.to_string(), Duration::ZERO),
         };
@@ -341,7 +342,7 @@ impl Running {
         // The last output may still be in the pipe.
         timeout(LAST_WORDS_TIME_MAX, output::read(&mut output, take)).await;
         self.output.borrow_mut().end();
-        drop(smol::unblock(move || shim.wait()).await);
+        drop(unblock(move || shim.wait()).await);
         (end, served)
     }
 
@@ -363,6 +364,18 @@ impl Running {
         for endpoint in &self.endpoints {
             self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Serving(*endpoint))));
         }
+    }
+
+    /// Returns the cause of the program's exit, if an exit explains a broken connection.
+    async fn explain(&self) -> Option<String> {
+        let since = Instant::now();
+        while since.elapsed() < EXPLANATION_TIME_MAX {
+            if let State::Away { why, .. } = &*self.state.borrow() {
+                return Some(why.clone());
+            }
+            Timer::after(POLL_INTERVAL).await;
+        }
+        None
     }
 
     /// Describes an exit. The cause that the output names comes first.

@@ -22,13 +22,16 @@ const READ_BYTES: usize = 64 * 1024;
 /// The pause after each read, in which the thread handles records. A program that writes more than
 /// [`READ_BYTES`] in this time (6 MB/s) has to wait.
 const READ_PAUSE: Duration = Duration::from_millis(10);
+/// How long a process may answer calls between its last words and its end (chosen).
+const DYING_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The last lines of a program.
 pub(super) struct Output {
     name: String,
     kept: VecDeque<String>,
-    /// The number of kept lines that the current process wrote.
+    /// The number of kept lines that the current process wrote, and that may explain its end.
     own: usize,
+    written_at: Instant,
     /// The incomplete last line.
     begun: Vec<u8>,
     /// What the last start wrote, if it ended before it served.
@@ -48,6 +51,7 @@ impl Output {
             name,
             kept: VecDeque::new(),
             own: 0,
+            written_at: Instant::now(),
             begun: Vec::new(),
             failed_start: Vec::new(),
             start: None,
@@ -60,6 +64,7 @@ impl Output {
 
     /// Lines that would be neither logged nor kept are only counted, so that a flood costs little.
     pub(super) fn take(&mut self, bytes: &[u8]) {
+        self.written_at = Instant::now();
         self.refill();
         let mut pieces = bytes.split_inclusive(|byte| *byte == b'\n');
         let last: Vec<&[u8]> = pieces.by_ref().rev().take(LINES_KEPT + 1).collect();
@@ -90,6 +95,13 @@ impl Output {
     /// Has all output of the next start logged.
     pub(super) fn forget_start(&mut self) {
         (self.start, self.repeated) = (None, 0);
+    }
+
+    /// Output that the process has outlived does not explain its end.
+    pub(super) fn on_answer(&mut self, now: Instant) {
+        if self.written_at + DYING_TIME_MAX < now {
+            self.own = 0;
+        }
     }
 
     /// Flushes an incomplete line after the program has exited.
@@ -135,7 +147,7 @@ impl Output {
         )
     }
 
-    /// Returns the kept lines of the current process, newest first.
+    /// Returns the lines that may explain the end of the current process, newest first.
     pub(super) fn own_lines(&self) -> impl Iterator<Item = &str> {
         self.kept.iter().rev().take(self.own).map(|line| line.trim())
     }
@@ -262,6 +274,16 @@ mod tests {
         assert_eq!(output.cause().as_deref(), Some("ImportError: b, in f.py, line 2"));
         output.take(b"last words\n");
         assert_eq!(output.cause().as_deref(), Some("last words"));
+    }
+
+    #[test]
+    fn an_error_that_the_process_has_outlived_is_not_the_cause_of_its_end() {
+        let mut output = Output::new("test".to_owned());
+        output.take(b"ValueError: one message fails\n");
+        output.on_answer(output.written_at + DYING_TIME_MAX);
+        assert_eq!(output.cause().as_deref(), Some("ValueError: one message fails"));
+        output.on_answer(output.written_at + 2 * DYING_TIME_MAX);
+        assert_eq!((output.cause(), output.lines().count()), (None, 1));
     }
 
     #[test]

@@ -8,6 +8,8 @@ use embassy_time::Instant;
 use super::{Held, Question, Shell};
 use crate::admin::status::{ClusterStatus, HostStatus, StoreSummary};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status, WorkerStatus};
+use crate::compact::Gather;
+use crate::connector::io::Notice;
 use crate::engine::Delivery;
 use crate::host::cluster::member::Order;
 use crate::host::compute::Compute;
@@ -17,7 +19,7 @@ use crate::host::node::threads::StoreJob;
 use crate::host::operator::admin;
 use crate::store::StoreStatus;
 use crate::value::key_group::Placement;
-use crate::worker::io::{WorkerIndex, WorkerInput};
+use crate::worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 impl Shell {
     /// Whether the store has a loss on record that the operator has not accepted.
@@ -34,6 +36,7 @@ impl Shell {
         cluster: Option<ClusterStatus>,
     ) {
         if question == AdminRequest::AcceptDegraded {
+            self.deliver(now, Delivery::EveryWorker(Broadcast::Notice(Notice::LossAccepted)));
             self.store.jobs.push(StoreJob::AcceptDegraded { answer });
             return;
         }
@@ -93,6 +96,7 @@ impl Shell {
                         _ => unreachable!("a worker returns its status or an error"),
                     });
                 }
+                status.node.degraded = status.node.degraded.take().or_else(|| status.gap().cloned());
                 AdminAnswer::Status(Box::new(status))
             } else {
                 AdminAnswer::Reply(question.question.merge(replies.collect()))
@@ -114,7 +118,7 @@ impl Shell {
             former_sessions: self.farewells.status(),
             http: self.http.status(),
             programs: self.programs.status(),
-            events: self.alarms.counts().iter().map(|(&kind, &count)| (kind.to_owned(), count)).collect(),
+            events: self.alarms.counts().iter().map(|(&kind, &count)| (kind.to_owned(), count)).gather(),
             ..common_status(&self.config.about, &self.config.snapshots, self.config.compute.as_ref())
         };
         self.servers.iter().for_each(|server| server.add_status(&mut status));

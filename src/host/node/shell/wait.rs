@@ -29,7 +29,10 @@ impl Shell {
         let timeout = self.next_timeout();
         let mut has_yielded = false;
         poll_fn(|context| {
-            let is_readable = self.network.poll_readable(context, self.reactor.as_deref());
+            let mut is_readable = self.network.poll_readable(context, self.reactor.as_deref());
+            for server in &mut self.servers {
+                is_readable |= server.poll_readable(context, self.reactor.as_deref());
+            }
             let has_work = is_readable || work == Work::Runnable;
             if !std::mem::replace(&mut has_yielded, true) && has_work {
                 context.waker().wake_by_ref();

@@ -14,8 +14,8 @@ use crate::host::connections::timeout::timeout;
 use crate::kafka::Probe;
 use crate::kafka::config::KafkaConfig;
 
-/// Returns the number of brokers, all of which accept the login, or what is wrong.
-pub fn kafka(config: &Arc<KafkaConfig>) -> Result<usize, String> {
+/// Returns the probe once it has ended.
+pub fn kafka(config: &Arc<KafkaConfig>) -> Probe {
     let (mut probe, mut streams) = (Probe::new(Arc::clone(config), fastrand::u64(..)), BTreeMap::new());
     let mut requests = VecDeque::from(probe.take_requests());
     while let Some(request) = requests.pop_front() {
@@ -44,7 +44,7 @@ pub fn kafka(config: &Arc<KafkaConfig>) -> Result<usize, String> {
         }
         requests.extend(next);
     }
-    probe.finish()
+    probe
 }
 
 /// Writes `bytes`, which may be empty, and reads once.

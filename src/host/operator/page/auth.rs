@@ -4,7 +4,6 @@
 //! cached as a hash until the users file changes.
 
 use std::cell::RefCell;
-use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -12,15 +11,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use data_encoding::HEXLOWER;
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
 use smol::lock::Semaphore;
 
-use crate::host::storage::files::{self, become_owner, create_directory};
+use crate::host::process::unblock;
+use crate::host::storage::files::{become_owner, create_directory};
+use crate::host::storage::users::{random_password, read};
 use crate::http::server::request::Refusal;
-use crate::web::users::{SALT_BYTES, Users, credentials};
+use crate::value::users::{Users, credentials};
 
 /// The file's name in the data directory.
 pub(super) const USERS_FILE: &str = "users";
@@ -102,7 +102,7 @@ impl Authenticator {
             drop(permit);
             is_right
         };
-        if !smol::unblock(check).await {
+        if !unblock(check).await {
             return Err(refused());
         }
         let mut cache = self.cache.borrow_mut();
@@ -133,55 +133,31 @@ impl Authenticator {
     }
 }
 
-/// Adds a user or changes a password. A running node sees the change at once.
-pub fn set_user(data: &Path, name: &str, password: &str) -> Result<(), String> {
-    let salt = random()?;
-    change(data, |users| users.set(name, password, salt))
-}
-
-/// Returns whether the user existed.
-pub fn remove_user(data: &Path, name: &str) -> Result<bool, String> {
-    change(data, |users| Ok(users.remove(name)))
+/// Returns the file of the page's users, after creating the data directory and becoming its owner.
+pub fn users_file(data: &Path) -> Result<PathBuf, String> {
+    let path = data.join(USERS_FILE);
+    create_directory(data).map_err(|error| format!("{}: {error}", path.display()))?;
+    become_owner(data).map(|()| path)
 }
 
 /// Creates the token that requests need in order to change something.
 pub(super) fn token() -> Result<String, String> {
-    random().map(|bytes| HEXLOWER.encode(&bytes))
-}
-
-fn change<T>(data: &Path, change: impl FnOnce(&mut Users) -> Result<T, String>) -> Result<T, String> {
-    let with_path = |error: io::Error| format!("{}: {error}", data.join(USERS_FILE).display());
-    create_directory(data).map_err(with_path)?;
-    become_owner(data)?;
-    // The lock keeps concurrent commands from overwriting each other's change.
-    let directory = fs::File::open(data).map_err(with_path)?;
-    directory.lock().map_err(with_path)?;
-    let path = data.join(USERS_FILE);
-    let mut users = read(&path)?;
-    let changed = change(&mut users)?;
-    files::replace_file(&path, &users.to_text()).map(|()| changed).map_err(with_path)
-}
-
-fn read(path: &Path) -> Result<Users, String> {
-    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    match fs::read_to_string(path) {
-        Ok(text) => Users::read(&text).map_err(|error| with_path(&error)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Users::default()),
-        Err(error) => Err(with_path(&error)),
-    }
-}
-
-fn random() -> Result<[u8; SALT_BYTES], String> {
-    files::random().map_err(|error| format!("/dev/urandom: {error}"))
+    random_password()
 }
 
 #[cfg(test)]
 mod tests {
-    use data_encoding::BASE64;
+    use base64::prelude::{BASE64_STANDARD, Engine};
     use smol::block_on;
     use smol::future::poll_once;
 
     use super::*;
+    use crate::host::storage::users;
+    use crate::value::users::Strength;
+
+    fn set_user(data: &Path, name: &str, password: &str) -> Result<(), String> {
+        users::set(&users_file(data)?, name, password, Strength::Chosen)
+    }
 
     #[test]
     fn a_client_that_disconnects_during_the_check_locks_no_user_out() {
@@ -190,7 +166,7 @@ mod tests {
         let authenticator =
             Authenticator::new(data.path().join(USERS_FILE), crate::host::operator::page::ADDRESS);
         let with = |password: &str| {
-            let credentials = BASE64.encode(format!("ada:{password}").as_bytes());
+            let credentials = BASE64_STANDARD.encode(format!("ada:{password}").as_bytes());
             HeaderMap::from_iter([(AUTHORIZATION, format!("Basic {credentials}").parse().unwrap())])
         };
         for at in 0..CHECKS_MAX {

@@ -39,7 +39,7 @@ use crate::module::Application;
 use crate::web::flow::{FlowBox, first_message, places};
 use crate::web::now::{self, History, HostFacts, SAMPLE_MS};
 
-pub use auth::{remove_user, set_user};
+pub use auth::users_file;
 
 /// The page's default address.
 pub const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8094);

@@ -131,7 +131,7 @@ fn answer(stream: TcpStream, rules: Rules, stored: &mut Stored) -> io::Result<()
         (status, text.to_owned())
     } else if method == "PUT"
         && rules.checksums
-        && header("content-md5") != BASE64.encode(&Md5::digest(&body))
+        && header("content-md5") != BASE64_STANDARD.encode(Md5::digest(&body))
     {
         (400, error("InvalidRequest"))
     } else if let Some(number) = query.strip_prefix("partNumber=") {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::pages::Source;
 use super::{LmdbReader, Shared};
-use crate::host::process::AbortOnPanic;
+use crate::host::process::{AbortOnPanic, spawn_thread};
 use crate::limits::KEY_GROUPS;
 use crate::value::key_group::KeyGroup;
 
@@ -30,7 +30,7 @@ impl LmdbReader {
             on_damage();
         }
         let shared = Arc::clone(&self.shared);
-        let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(move || run(&shared))?;
+        let thread = spawn_thread("audit", move || run(&shared))?;
         Ok(Patrol { shared: Arc::clone(&self.shared), thread: Some(thread) })
     }
 

@@ -13,6 +13,7 @@
 
 use super::pages::Pages;
 use super::tree::{Hidden, Keys, Leaf, Meta, NO_SUMS, Record, Roots, Sums, Tree, Version, add_up};
+use crate::compact;
 use crate::host::storage::page::{Header, Kind};
 use crate::limits::KEY_GROUPS;
 use crate::state::key::group_number;
@@ -112,9 +113,11 @@ impl Plan {
         };
         let views: Vec<Vec<Leaf>> = views.iter().map(|(leaves, _)| of_group(leaves)).collect();
         let others = leaves.iter().filter(|leaf| leaf.sum(group).is_some() && !is_in(&views[0], leaf));
-        let mut others: Vec<_> = others.map(|leaf| (leaf, newest.uses(leaf.page).is_some())).collect();
-        others.sort_by_cached_key(|(leaf, _)| !views.iter().any(|view| is_in(view, leaf)));
-        others
+        let others = others.map(|leaf| (leaf, newest.uses(leaf.page).is_some()));
+        let (mut in_views, rest): (Vec<_>, Vec<_>) =
+            others.partition(|(leaf, _)| views.iter().any(|view| is_in(view, leaf)));
+        in_views.extend(rest);
+        in_views
     }
 
     /// The parts of the group that the newest tree cannot read.
@@ -156,7 +159,7 @@ impl Found {
         let mut records: Vec<Record> = newest.meta.record.iter().cloned().collect();
         records.extend(older.filter(|record| record.sums.is_some()));
         records.extend(strays.into_iter().map(|(_, record)| record));
-        records.sort_by_key(|record| std::cmp::Reverse(record.mark.entry));
+        compact::sort_by_key(&mut records, |record| std::cmp::Reverse(record.mark.entry));
 
         let in_use: Vec<Leaf> =
             leaves.iter().filter(|leaf| newest.uses(leaf.page) == Some(true)).cloned().collect();

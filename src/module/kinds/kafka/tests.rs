@@ -96,6 +96,15 @@ fn what_statefun_ignores_is_a_warning_with_a_hint() {
 }
 
 #[test]
+fn a_mistake_in_a_topics_entry_gets_a_hint_that_works() {
+    let entry = |keys: &str| parse(&ingress("").replace("a/v}", &format!("a/v, {keys}}}")));
+    let errors = entry("target: [a/f]").unwrap_err();
+    assert!(errors.contains("did you mean `targets`?"), "{errors}");
+    let text = warnings(&entry("targets: [a/f], id: /name").unwrap());
+    assert!(text.contains("The id of the targets is the record's key"), "{text}");
+}
+
+#[test]
 fn the_old_form_loads_and_an_ingress_may_have_the_id_of_an_egress() {
     let module = parse(
         "
@@ -116,4 +125,26 @@ module:
     .unwrap();
     let all: Vec<_> = module.connectors().iter().map(|it| format!("{} {}", it.name(), it.place())).collect();
     assert_eq!(all, ["a/b-in k:1,[::1]:2", "a/b k:1"]);
+}
+
+#[test]
+fn boards_compare_only_the_connectors_that_have_brokers() {
+    let http = "kind: fogfun.http.v1/ingress\nspec: {id: a/http, port: 1}";
+    let mqtt = "kind: fogfun.mqtt.v1/egress\nspec: {id: a/out, address: 'mqtt://m', topic: t, format: raw}";
+    let module = parse(&[http, &ingress(""), mqtt].join("\n---\n")).unwrap();
+    let positions =
+        [0, 1, 2].map(|index| module.brokered_position(crate::connector::io::SessionIndex(index)));
+    assert_eq!((module.brokered_count(), positions), (2, [Some(0), None, Some(1)]));
+}
+
+#[test]
+fn only_ingresses_with_different_topics_share_a_stored_id() {
+    let second = ingress("  storedAs: a/in").replace("id: a/in", "id: a/second");
+    let beside = |first: &str, second: &str| parse(&format!("{first}\n---\n{second}"));
+    for first in [ingress(""), format!("kind: {EGRESS}\nspec: {{id: a/in, address: 'k:1'}}")] {
+        assert!(beside(&first, &second).unwrap_err().contains("`a/in` stores its data under `a/in` too"));
+    }
+    assert_eq!(warnings(&beside(&ingress(""), &second.replace("topic: t", "topic: u")).unwrap()), "");
+    let ignoring = parse(&second.replace("topic: t", "topic: t, ignoreOffsetsOf: [a/in]")).unwrap();
+    assert!(warnings(&ignoring).contains("has no effect: `a/second` uses those offsets of `t`"));
 }

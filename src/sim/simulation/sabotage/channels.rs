@@ -41,7 +41,10 @@ impl ChannelMistakes {
                         *self.late.entry(to).or_default().entry(address).or_default() += 1;
                     }
                 }
-                ChannelItem::Credit(_) | ChannelItem::IdQuery(_) | ChannelItem::IdPage(_) => {}
+                ChannelItem::Credit(_)
+                | ChannelItem::IdQuery(_)
+                | ChannelItem::IdPage(_)
+                | ChannelItem::Move(_) => {}
             }
         }
     }

@@ -152,7 +152,33 @@ fn after_a_gap_reading_continues_at_the_beginning_unless_the_module_says_otherwi
         books.assert_balanced();
         assert_eq!(books.simulation.kafka().topic("out").iter().flat_map(Log::records).count(), kept);
         assert!(books.problems().concat().contains(&format!("continues at {offset}")), "{keys}");
+        books.simulation.crash_now();
+        books.assert_balanced();
+        assert!(books.problems().concat().starts_with(&format!("up to {} records", 5 - kept)), "{keys}");
     }
+}
+
+#[test]
+fn a_later_partition_whose_first_records_are_deleted_unread_has_a_gap() {
+    let mut books = calm(&[]);
+    books.await_start().unwrap();
+    books.simulation.kafka().topic("in").push(Log::led_by(0));
+    books.count(2, "deleted", 2);
+    books.count(2, "a", 3);
+    books.simulation.kafka().topic("in")[2].start = 2;
+    books.written.remove("deleted");
+    books.assert_balanced();
+    assert!(books.problems().concat().ends_with("up to 2 records were missed in all"));
+}
+
+#[test]
+fn a_deleted_topic_is_one_problem() {
+    let mut books = calm(&[("brief", "missing")]);
+    books.simulation.kafka().topic("missing");
+    books.await_start().unwrap();
+    books.simulation.kafka().topics.remove("missing");
+    books.pass(Duration::from_secs(30));
+    assert_eq!(books.problems(), ["the topic `missing`: it does not exist"]);
 }
 
 #[test]
@@ -198,4 +224,42 @@ fn results_keep_their_order_when_their_topic_is_created_again_with_fewer_partiti
     }
     books.assert_balanced();
     assert!(books.problems().is_empty());
+}
+
+#[test]
+fn stored_as_keeps_the_offsets_through_a_rename_a_split_and_the_way_back() {
+    let renamed = MODULE.replace("id: sim/in", "id: sim/new\n  storedAs: sim/in");
+    let second = "---\nkind: io.statefun.kafka.v1/ingress\nspec:\n  id: sim/second\n  storedAs: sim/in\n  \
+                  address: kafka:9092\n  topics:\n    - {topic: brief";
+    let split = renamed.replace("    - {topic: brief", second);
+    let mut books = calm(&[]);
+    books.await_start().unwrap();
+    for (yaml, count) in [&renamed, &split, MODULE].into_iter().zip(1..) {
+        // The records wait in Kafka during the change, and `latest` would skip them.
+        books.simulation.stop_kafka(Duration::from_secs(10));
+        books.count(0, "a", 3);
+        books.simulation.kafka().topic("brief")[0].write(&[("b".to_owned(), count.to_string())], None);
+        books.written.insert("b".to_owned(), count);
+        books.simulation.restart_with(application(yaml));
+        books.assert_balanced();
+    }
+}
+
+#[test]
+fn a_gap_stays_in_the_status_when_its_topic_or_its_ingress_is_removed() {
+    let mut books = calm(&[]);
+    books.await_start().unwrap();
+    books.count(0, "deleted", 2);
+    books.simulation.kafka().topic("in")[0].start = 2;
+    books.pass(Duration::from_secs(10));
+    let other_topic = MODULE.replace("topic: in,", "topic: other,");
+    let other_ingress =
+        MODULE.replace("sim/in", "sim/new").replace("topic: in,", "topic: a,").replace("brief", "b");
+    for yaml in [other_topic, other_ingress] {
+        books.simulation.restart_with(application(&yaml));
+        books.pass(Duration::from_secs(40));
+        let gaps = |reply| if let AdminReply::Status(status) = reply { status.gaps } else { Vec::new() };
+        let gaps: Vec<_> = status(&mut books.simulation).into_iter().flat_map(gaps).collect();
+        assert!(gaps.len() == 1 && gaps[0].starts_with("sim/in: up to 2 records"), "{gaps:?}");
+    }
 }

@@ -1,0 +1,90 @@
+//! How far a move to Flink has come, and whether Flink answers.
+
+use serde::{Deserialize, Serialize};
+
+use super::Status;
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct FlinkStatus {
+    /// The name of the job and its topics.
+    pub name: String,
+    /// Whether the module has another name by now, which the node does not use.
+    pub is_renamed: bool,
+    /// `here`, `check`, `rest`, `states`, `timers` or `moved`.
+    pub step: String,
+    /// The messages and operations for which the step `rest` waits.
+    pub messages: u64,
+    /// The state entries and timers that the move has sent.
+    pub states: u64,
+    pub timers: u64,
+    /// The parcels that Flink has yet to confirm.
+    pub awaited: u64,
+    /// Why the last move has ended on the node; otherwise the states that stay behind.
+    pub findings: Vec<String>,
+    /// How long the last hello took from the node through Flink and back.
+    pub round_trip_ms: Option<u64>,
+    /// Since when a hello has no answer, in milliseconds of runtime time.
+    pub silent_since_ms: Option<u64>,
+    /// When a parcel of any kind last came from Flink, in milliseconds of runtime time.
+    pub heard_ms: Option<u64>,
+    /// What is wrong with the application on Flink, although it answers.
+    pub trouble: Option<String>,
+    /// Whether Flink has started without its checkpoint, so that the node holds its results back.
+    pub has_restarted: bool,
+    /// Whether the data of a moved node has gone back in time, so that it waits for the operator.
+    pub is_outdated: bool,
+    /// Whether Flink has results of a move that the node's data lacks.
+    pub has_missed_move: bool,
+    /// Before a move: the boards that could not go on with it, each with its reason.
+    pub lagging_boards: Vec<String>,
+    /// The messages that have left for Flink behind the first hello that has no answer.
+    pub unanswered: u64,
+}
+
+impl FlinkStatus {
+    /// How long a hello may stay unanswered. Chosen: many checkpoints, and about one restart of the job.
+    pub const SILENT_MS: u64 = 20_000;
+
+    pub fn is_here(&self) -> bool {
+        self.step == "here"
+    }
+
+    pub fn has_moved(&self) -> bool {
+        self.step == "moved"
+    }
+
+    /// Whether the functions run on Flink.
+    pub fn has_left(&self) -> bool {
+        self.has_moved() || self.step == "timers"
+    }
+
+    /// The step and its progress, for a person.
+    pub fn words(&self) -> String {
+        let Self { messages, states, timers, awaited, unanswered, .. } = self;
+        match (self.step.as_str(), self.round_trip_ms) {
+            _ if self.is_outdated => "moved, and held".to_owned(),
+            ("here", _) if !self.lagging_boards.is_empty() => {
+                format!("not moved, and cannot move while {}", self.lagging_boards.join(", "))
+            }
+            ("here", _) => "not moved".to_owned(),
+            ("check", None) => "step 1 of 4, checking: Flink has not answered yet".to_owned(),
+            ("check", _) => "step 1 of 4, checking the states".to_owned(),
+            ("rest", _) => format!("step 2 of 4, ingresses closed, messages that must run first: {messages}"),
+            ("states", _) => format!("step 3 of 4, states sent: {states}, receipts awaited: {awaited}"),
+            ("timers", _) => format!("step 4 of 4, timers sent: {timers}, receipts awaited: {awaited}"),
+            (_, Some(ms)) => format!("moved, round trip {}.{} s", ms / 1000, ms % 1000 / 100),
+            (_, None) if 0 < *unanswered => {
+                format!("moved, no answer; messages that wait: at least {unanswered}")
+            }
+            (_, None) => "moved, no answer".to_owned(),
+        }
+    }
+}
+
+impl Status {
+    /// `None` unless the node serves a module with the document for Flink.
+    pub fn flink(&self) -> Option<&FlinkStatus> {
+        self.sessions().find_map(|session| session.flink.as_ref())
+    }
+}

@@ -1,0 +1,125 @@
+//! Problems of an application that has moved to Flink, or is moving.
+
+use super::{Clock, Need, Status};
+use crate::admin::FlinkStatus;
+
+pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
+    let Some(flink) = status.flink() else { return Vec::new() };
+    let mut needs = Vec::new();
+    // A Kafka that is away has an alarm of its own, which names the cause.
+    let has_kafka = status.sessions().any(|session| session.flink.is_some() && session.is_connected());
+    if let Some(since) = flink
+        .silent_since_ms
+        .filter(|since| has_kafka && !flink.has_restarted && FlinkStatus::SILENT_MS <= clock.age_ms(*since))
+    {
+        let advice = match flink.step.as_str() {
+            "check" => {
+                "Check that create-topics.sh has run, and that Flink's job runs and reaches `serve`. Flink finds a late \
+                 `serve` only at its next attempt, which may take minutes; a restart of the job is quicker."
+            }
+            "rest" | "states" | "timers" => {
+                "Check Flink's job and `serve`. No messages come in until the move ends."
+            }
+            _ => {
+                "Check that Flink's job runs, completes checkpoints and reaches `serve`. Messages wait in Kafka. \
+                 Flink finds a `serve` that was away only at its next attempt, which may take minutes."
+            }
+        };
+        // A hello also waits behind a backlog that Flink is working off, as in any large move.
+        let is_working = flink.heard_ms.is_some_and(|heard| clock.age_ms(heard) < FlinkStatus::SILENT_MS);
+        let need = match is_working {
+            true => Need::new("flink-behind", "Flink is more than 20 s behind".to_owned(), BEHIND),
+            false => Need::new("flink-silent", "Flink does not answer".to_owned(), advice),
+        };
+        needs
+            .extend((!is_working || flink.has_moved()).then(|| Need { since_ms: clock.wall(since), ..need }));
+    }
+    needs.extend(flink.trouble.iter().map(|trouble| {
+        let what = if flink.has_left() { "The application on Flink" } else { "The move to Flink" };
+        let text = format!("{what} has trouble: {}", trouble.trim_end_matches('.'));
+        Need::new("flink-trouble", text, "See the log of `serve`, and docs/scaling-out.md.")
+    }));
+    if flink.has_restarted {
+        let text = "Flink's job has started without its checkpoint, so its results are held back".to_owned();
+        let advice =
+            "They may repeat old ones. See docs/scaling-out.md; `fogfun flink move --yes` delivers them.";
+        needs.push(Need::new("flink-restarted", text, advice));
+    }
+    if flink.is_renamed {
+        let text = format!("module.yaml has another `name` for Flink, but the node keeps `{}`", flink.name);
+        needs.push(Need::new("flink-renamed", text, "Put that name back, and restart the node."));
+    }
+    if flink.is_outdated {
+        let text =
+            "This node's data has gone back in time and Flink's has not, so no messages pass".to_owned();
+        let advice = "Results since then will repeat, and records may count twice. Switch off what must not get old \
+                      commands, then go on with";
+        let need = Need::new("flink-outdated", text, advice).with_command("fogfun flink move --yes");
+        needs.push(Need { halts: true, ..need });
+    }
+    if flink.has_missed_move {
+        let text =
+            "The application has moved to Flink, but this node runs it on data from before that".to_owned();
+        let advice = "Results may repeat. Restore a snapshot from after the move. To stay on this data instead, \
+                      stop Flink's job, and remove the document for Flink or change its `name`.";
+        needs.push(Need::new("flink-moved-on", text, advice));
+    }
+    needs
+}
+
+const BEHIND: &str = "Messages wait in Kafka. If this lasts, look for a slow function, or add TaskManagers.";
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::admin::judgement::{Judgement, judge};
+
+    fn judged(connection: &str, flink: Value) -> Judgement {
+        let session = json!({ "name": "fogfun/flink", "connection": connection, "flink": flink });
+        let node = json!({ "serving": true, "runtime_ms": 60_000 });
+        judge(&json!({ "node": node, "workers": [{ "sessions": [session] }] }).into(), 0)
+    }
+
+    fn kinds(connection: &str, flink: Value) -> Vec<&'static str> {
+        let kinds = judged(connection, flink).needs.into_iter().map(|need| need.kind);
+        kinds.filter(|kind| kind.starts_with("flink")).collect()
+    }
+
+    #[test]
+    fn flink_is_blamed_for_a_long_silence_unless_kafka_is_away() {
+        let silent_since = |ms: u64| json!({ "step": "moved", "silent_since_ms": ms });
+        assert_eq!(kinds("connected", silent_since(30_000)), ["flink-silent"]);
+        assert!(kinds("connected", silent_since(55_000)).is_empty());
+        assert!(kinds("waiting", silent_since(30_000)).is_empty());
+    }
+
+    #[test]
+    fn a_flink_that_works_off_a_backlog_is_not_called_silent() {
+        let heard = |step: &str, ms: u64| json!({ "step": step, "silent_since_ms": 0, "heard_ms": ms });
+        assert_eq!(kinds("connected", heard("moved", 55_000)), ["flink-behind"]);
+        assert!(kinds("connected", heard("states", 55_000)).is_empty());
+        assert_eq!(kinds("connected", heard("states", 30_000)), ["flink-silent"]);
+    }
+
+    #[test]
+    fn trouble_and_a_lost_checkpoint_need_the_operator() {
+        let flink =
+            json!({ "step": "moved", "trouble": "a/b: down", "has_restarted": true, "is_renamed": true });
+        assert_eq!(kinds("connected", flink), ["flink-trouble", "flink-restarted", "flink-renamed"]);
+    }
+
+    #[test]
+    fn data_that_is_older_than_flinks_needs_the_operator() {
+        assert!(judged("", json!({ "step": "moved", "is_outdated": true })).is_stalled());
+        assert_eq!(kinds("", json!({ "step": "here", "has_missed_move": true })), ["flink-moved-on"]);
+    }
+
+    #[test]
+    fn the_headline_names_a_move() {
+        assert!(judged("connected", json!({ "step": "states" })).headline.ends_with("the move to Flink"));
+        assert!(judged("connected", json!({ "step": "moved" })).headline.ends_with("an answer from Flink"));
+        let answers = json!({ "step": "moved", "round_trip_ms": 900 });
+        assert_eq!(judged("connected", answers).headline, "All is well");
+    }
+}

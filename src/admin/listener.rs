@@ -1,0 +1,80 @@
+//! The listener's part of the status. Counts are since the start.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct ListenerStatus {
+    pub is_serving: bool,
+    /// The boards that the listener waits for before it stores its first key.
+    pub older_boards: Vec<String>,
+    pub connected: u64,
+    /// Kept sessions without a connection.
+    pub absent: u64,
+    /// Records that clients have published, without repeats.
+    pub received: u64,
+    pub sent: u64,
+    /// Records for subscribers that are unsent or in flight.
+    pub queued: u64,
+    /// The storage that queues take.
+    pub queued_bytes: u64,
+    /// Records that full queues, kept sessions that have ended, or a move from a broker have lost, and those
+    /// that were refused for their topic or size.
+    pub dropped: u64,
+    /// Records that had expired, were larger than their subscriber allows, were only in memory when its
+    /// connection ended, or told a bridge's state.
+    pub discarded: u64,
+    pub repeats: u64,
+    pub repeats_without_dup: u64,
+    pub retained: u64,
+    pub retained_bytes: u64,
+    /// Records of clients that reached no ingress and no subscriber, and were not retained.
+    pub unrouted: u64,
+    /// The topic of the last such record, and the topic of an ingress that is most like it.
+    pub unrouted_topic: String,
+    pub nearest_topic: Option<String>,
+    /// Results that were not retained, and reached no ingress and no subscriber. A subscriber with QoS 0
+    /// counts only for a result with QoS 0.
+    pub unheard: u64,
+    /// The topic of the last such result.
+    pub unheard_topic: String,
+    /// How often a session was visited for its packets, records or timeouts.
+    pub turns: u64,
+    pub memory_bytes: u64,
+    pub memory_bytes_max: u64,
+    /// Up to 100 clients, those with losses or queues first.
+    pub clients: Vec<ClientStatus>,
+    /// The latest event of each kind, the oldest first.
+    pub troubles: Vec<ListenerTrouble>,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct ClientStatus {
+    pub id: String,
+    pub user: Option<String>,
+    /// `None` while the client is absent.
+    pub address: Option<String>,
+    pub is_kept: bool,
+    pub uses_qos_2: bool,
+    pub queued: u64,
+    pub dropped: u64,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct ListenerTrouble {
+    /// The keyword under which docs/operating/alarms.md explains it.
+    pub kind: String,
+    pub text: String,
+    pub count: u64,
+    /// In milliseconds of runtime time.
+    pub last_ms: u64,
+}
+
+impl ListenerStatus {
+    /// The troubles of the last ten minutes before the runtime time `now_ms`, the newest first.
+    pub fn recent(&self, now_ms: u64) -> impl Iterator<Item = &ListenerTrouble> {
+        self.troubles.iter().rev().filter(move |trouble| now_ms.saturating_sub(trouble.last_ms) < 600_000)
+    }
+}

@@ -1,0 +1,69 @@
+//! The options of `serve` and `flink`, the commands that run an application on Flink.
+
+use std::path::PathBuf;
+
+use argh::FromArgs;
+
+/// Serve the application's functions to Flink StateFun. Stores nothing.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "serve", example = "{command_name} module.yaml --listen 0.0.0.0:8000")]
+pub(crate) struct Serve {
+    /// the module file (default: the one built into this program, else module.yaml)
+    #[argh(positional)]
+    pub(crate) module: Option<PathBuf>,
+    /// PORT (localhost only) or ADDRESS:PORT; there is no login (default: 8000)
+    #[argh(option, default = "String::from(\"8000\")")]
+    pub(crate) listen: String,
+    /// the size of a request in MiB; all together may have four times as much (default: 64)
+    #[argh(option, default = "64")]
+    pub(crate) request_mib: usize,
+}
+
+/// Move the application, with its state and timers, to Flink StateFun.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "flink", example = "{command_name} files flink/\n{command_name} move")]
+pub(crate) struct Flink {
+    #[argh(subcommand)]
+    pub(crate) command: FlinkCommand,
+}
+
+#[derive(FromArgs)]
+#[argh(subcommand)]
+pub(crate) enum FlinkCommand {
+    Files(FlinkFiles),
+    Move(FlinkMove),
+}
+
+/// Write Flink's module and settings, a Compose file, and a script that creates the topics.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "files", example = "{command_name} flink/ --data /var/lib/fogfun")]
+pub(crate) struct FlinkFiles {
+    /// the directory for the files
+    #[argh(positional)]
+    pub(crate) directory: PathBuf,
+    /// the module file (default: the one built into this program, else module.yaml)
+    #[argh(positional)]
+    pub(crate) module: Option<PathBuf>,
+    /// the URL at which Flink reaches `serve` (default: from the module, else http://functions:8000)
+    #[argh(option)]
+    pub(crate) functions: Option<String>,
+    /// the data directory of the running node (default: data, else the service's)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+}
+
+/// Send state and timers to Flink, and go on as its gateway. There is no way back.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "move", example = "{command_name} --data /var/lib/fogfun")]
+pub(crate) struct FlinkMove {
+    /// end a move on the node, unless all states have arrived
+    #[argh(switch)]
+    pub(crate) cancel: bool,
+    /// leave behind the states that no function takes; or go on after a restore, or after Flink has lost its
+    /// checkpoint
+    #[argh(switch)]
+    pub(crate) yes: bool,
+    /// the data directory of the running node (default: data; the service's must be named, except to cancel)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+}

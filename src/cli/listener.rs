@@ -1,0 +1,145 @@
+//! What `status` and `doctor` say about the listener.
+
+use super::judge::Finding;
+use super::words::{bytes, count, grouped};
+use crate::admin::{ListenerStatus, Status};
+
+/// The rows of `status`: the clients, and each kind of trouble of the last minutes.
+pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
+    let Some(listener) = status.listener() else { return Vec::new() };
+    let ListenerStatus { connected, absent, queued, dropped, retained, .. } = *listener;
+    let dropped = dropped + status.node.events.get(LETTERS_DROPPED).unwrap_or(&0);
+    let mut rows = vec![
+        (
+            "Listener",
+            format!(
+                "{} connected, {} absent, {} of memory",
+                count(connected, "client"),
+                grouped(absent),
+                bytes(listener.memory_bytes)
+            ),
+        ),
+        (
+            "",
+            format!(
+                "{} queued, {} dropped, {} retained",
+                count(queued, "record"),
+                grouped(dropped),
+                grouped(retained)
+            ),
+        ),
+    ];
+    if 0 < listener.discarded {
+        let why = "expired, too large for a client, unsent when it left, or a bridge's state";
+        rows.push(("", format!("{} discarded: {why}", grouped(listener.discarded))));
+    }
+    rows.extend(letters_dropped(status).map(|text| ("", text)));
+    if let Some(client) = listener.clients.iter().find(|client| client.uses_qos_2 && !client.is_kept) {
+        let id = client.id.escape_debug();
+        rows.push(("", format!("`{id}` uses QoS 2 without a kept session, so its records may count twice")));
+    }
+    if 0 < listener.unrouted {
+        let (records, topic) = (count(listener.unrouted, "record"), &listener.unrouted_topic);
+        rows.push(("", format!("{records} reached no ingress and no subscriber, the last on {topic}")));
+    }
+    if 0 < listener.unheard {
+        let (results, topic) = (count(listener.unheard, "result"), &listener.unheard_topic);
+        rows.push(("", format!("{results} reached no subscriber with QoS 1 or 2, the last on {topic}")));
+    }
+    let recent = listener.recent(status.node.runtime_ms);
+    rows.extend(
+        recent
+            .map(|trouble| ("", format!("{} × {}: {}", grouped(trouble.count), trouble.kind, trouble.text))),
+    );
+    rows
+}
+
+/// The row of a standby, which passes its clients on to the active board.
+pub(super) fn standby_row(status: &Status) -> Option<(&'static str, String)> {
+    let cluster = status.node.cluster.as_ref()?;
+    let (passed, failed) = (count(cluster.passed?, "client"), count(cluster.not_passed?, "connection"));
+    Some(("Passes on", format!("{passed} to the active board; {failed} could not be passed")))
+}
+
+/// The findings of `doctor` on a running node.
+pub(super) fn findings(status: &Status) -> Vec<Finding> {
+    let Some(listener) = status.listener() else { return Vec::new() };
+    let mut findings = Vec::new();
+    if 0 < listener.unrouted {
+        let (records, topic) = (count(listener.unrouted, "record"), &listener.unrouted_topic);
+        let advice = match &listener.nearest_topic {
+            Some(nearest) => format!("if that is a mistake: the nearest topic of an ingress is `{nearest}`"),
+            None => "no ingress has `address: listener`".to_owned(),
+        };
+        findings.push(Finding::warn(
+            CHECK,
+            format!("{records} reached no ingress and no subscriber, the last on {topic}"),
+            advice,
+        ));
+    }
+    let advice = "correct the client that `fogfun dlq list` shows; `whenFull: wait` keeps all dead letters";
+    findings.extend(letters_dropped(status).map(|text| Finding::warn(CHECK, text, advice)));
+    for function in status.functions().filter(|function| !function.in_helpers) {
+        if let Some(cost_us) = function.cost_us.filter(|cost_us| SLOW_US < *cost_us) {
+            let text = format!(
+                "{} takes {} ms per invocation, and clients wait meanwhile",
+                function.function_type,
+                cost_us / 1000
+            );
+            findings.push(Finding::warn(
+                CHECK,
+                text,
+                "use `--compute auto`, or make the slow work an operation",
+            ));
+        }
+    }
+    findings
+}
+
+/// This event comes from the ingresses, so it is not among the listener's troubles.
+fn letters_dropped(status: &Status) -> Option<String> {
+    let (kind, why) = (LETTERS_DROPPED, "a client has sent too many invalid records to keep them");
+    Some(format!("{} × {kind}: {why}", grouped(*status.node.events.get(kind)?)))
+}
+
+const CHECK: &str = "listener";
+const LETTERS_DROPPED: &str = "client-letters-dropped";
+/// A longer invocation delays a lamp noticeably.
+const SLOW_US: u64 = 100_000;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn records_that_are_lost_in_other_ways_than_by_a_full_queue_are_shown() {
+        let node = json!({ "events": { "client-letters-dropped": 160 } });
+        let workers = json!([{ "sessions": [{ "listener": { "discarded": 3 } }] }]);
+        let status = json!({ "node": node, "workers": workers }).into();
+        let rows = rows(&status);
+        assert!(
+            rows[2].1.starts_with("3 discarded") && rows[3].1.starts_with("160 × client-letters-dropped")
+        );
+        assert_eq!(findings(&status)[0].text, rows[3].1);
+        assert!(rows[1].1.contains("160 dropped"));
+    }
+
+    #[test]
+    fn results_without_a_subscriber_are_shown() {
+        let listener = json!({ "unheard": 20, "unheard_topic": "`out/a`" });
+        let rows = rows(&json!({ "workers": [{ "sessions": [{ "listener": listener }] }] }).into());
+        assert_eq!(rows[2].1, "20 results reached no subscriber with QoS 1 or 2, the last on `out/a`");
+    }
+
+    #[test]
+    fn hides_slow_function() {
+        let function = |name, cost_us| json!({ "function_type": name, "cost_us": cost_us });
+        let functions = [function("a/slow", 250_000), function("a/quick", 100_000)];
+        let worker = json!({ "functions": functions, "sessions": [{ "listener": {} }] });
+        let found = findings(&json!({ "workers": [worker] }).into());
+        assert!(matches!(&found[..], [only] if only.text.starts_with("a/slow takes 250 ms")));
+        assert!(findings(&json!({ "workers": [{ "functions": functions }] }).into()).is_empty());
+    }
+}

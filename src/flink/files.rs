@@ -1,0 +1,207 @@
+//! The files with which Flink StateFun 3.3 runs an application: its module, its settings, the topics, and a
+//! Compose file.
+
+use std::io;
+use std::path::Path;
+
+use super::parcel::Parcel;
+use super::{DOOR, Deployment, Edge, RECORD_OF};
+use crate::kafka::config::{Cluster, EARLIEST, Ingress, KafkaConfig, LATEST, Mechanism, Role, Start};
+use crate::remote::url::{Server, Url};
+use crate::state::epoch::utc;
+
+/// Flink's module. It is generated anew each time, while the other files are the user's to change.
+pub const MODULE: &str = "flink-module.yaml";
+/// Begins the part of the URL's path that has the [tags](tag_of) of all namespaces.
+pub(super) const NAMESPACES: &str = "namespaces";
+/// The largest reply that Flink takes.
+pub const PAYLOAD_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// Returns each file's name and text. `offset_ms` is Unix time less runtime time.
+pub fn files(
+    deployment: &Deployment,
+    functions: &str,
+    offset_ms: i64,
+    read: &dyn Fn(&Path) -> io::Result<String>,
+) -> Result<Vec<(&'static str, String)>, String> {
+    let Server::Tcp { host, port } = Url::parse(functions)?.server else {
+        return Err("Flink reaches `serve` over TCP: write a URL such as `http://functions:8000`".to_owned());
+    };
+    let tags: String = deployment.outline.namespaces.iter().map(|namespace| tag_of(namespace)).collect();
+    let url = format!("{}/{NAMESPACES}{tags}/{offset_ms}", functions.trim_end_matches('/'));
+    // An address cannot be the name of a service.
+    let host = if host.parse::<std::net::IpAddr>().is_ok() { "functions" } else { &*host };
+    let settings = include_str!("files/flink-conf.yaml").replace("{name}", &deployment.name);
+    let compose = include_str!("files/compose.yaml").replace("{name}", &deployment.name);
+    let compose = compose.replace("{host}", host).replace("{port}", &port.to_string());
+    let topics = include_str!("files/create-topics.sh").replace("{topics}", &topics(deployment).join(" "));
+    Ok(vec![
+        (MODULE, module(deployment, &url, read).map_err(|error| error.to_string())?),
+        ("flink-conf.yaml", settings),
+        ("compose.yaml", compose),
+        ("create-topics.sh", topics.replace("{address}", &own_cluster(deployment).place())),
+    ])
+}
+
+/// Stands for a namespace in the URL, by which `serve` knows what Flink can deliver.
+pub(super) fn tag_of(namespace: &str) -> String {
+    format!("-{:08x}", xxhash_rust::xxh3::xxh3_64(namespace.as_bytes()) >> 32)
+}
+
+/// The topics that must exist before the job starts.
+pub fn topics(deployment: &Deployment) -> Vec<String> {
+    let mut topics = match &deployment.edge {
+        Edge::Node(config) => vec![config.topic_in()],
+        Edge::Kafka(all) => all.iter().flat_map(|config| config.topics()).map(str::to_owned).collect(),
+    };
+    topics.push(deployment.own_topic());
+    topics
+}
+
+/// The Kafka that has the deployment's own topic. A module has at least one ingress.
+pub(crate) fn own_cluster(deployment: &Deployment) -> &Cluster {
+    match &deployment.edge {
+        Edge::Node(config) => &config.cluster,
+        Edge::Kafka(all) => &all[0].cluster,
+    }
+}
+
+fn module(
+    deployment: &Deployment,
+    url: &str,
+    read: &dyn Fn(&Path) -> io::Result<String>,
+) -> io::Result<String> {
+    let (call, url, mut documents) = (deployment.call_seconds(), quoted(url), Vec::new());
+    for namespace in deployment.outline.namespaces.iter().map(String::as_str).chain([DOOR.namespace()]) {
+        documents.push(format!(
+            "kind: io.statefun.endpoints.v2/http\nspec:\n  functions: {}\n  urlPathTemplate: {url}\n  \
+             maxNumBatchRequests: 100\n  transport:\n    type: io.statefun.transports.v1/async\n    \
+             call: {call}s\n    pool_size: 16\n    payload_max_bytes: {PAYLOAD_BYTES_MAX}\n",
+            quoted(&format!("{namespace}/*"))
+        ));
+    }
+    let head = |direction: &str, id: &str, cluster: &Cluster, first: &str| {
+        let (id, address, properties) = (quoted(id), quoted(&cluster.place()), properties(cluster, read)?);
+        io::Result::Ok(format!(
+            "kind: io.statefun.kafka.v1/{direction}\nspec:\n  id: {id}\n  address: {address}\n  \
+             properties:\n    - {first}\n{properties}"
+        ))
+    };
+    let egress = |id: &str, cluster: &Cluster| {
+        let semantic = "  deliverySemantic: {type: exactly-once, transactionTimeout: 15min}\n";
+        head("egress", id, cluster, "acks: all").map(|head| head + semantic)
+    };
+    match &deployment.edge {
+        Edge::Node(config) => {
+            let topic = config.topic_in();
+            documents.push(format!(
+                "{}  consumerGroupId: \"{topic}\"\n  startupPosition: {{type: earliest}}\n  \
+                 autoOffsetResetPosition: earliest\n  topics:\n    \
+                 - {{topic: \"{topic}\", valueType: {}, targets: [{DOOR}]}}\n",
+                head(
+                    "ingress",
+                    &format!("fogfun/{topic}"),
+                    &config.cluster,
+                    "isolation.level: read_committed"
+                )?,
+                Parcel::TYPENAME
+            ));
+        }
+        Edge::Kafka(all) => {
+            for KafkaConfig { name, cluster, role } in all.iter().map(|config| &**config) {
+                documents.push(match role {
+                    Role::Egress(_) => egress(name.as_str(), cluster)?,
+                    Role::Ingress(ingress) => {
+                        let level =
+                            if ingress.is_read_committed { "read_committed" } else { "read_uncommitted" };
+                        let head =
+                            head("ingress", name.as_str(), cluster, &format!("isolation.level: {level}"))?;
+                        head + &reading(ingress, &deployment.name)
+                    }
+                });
+            }
+        }
+    }
+    documents.push(egress(&format!("fogfun/{}", deployment.own_topic()), own_cluster(deployment))?);
+    Ok(format!(
+        "# Written by `fogfun flink files`, which replaces it at each run.\n{}",
+        documents.join("---\n")
+    ))
+}
+
+/// The keys of an ingress that say what it reads. `serve` finds each topic's `format` by the value's type.
+fn reading(ingress: &Ingress, job: &str) -> String {
+    let end = |time: i64| if time == EARLIEST { "earliest" } else { "latest" };
+    let start = match &ingress.start {
+        Start::Time(time @ (EARLIEST | LATEST)) => end(*time).to_owned(),
+        Start::Time(time) => {
+            let date = utc(time.cast_unsigned()).replace(" UTC", "");
+            format!("date, date: \"{date}.{:03} +0000\"", time % 1000)
+        }
+        Start::Offsets(all) if all.is_empty() => "group-offsets".to_owned(),
+        Start::Offsets(all) => {
+            let all: Vec<_> = all.iter().map(|it| format!("{{\"{}/{}\": {}}}", it.0, it.1, it.2)).collect();
+            format!("specific-offsets, offsets: [{}]", all.join(", "))
+        }
+    };
+    let mut text = format!(
+        "  consumerGroupId: {}\n  autoOffsetResetPosition: {}\n  startupPosition: {{type: {start}}}\n  topics:\n",
+        quoted(ingress.group.as_deref().unwrap_or(job)),
+        end(ingress.reset)
+    );
+    for topic in &ingress.topics {
+        let (name, targets) = (&topic.name, topic.targets.iter().map(|target| quoted(target.as_str())));
+        let targets = targets.collect::<Vec<_>>().join(", ");
+        text += &format!("    - {{topic: \"{name}\", valueType: {RECORD_OF}{name}, targets: [{targets}]}}\n");
+    }
+    text
+}
+
+/// The properties with which Java's client logs in. They hold the contents of the files, so Flink needs none.
+fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> io::Result<String> {
+    let mut text = String::new();
+    let mut set = |name: &str, value: &str| text += &format!("    - {name}: {}\n", quoted(value));
+    let protocols = [["PLAINTEXT", "SSL"], ["SASL_PLAINTEXT", "SASL_SSL"]];
+    set(
+        "security.protocol",
+        protocols[usize::from(cluster.login.is_some())][usize::from(cluster.tls.is_some())],
+    );
+    if let Some(login) = &cluster.login {
+        let in_file = login.password_file.as_deref().map(read).transpose()?;
+        let password = in_file.as_deref().map(|text| text.trim_end_matches(['\r', '\n']));
+        let password =
+            password.or(login.password.as_ref().map(|secret| secret.0.as_str())).unwrap_or_default();
+        let module = if login.mechanism == Mechanism::Plain { "plain.Plain" } else { "scram.Scram" };
+        let (user, password) = (quoted(&login.user), quoted(password));
+        set("sasl.mechanism", login.mechanism.name());
+        set(
+            "sasl.jaas.config",
+            &format!(
+                "org.apache.kafka.common.security.{module}LoginModule required username={user} password={password};"
+            ),
+        );
+    }
+    let Some(tls) = &cluster.tls else { return Ok(text) };
+    if let Some(authorities) = &tls.ca {
+        set("ssl.truststore.type", "PEM");
+        set("ssl.truststore.certificates", &read(authorities)?);
+    }
+    if let Some((certificate, key)) = &tls.client {
+        set("ssl.keystore.type", "PEM");
+        set("ssl.keystore.certificate.chain", &read(certificate)?);
+        set("ssl.keystore.key", &read(key)?);
+    }
+    tls.key_password.iter().for_each(|password| set("ssl.key.password", &password.0));
+    Ok(text)
+}
+
+/// A string of JSON, which is one of YAML too.
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// Finds the offset of the clock in a module that [`files`] has made.
+pub fn offset_in(module: &str) -> Option<i64> {
+    let url = module.lines().find(|line| line.contains("urlPathTemplate"))?;
+    url.rsplit('/').next()?.trim_end_matches(['"', ' ']).parse().ok()
+}

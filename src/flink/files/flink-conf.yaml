@@ -1,0 +1,23 @@
+# Flink's settings for the application. `fogfun flink files` does not replace this file.
+statefun.flink-job-name: {name}
+statefun.remote.module-name: file:///opt/statefun/flink-module.yaml
+statefun.async.max-per-task: 1024
+classloader.parent-first-patterns.additional: org.apache.flink.statefun;org.apache.kafka;com.google.protobuf
+
+# Results leave Flink at checkpoints, so the interval is most of the delay. Without it they may repeat.
+execution.checkpointing.interval: 1s
+execution.checkpointing.tolerable-failed-checkpoints: 2147483647
+execution.checkpointing.externalized-checkpoint-retention: RETAIN_ON_CANCELLATION
+state.checkpoints.dir: file:///state/{name}/checkpoints
+state.backend: rocksdb
+state.backend.incremental: true
+# Each state reserves an eighth of this. With the default, a few functions make RocksDB flush at every write.
+state.backend.rocksdb.writebuffer.size: 8mb
+restart-strategy: fixed-delay
+restart-strategy.fixed-delay.attempts: 2147483647
+heartbeat.interval: 1000
+heartbeat.timeout: 15000
+
+parallelism.default: 2
+jobmanager.memory.process.size: 1g
+taskmanager.memory.process.size: 2g

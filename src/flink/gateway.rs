@@ -1,0 +1,287 @@
+//! The node's connector to Flink: wires the [move](steps) to the two topics, and carries messages.
+//!
+//! Until a move begins it writes and stores nothing. It only *looks* once through Flink's topic: a result
+//! there shows that the node's data is older than a move. A move that ends on the node deletes its outbox and
+//! offsets, so that none of its parcels can reach the topics of a later one.
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+
+use super::parcel::{Parcel, key_of};
+use super::{FlinkConfig, FunctionsLeft, LaggingBoards};
+use crate::admin::SessionStatus;
+use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
+use crate::connector::io::{self, Intake, Notice, SessionInput, SessionStart};
+use crate::connector::moving::{FAILED, GATEWAY, GatewayRequest, OPERATION, PHASE_KEY, RELAYED, TIMER};
+use crate::connector::{
+    Condition, Connector, MessageId, Opening, Outgoing, Port, REPLY_TYPE, Reason, SendError, Stored,
+    UNDECODED_TYPENAME,
+};
+use crate::kafka::pair::{Pair, PairConfig};
+use crate::limits::VALUE_BYTES_MAX;
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::{Key, SESSION_TYPE};
+use crate::state::value::{Envelope, decode_unsent};
+use crate::value::TypedValue;
+use crate::value::message::Message;
+
+mod hellos;
+mod steps;
+mod survey;
+
+use steps::Move;
+pub(crate) use steps::outdated;
+
+pub(super) struct Gateway {
+    config: Arc<FlinkConfig>,
+    steps: Move,
+    kafka: Option<Pair>,
+    look: Look,
+    /// What the other connectors were last told.
+    is_flink_away: bool,
+    /// Whether the shell knows that the functions have left.
+    has_told_shell: bool,
+    /// The keys of the last pair, which the next frame deletes.
+    discarded: Vec<Vec<u8>>,
+    pairs: u64,
+    intake: Intake,
+    is_stopping: bool,
+    memory_bytes: usize,
+    seed: u64,
+}
+
+/// The look through Flink's topic, at a start and after a move that has ended on the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Look {
+    Due,
+    /// The pair only reads, and its offsets are not stored.
+    UnderWay,
+    Done,
+}
+
+impl Gateway {
+    pub(super) fn new(now: Instant, config: Arc<FlinkConfig>, opening: Opening<'_>) -> Self {
+        let Opening { mut stored, start, identity, memory_bytes, seed, .. } = opening;
+        let progress = stored.iter().position(|(key, _)| Key::decode(key) == Some(PHASE_KEY));
+        let progress = progress.map(|position| stored.remove(position).1).unwrap_or_default();
+        let mut gateway = Self {
+            steps: Move::recover(now, Arc::clone(&config), identity, &progress),
+            config,
+            kafka: None,
+            look: Look::Due,
+            is_flink_away: false,
+            has_told_shell: false,
+            discarded: Vec::new(),
+            pairs: 0,
+            intake: Intake::Open,
+            is_stopping: false,
+            memory_bytes,
+            seed,
+        };
+        gateway.steps.lagging = (start != SessionStart::TakeOver).then(Vec::new);
+        if gateway.steps.has_begun() {
+            gateway.connect(now, stored);
+        }
+        gateway
+    }
+
+    fn connect(&mut self, now: Instant, stored: Stored) {
+        let named = self.config.named(self.steps.name());
+        let config = PairConfig {
+            name: GATEWAY,
+            cluster: &self.config.cluster,
+            written: named.topic_in().into(),
+            read: named.topic_out().into(),
+            memory_bytes: self.memory_bytes,
+            seed: self.seed,
+            earlier: self.pairs,
+        };
+        self.kafka = Some(Pair::open(now, config, stored));
+        self.pairs += 1;
+    }
+
+    /// Opens and closes the pair as the move and the look need it.
+    fn keep_pair(&mut self, now: Instant, port: &mut dyn Port) {
+        let Move { has_missed_move, .. } = self.steps;
+        let has_begun = self.steps.has_begun();
+        if self.look == Look::UnderWay {
+            if let Some(kafka) = self.kafka.take_if(|it| has_begun || has_missed_move || it.has_read_all()) {
+                kafka.close(port);
+                self.look = Look::Done;
+                if has_missed_move {
+                    port.event("flink-moved-on", MOVED_ON);
+                }
+            }
+        } else if let Some(kafka) = self.kafka.take_if(|_| !has_begun) {
+            (self.discarded, self.look) = (kafka.close(port), Look::Due);
+        }
+        let is_wanted = has_begun || self.look == Look::Due;
+        if is_wanted && self.kafka.is_none() && self.discarded.is_empty() && !self.is_stopping {
+            self.look = if has_begun { Look::Done } else { Look::UnderWay };
+            self.connect(now, Stored::new());
+        }
+    }
+
+    /// The pair, unless it only looks.
+    fn pair(&self) -> Option<&Pair> {
+        self.kafka.as_ref().filter(|_| self.look != Look::UnderWay)
+    }
+}
+
+/// Handles a record from Flink.
+fn take(now: Instant, steps: &mut Move, bytes: &[u8], is_transactional: bool, port: &mut dyn Port) {
+    steps.note_heard(now);
+    let refusal = match Parcel::decode(bytes) {
+        Ok(Parcel::Welcome(welcome)) => return steps.on_welcome(now, welcome, is_transactional),
+        Ok(Parcel::Receipt(receipt)) => return steps.on_receipt(receipt),
+        parcel if !steps.has_left() => {
+            steps.has_missed_move |= matches!(parcel, Ok(Parcel::Message(_)));
+            return steps.on_foreign();
+        }
+        Ok(Parcel::Message(message)) => match for_node(&message) {
+            Some(message) => return port.for_gateway(GatewayRequest::Deliver(message)),
+            None => "the parcel has no message for a node",
+        },
+        Ok(_) => "the parcel is meant for Flink",
+        Err(text) => text,
+    };
+    let argument = TypedValue::new(UNDECODED_TYPENAME, &bytes[..bytes.len().min(VALUE_BYTES_MAX)]);
+    port.bury(Envelope { caller: None, argument, headers: None }, Reason::new("not-parcel", refusal));
+}
+
+fn for_node(bytes: &[u8]) -> Option<Message> {
+    let (target, Envelope { caller, argument, .. }) = decode_unsent(bytes)?;
+    let is_for_node = match target.function_type() {
+        egress if *egress == SESSION_TYPE => target.id() != GATEWAY.as_str(),
+        client if *client == REPLY_TYPE => true,
+        _ => caller.as_ref() == Some(&target) && matches!(&*argument.typename, OPERATION | FAILED),
+    };
+    is_for_node.then_some(Message { target, caller, argument, headers: None })
+}
+
+impl Connector for Gateway {
+    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+        match &input {
+            SessionInput::Trigger(order) => return self.steps.on_order(now, order),
+            SessionInput::Intake(intake) => {
+                self.intake = *intake;
+                return;
+            }
+            SessionInput::Stop { .. } => self.is_stopping = true,
+            _ => {}
+        }
+        if let Some(kafka) = &mut self.kafka {
+            kafka.handle_input(now, input);
+        }
+    }
+
+    fn handle_parcel(&mut self, parcel: &io::Parcel, _: &mut dyn Port) {
+        match parcel.get() {
+            Some(LaggingBoards(boards)) => self.steps.lagging = Some(boards.clone()),
+            None => self.steps.report = parcel.get().cloned(),
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        let own = self.steps.poll_timeout().filter(|_| !self.is_stopping);
+        own.into_iter().chain(self.kafka.as_ref().and_then(Pair::poll_timeout)).min()
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.kafka.iter_mut().for_each(|kafka| kafka.handle_timeout(now));
+    }
+
+    fn flush(&mut self, now: Instant, port: &mut dyn Port) {
+        self.keep_pair(now, port);
+        let steps = &mut self.steps;
+        if let Some(kafka) = &mut self.kafka {
+            let intake = if steps.is_held() { Intake::Closed } else { self.intake };
+            kafka.handle_input(now, SessionInput::Intake(intake));
+            kafka.read(now, port, &mut |record, is_transactional, port| {
+                take(now, steps, record.value.as_deref().unwrap_or_default(), is_transactional, port)
+            });
+        }
+        let outbox = self.kafka.as_ref().map(Pair::condition);
+        let bytes_max = OUTBOX_BYTES_MAX.min(self.memory_bytes / 16);
+        let has_room = outbox.is_some_and(|outbox| outbox.bytes.outbox < bytes_max);
+        if !self.is_stopping {
+            steps.advance(now, has_room, port);
+        }
+        if let Some(kafka) = &mut self.kafka {
+            for (id, parcel) in steps.parcels.drain(..) {
+                kafka.write(key_of(&id), parcel.encode(), MessageId::NONE);
+            }
+            if steps.has_begun() && !steps.is_outdated() {
+                kafka.flush_writes(now, port);
+            }
+        }
+        if steps.has_left() && !std::mem::replace(&mut self.has_told_shell, true) {
+            port.tell(io::Parcel::new(FunctionsLeft));
+        }
+        let is_away = steps.is_flink_away(now);
+        if std::mem::replace(&mut self.is_flink_away, is_away) != is_away {
+            port.notify(Notice::Functions { are_away: is_away });
+        }
+        self.keep_pair(now, port);
+    }
+
+    fn send(&mut self, _: Instant, value: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
+        let unfit = || SendError::Unfit("this is no message for the application on Flink".to_owned());
+        let kafka = self.kafka.as_mut().filter(|_| self.steps.has_left()).ok_or_else(unfit)?;
+        if !value.has_room {
+            return Err(SendError::NoRoom);
+        }
+        let Envelope { caller, argument, .. } = value.envelope;
+        let (id, bytes) = (caller.as_ref().map_or("", |caller| caller.id()), argument.bytes());
+        let (key, parcel) = match &*argument.typename {
+            RELAYED => (key_of(id), Parcel::Message(bytes.to_vec().into()).encode()),
+            TIMER => (key_of(id), self.steps.timer(bytes).ok_or_else(unfit)?.encode()),
+            // `dlq retry` of a parcel that Kafka has refused.
+            KAFKA_PRODUCER_RECORD => {
+                let record = KafkaRecord::decode(bytes).map_err(|_| unfit())?;
+                (record.key, record.value.to_vec())
+            }
+            _ => return Err(unfit()),
+        };
+        kafka.write(key, parcel, value.message_id);
+        self.steps.note_traffic();
+        Ok(())
+    }
+
+    fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
+        for key in std::mem::take(&mut self.discarded) {
+            Key::decode(&key).into_iter().for_each(|key| frame.delete(&key));
+        }
+        self.steps.cut(frame);
+        if let Some(kafka) = self.kafka.as_mut().filter(|_| self.look != Look::UnderWay) {
+            kafka.cut(epoch, frame);
+        }
+    }
+
+    fn condition(&self) -> Condition {
+        let kafka = self.pair().map(Pair::condition).unwrap_or_default();
+        let is_dirty = kafka.is_dirty || self.steps.is_dirty() || !self.discarded.is_empty();
+        Condition { is_dirty, is_away: kafka.is_away && !self.steps.is_outdated(), ..kafka }
+    }
+
+    fn unsent(&self) -> u64 {
+        self.kafka.as_ref().map_or(0, Pair::unsent)
+    }
+
+    /// Parcels do not count as records: those count at their ingress and their egress.
+    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+        let status = match self.pair().filter(|_| !self.steps.is_outdated()) {
+            Some(kafka) => kafka.status(general)?,
+            None => general,
+        };
+        let mut flink = self.steps.status();
+        flink.round_trip_ms.take_if(|_| !status.is_connected());
+        Some(SessionStatus { flink: Some(flink), published: 0, outbox_in_flight: 0, ..status })
+    }
+}
+
+const MOVED_ON: &str = "Flink has results of a move that this node's data lacks, so results may repeat";
+/// The move reads more state while the outbox has fewer bytes than this (chosen: a thousand small states).
+const OUTBOX_BYTES_MAX: usize = 256 * 1024;

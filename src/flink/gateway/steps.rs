@@ -1,0 +1,573 @@
+//! The steps of a move.
+//!
+//! ```text
+//! Here ─▶ Check ─▶ Rest ─▶ States ─▶ Timers ─▶ Moved
+//!   ▲───────┴───────┴────────┘  a refusal, or `--cancel`
+//! ```
+//! Invariants:
+//! - One frame has the [`Progress`], the parcels that it counts as sent, and the offsets of the receipts that
+//!   it counts as arrived. So a start continues where the last commit was. Only the check begins again.
+//! - M1: nothing runs on Flink before every state has its receipt.
+//! - A move leaves the check only while every board could go on with it.
+//! - M4: no waiting message moves. All of them have run on the node before the first state leaves.
+
+use std::sync::Arc;
+
+use embassy_time::{Duration, Instant};
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::hellos::Hellos;
+use super::survey::{self, Page, Survey};
+use crate::admin::FlinkStatus;
+use crate::connector::Port;
+use crate::connector::moving::{Census, FENCE_KEY, GatewayRequest, PHASE_KEY, Phase, Query, Report};
+use crate::flink::parcel::{Hello, Parcel, Receipt, States, Welcome};
+use crate::flink::{FlinkConfig, order};
+use crate::state::frame::FrameBuilder;
+use crate::state::value::encode;
+
+pub(super) struct Move {
+    config: Arc<FlinkConfig>,
+    identity: u64,
+    progress: Progress,
+    is_dirty: bool,
+    step: StepState,
+    /// The phase that the workers have.
+    told: Phase,
+    /// Whether a query is under way.
+    is_asking: bool,
+    /// The workers' answer, until the next [`advance`](Self::advance).
+    pub(super) report: Option<Report>,
+    /// What the gateway must write to Flink, each parcel with its id.
+    pub(super) parcels: Vec<(String, Parcel)>,
+    hellos: Hellos,
+    /// What the last answer to a hello has revealed.
+    trouble: Option<String>,
+    /// The boards that could not go on with a move, each with its reason. `None` until the shell has said so.
+    pub(super) lagging: Option<Vec<String>>,
+    /// Whether Flink has written results although this node has not left.
+    pub(super) has_missed_move: bool,
+    timeout: Option<Instant>,
+}
+
+/// What a frame stores of a move, behind its phase.
+#[derive(Default, Encode, Decode)]
+struct Progress {
+    #[n(0)]
+    step: Step,
+    #[n(1)]
+    number: u64,
+    /// Whether the operator lets states stay behind.
+    #[n(2)]
+    may_leave: bool,
+    /// The key behind which the next page begins; `None` after the last.
+    #[n(3)]
+    cursor: Option<ByteVec>,
+    /// Parcels without a receipt.
+    #[n(4)]
+    awaited: u64,
+    /// The entries and timers that were sent.
+    #[n(5)]
+    states: u64,
+    #[n(6)]
+    timers: u64,
+    /// The kinds of entries that stay behind.
+    #[n(7)]
+    left: Vec<u64>,
+    /// What stays behind; or why the last move has ended on the node.
+    #[n(8)]
+    findings: Vec<String>,
+    /// The name under which the move has begun. It stays, because parcels wait for its topics.
+    #[n(9)]
+    name: String,
+    /// Whether Flink has started without its checkpoint, so that its results wait for the operator.
+    #[n(10)]
+    is_held: bool,
+    /// When the operator has released them, until Flink has caught up with that time.
+    #[n(11)]
+    released_ms: Option<u64>,
+    /// Whether the node's data has gone back in time, so that all traffic with Flink waits for the operator.
+    #[n(12)]
+    #[cbor(default)]
+    is_outdated: bool,
+}
+
+/// Marks the value of [`PHASE_KEY`] in data that has gone back in time. `None` if no move had begun.
+pub(crate) fn outdated(stored: &[u8]) -> Option<Vec<u8>> {
+    let progress: Progress = minicbor::decode(stored.get(1..)?).ok()?;
+    let progress = Progress { is_outdated: true, ..progress };
+    let mut value = vec![progress.phase() as u8];
+    encode(&progress, &mut value);
+    (progress.step != Step::Here).then_some(value)
+}
+
+impl Progress {
+    fn phase(&self) -> Phase {
+        match self.step {
+            Step::Here | Step::Check => Phase::Here,
+            Step::Rest | Step::States => Phase::Resting,
+            Step::Moved if !self.is_outdated => Phase::Away,
+            Step::Timers | Step::Moved => Phase::Leaving,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Encode, Decode)]
+#[cbor(index_only)]
+enum Step {
+    #[default]
+    #[n(0)]
+    Here,
+    #[n(1)]
+    Check,
+    #[n(2)]
+    Rest,
+    #[n(3)]
+    States,
+    #[n(4)]
+    Timers,
+    #[n(5)]
+    Moved,
+}
+
+/// What is known within the current step, since the start of the node.
+#[derive(Default)]
+struct StepState {
+    /// Whether the query under way belongs to this step.
+    has_asked: bool,
+    /// The earliest time of the next query.
+    ask_at: Option<Instant>,
+    deadline: Option<Instant>,
+    census: Option<Census>,
+    /// Whether Flink has answered a hello as this step needs it.
+    is_welcome: bool,
+    /// Whether the findings rule the move out, whatever the operator allows.
+    is_refused: bool,
+    survey: Survey,
+}
+
+impl Move {
+    /// `stored` is the value of [`PHASE_KEY`], or empty.
+    pub(super) fn recover(now: Instant, config: Arc<FlinkConfig>, identity: u64, stored: &[u8]) -> Self {
+        let told = Phase::decode(stored);
+        let progress = stored.get(1..).and_then(|rest| minicbor::decode(rest).ok());
+        // A later version has written it. The application must not come back by that.
+        let unread = || Progress {
+            step: if told.has_left() { Step::Moved } else { Step::Here },
+            ..Progress::default()
+        };
+        let mut steps = Self {
+            config,
+            identity,
+            progress: progress.unwrap_or_else(unread),
+            is_dirty: false,
+            step: StepState::default(),
+            told,
+            is_asking: false,
+            report: None,
+            parcels: Vec::new(),
+            hellos: Hellos::default(),
+            trouble: None,
+            lagging: None,
+            has_missed_move: false,
+            timeout: None,
+        };
+        match steps.progress.step {
+            Step::Check if !steps.progress.is_outdated => {
+                let name = steps.name().to_owned();
+                steps.begin(now, steps.progress.may_leave);
+                steps.progress.name = name;
+            }
+            Step::Rest => steps.step.deadline = Some(now + PATIENCE),
+            _ => {}
+        }
+        steps
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.progress.step != Step::Here
+    }
+
+    pub(super) fn has_left(&self) -> bool {
+        Step::Timers <= self.progress.step
+    }
+
+    pub(super) fn name(&self) -> &str {
+        if self.has_begun() && !self.progress.name.is_empty() {
+            &self.progress.name
+        } else {
+            &self.config.name
+        }
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.progress.is_held || self.progress.is_outdated
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.progress.is_outdated
+    }
+
+    /// Whether the functions' messages would only gather in Kafka or on the node.
+    pub(super) fn is_flink_away(&self, now: Instant) -> bool {
+        self.has_left() && self.hellos.is_silent(now)
+    }
+
+    pub(super) fn on_order(&mut self, now: Instant, name: &str) {
+        match name {
+            order::MOVE | order::MOVE_ANYWAY if !self.has_begun() => {
+                self.begin(now, name == order::MOVE_ANYWAY)
+            }
+            order::MOVE_ANYWAY if self.is_held() => {
+                (self.progress.is_held, self.progress.released_ms) = (false, Some(now.as_millis()));
+                (self.progress.is_outdated, self.is_dirty) = (false, true);
+                self.hellos.hasten();
+            }
+            order::CANCEL => self.refuse("the move was cancelled"),
+            _ => {}
+        }
+    }
+
+    fn begin(&mut self, now: Instant, may_leave: bool) {
+        let number = xxh3_64_with_seed(&now.as_micros().to_be_bytes(), self.identity ^ self.progress.number);
+        self.progress = Progress { number, may_leave, name: self.config.name.clone(), ..Progress::default() };
+        (self.hellos, self.trouble) = Default::default();
+        self.enter(now, Step::Check);
+        let config = Arc::clone(&self.config);
+        self.progress.findings.clone_from(&config.outline.obstacles);
+        self.step.is_refused = !config.outline.obstacles.is_empty();
+        for function_type in &config.outline.functions {
+            self.send_states(
+                now,
+                States { trial: Some(0), ..survey::parcel(function_type.as_str(), TRIAL_ID) },
+            );
+        }
+    }
+
+    fn enter(&mut self, now: Instant, step: Step) {
+        let has_pages = matches!(step, Step::Check | Step::States);
+        (self.progress.step, self.progress.cursor) = (step, has_pages.then(|| Vec::new().into()));
+        let deadline = matches!(step, Step::Check | Step::Rest).then(|| now + PATIENCE);
+        (self.step, self.is_dirty) = (StepState { deadline, ..StepState::default() }, true);
+        if has_pages {
+            self.hellos.hasten();
+        }
+    }
+
+    /// Ends the move on the node, unless it is too late for that.
+    fn refuse(&mut self, why: &str) {
+        if !self.has_begun() || self.has_left() {
+            return;
+        }
+        if self.progress.step != Step::Check {
+            self.progress.findings.clear();
+        }
+        self.progress.findings.truncate(FINDINGS_MAX);
+        self.progress.findings.extend((!why.is_empty()).then(|| why.to_owned()));
+        if why == USED {
+            self.progress.findings.push(BEGIN_ANEW.to_owned());
+        } else if self.progress.step == Step::States {
+            self.progress.findings.push(format!("Flink may have a part of the state: {BEGIN_ANEW}"));
+        }
+        self.parcels.clear();
+        self.progress.is_outdated = false;
+        self.enter(Instant::MIN, Step::Here);
+    }
+
+    pub(super) fn on_welcome(&mut self, now: Instant, welcome: Welcome, is_transactional: bool) {
+        let Welcome { hello, owner, fingerprint, now_ms, trouble } = welcome;
+        if hello.number != self.progress.number || !self.has_begun() {
+            return;
+        }
+        self.hellos.on_answer(now, hello.sent_ms);
+        let on_time = hello.sent_ms.saturating_sub(SKEW_MS_MAX)..=now.as_millis() + SKEW_MS_MAX;
+        let refusal = match owner {
+            // M3: without checkpoints Flink only logs a warning, and writes without transactions.
+            _ if !is_transactional => Some(NO_CHECKPOINTS),
+            Some(owner) if owner != hello.number => Some(USED),
+            _ if fingerprint != self.config.outline.fingerprint => Some(OTHER_MODULE),
+            _ if !on_time.contains(&now_ms) && self.progress.step == Step::Check => Some(OTHER_CLOCK),
+            _ => None,
+        };
+        if owner != Some(hello.number) {
+            self.hold();
+        } else if self.progress.released_ms.take_if(|at_ms| *at_ms <= hello.sent_ms).is_some() {
+            self.is_dirty = true;
+        }
+        let trouble = trouble.map(|text| text.replacen(&format!("/{TRIAL_ID}:"), ":", 1));
+        self.trouble = refusal.filter(|_| !self.is_held()).map(str::to_owned).or(trouble);
+        self.step.is_welcome |= self.progress.step == Step::Check || owner == Some(hello.number);
+        refusal.into_iter().for_each(|why| self.refuse(why));
+    }
+
+    pub(super) fn on_receipt(&mut self, receipt: Receipt) {
+        let Receipt { number, trial, refusal } = receipt;
+        let is_own = number == self.progress.number && 0 < self.progress.awaited;
+        if trial.is_some() && !(is_own && self.progress.step == Step::Check) {
+            return;
+        }
+        if !is_own {
+            return self.on_foreign();
+        }
+        (self.progress.awaited, self.is_dirty) = (self.progress.awaited - 1, true);
+        match (trial, refusal) {
+            (_, None) => {}
+            (None, Some(refusal)) => self.refuse(&refusal),
+            (Some(kind), Some(refusal)) => {
+                self.progress.left.push(kind);
+                // Trials that have failed for the same reason share a finding.
+                let (what, why) = refusal.split_at(refusal.find(": ").unwrap_or(0));
+                match self
+                    .progress
+                    .findings
+                    .iter_mut()
+                    .find(|it| it.ends_with(why) && it.len() < FINDING_BYTES)
+                {
+                    Some(finding) => finding.insert_str(finding.len() - why.len(), &format!(", {what}")),
+                    None => self.progress.findings.push(refusal),
+                }
+            }
+        }
+    }
+
+    /// M6: Flink has written something that this move has not asked for.
+    pub(super) fn on_foreign(&mut self) {
+        self.hold();
+        self.refuse(USED);
+    }
+
+    /// Stops the results of a job that reads its topic again: they would repeat old commands to devices.
+    fn hold(&mut self) {
+        if self.has_left() && self.progress.released_ms.is_none() {
+            (self.progress.is_held, self.is_dirty) = (true, true);
+        }
+    }
+
+    /// Makes the parcel of a timer that a worker has given up.
+    pub(super) fn timer(&mut self, bytes: &[u8]) -> Option<Parcel> {
+        let (due_ms, delayed) = bytes.split_first_chunk()?;
+        self.progress.timers += 1;
+        (self.progress.awaited, self.is_dirty) = (self.progress.awaited + 1, true);
+        Some(Parcel::Timer(self.progress.number, u64::from_be_bytes(*due_ms), delayed.to_vec().into()))
+    }
+
+    pub(super) fn note_heard(&mut self, now: Instant) {
+        self.hellos.heard = Some(now);
+    }
+
+    pub(super) fn note_traffic(&mut self) {
+        self.hellos.on_message();
+    }
+
+    /// Takes the next steps. `has_room` says whether the outbox may grow.
+    pub(super) fn advance(&mut self, now: Instant, has_room: bool, port: &mut dyn Port) {
+        if let Some(report) = self.report.take() {
+            self.is_asking = false;
+            if self.step.has_asked {
+                self.on_report(now, report);
+            }
+        }
+        self.end_step(now);
+        self.hellos.has_traffic |= 0 < self.progress.awaited;
+        self.hellos.forget_round_trip(now);
+        let greets = self.has_begun() && has_room && !self.is_outdated();
+        if greets && self.hellos.due() <= now {
+            let claims = self.progress.step == Step::States;
+            let hello = Hello { number: self.progress.number, sent_ms: now.as_millis(), claims };
+            self.parcels.push(("hello".to_owned(), Parcel::Hello(hello)));
+            self.hellos.on_sent(now);
+        }
+        self.step.ask_at.take_if(|at| *at <= now);
+        if !self.is_asking
+            && self.step.ask_at.is_none()
+            && let Some(query) = self.next_query(has_room)
+        {
+            (self.told, self.is_asking, self.step.has_asked) = (self.phase(), true, true);
+            port.for_gateway(GatewayRequest::Ask(query));
+        }
+        let times = [self.step.ask_at, self.step.deadline, greets.then(|| self.hellos.due())];
+        self.timeout = times.into_iter().flatten().min();
+    }
+
+    fn next_query(&self, has_room: bool) -> Option<Query> {
+        let (census, cursor) = (Some(Query::Census(self.phase())), self.progress.cursor.as_ref());
+        match self.progress.step {
+            _ if self.told != self.phase() => census,
+            Step::Check if self.step.census.is_none() => census,
+            Step::Check | Step::States => {
+                let may_read = self.progress.step == Step::Check || self.step.is_welcome && has_room;
+                cursor.filter(|_| may_read).map(|after| Query::States(after.to_vec()))
+            }
+            Step::Rest | Step::Timers => census,
+            Step::Here | Step::Moved => None,
+        }
+    }
+
+    fn on_report(&mut self, now: Instant, report: Report) {
+        let pause = if matches!(report, Report::States(..)) { PAGE_PAUSE } else { CENSUS_PAUSE };
+        self.step.ask_at = Some(now + pause);
+        match report {
+            Report::Obstacle(text) => self.refuse(&text),
+            Report::Census(census) => self.on_census(now, census),
+            Report::States(page, next) => {
+                self.progress.cursor = next.map(Into::into);
+                self.on_page(now, page);
+            }
+        }
+    }
+
+    fn on_census(&mut self, now: Instant, census: Census) {
+        let before = self.step.census.replace(census);
+        // Workers count at different times. Only two equal counts prove that no message was between them.
+        let is_at_rest = before == Some(census) && census.waiting == 0 && census.sent == census.received;
+        match self.progress.step {
+            Step::Rest if is_at_rest => self.enter(now, Step::States),
+            Step::Timers if census.undelivered == 0 && self.progress.awaited == 0 => {
+                self.enter(now, Step::Moved)
+            }
+            _ => {}
+        }
+    }
+
+    fn on_page(&mut self, now: Instant, page: Page) {
+        let parcels = if self.progress.step == Step::Check {
+            let before = self.progress.findings.len();
+            let trials = self.step.survey.try_out(page, &mut self.progress.findings);
+            self.step.is_refused |= before < self.progress.findings.len();
+            trials
+        } else {
+            self.is_dirty = true;
+            survey::pack(page, &self.progress.left)
+        };
+        parcels.into_iter().for_each(|states| self.send_states(now, states));
+    }
+
+    fn send_states(&mut self, now: Instant, states: States) {
+        self.progress.states += if states.trial.is_none() { states.entries.len() as u64 } else { 0 };
+        self.progress.awaited += 1;
+        let states = States { number: self.progress.number, now_ms: now.as_millis(), ..states };
+        self.parcels.push((states.id.clone(), Parcel::States(states)));
+    }
+
+    /// Ends a step that has read all pages and has all receipts, or that has run out of time.
+    fn end_step(&mut self, now: Instant) {
+        let Progress { step, cursor, awaited, may_leave, left, .. } = &self.progress;
+        let is_complete = cursor.is_none() && *awaited == 0 && self.step.is_welcome;
+        let is_late = self.step.deadline.is_some_and(|deadline| deadline <= now);
+        let lagging = self.lagging.as_ref().and_then(|boards| boards.first());
+        match step {
+            Step::Check | Step::Rest | Step::States if self.is_outdated() => self.refuse(WENT_BACK),
+            Step::Check if let Some(why) = lagging => {
+                self.refuse(&format!("{why}, but every board must be able to go on with the move"))
+            }
+            Step::Check if self.step.is_refused && cursor.is_none() => self.refuse(""),
+            Step::Check if is_complete && !left.is_empty() && !may_leave => self.refuse(LEAVE_THEM),
+            Step::Check if is_complete && self.lagging.is_some() => self.enter(now, Step::Rest),
+            Step::Check if is_late => self.refuse(NO_ANSWER),
+            Step::Rest if is_late => self.refuse(NO_REST),
+            Step::States if is_complete => self.enter(now, Step::Timers),
+            _ => {}
+        }
+    }
+
+    fn phase(&self) -> Phase {
+        self.progress.phase()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.timeout
+    }
+
+    pub(super) fn is_dirty(&self) -> bool {
+        self.is_dirty
+    }
+
+    pub(super) fn cut(&mut self, frame: &mut FrameBuilder) {
+        if std::mem::take(&mut self.is_dirty) {
+            self.progress.findings.truncate(FINDINGS_MAX + 2);
+            frame.put(&PHASE_KEY, |out| {
+                out.push(self.phase() as u8);
+                encode(&self.progress, out);
+            });
+            match self.phase() {
+                Phase::Here => frame.delete(&FENCE_KEY),
+                _ => frame.put(&FENCE_KEY, |out| out.push(0)),
+            }
+        }
+    }
+
+    pub(super) fn status(&self) -> FlinkStatus {
+        let Progress { step, awaited, states, timers, findings, .. } = &self.progress;
+        FlinkStatus {
+            step: ["here", "check", "rest", "states", "timers", "moved"][*step as usize].to_owned(),
+            messages: self.step.census.map_or(0, |census| census.waiting),
+            states: *states,
+            timers: *timers,
+            awaited: *awaited,
+            findings: findings.clone(),
+            round_trip_ms: self.hellos.round_trip_ms,
+            silent_since_ms: self.hellos.silent_since.filter(|_| self.has_begun()).map(|at| at.as_millis()),
+            trouble: self.trouble.as_ref().filter(|_| self.has_begun()).cloned(),
+            is_renamed: self.name() != self.config.name,
+            has_restarted: self.progress.is_held,
+            is_outdated: self.is_outdated(),
+            has_missed_move: self.has_missed_move && !self.has_left(),
+            lagging_boards: self.lagging.clone().filter(|_| !self.has_begun()).unwrap_or_default(),
+            unanswered: self.hellos.unanswered,
+            heard_ms: self.hellos.heard.map(|at| at.as_millis()),
+            name: self.name().to_owned(),
+        }
+    }
+}
+
+/// How long the check and the rest may take. A Flink that has just been started answers within that time.
+const PATIENCE: Duration = Duration::from_secs(300);
+/// The pauses between two queries, in which the workers do their other work.
+const PAGE_PAUSE: Duration = Duration::from_millis(1);
+const CENSUS_PAUSE: Duration = Duration::from_millis(20);
+/// How far the clock of `serve` may be from the node's. A timer that moves fires early or late by as much.
+const SKEW_MS_MAX: u64 = 2_000;
+/// The id at which a function is tried without a state. Messages for the operator leave it out.
+const TRIAL_ID: &str = "fogfun-trial";
+/// Findings that are stored and shown.
+const FINDINGS_MAX: usize = 20;
+/// A finding of this length names no further states.
+const FINDING_BYTES: usize = 500;
+
+const BEGIN_ANEW: &str = "for another attempt change `name` in module.yaml, restart the node, run `fogfun flink \
+                          files` with a new directory, and start a new job";
+const WENT_BACK: &str = "the move has ended, because the node's data has gone back in time";
+const USED: &str = "this job or its topics have had another move, and that state must not be overwritten";
+const NO_CHECKPOINTS: &str = "Flink writes without transactions, so a failure there would repeat results: set \
+                              `execution.checkpointing.interval`, as in the flink-conf.yaml of `fogfun flink files`";
+const OTHER_MODULE: &str = "`serve` has other functions, egresses or operations than this node: give both the same \
+                            program and module.yaml";
+const OTHER_CLOCK: &str = "the time of `serve` is not this node's: check the clocks of both machines, run `fogfun \
+                           flink files` again, and restart Flink with its flink-module.yaml";
+const LEAVE_THEM: &str =
+    "check that `serve` has the right code; if so, `fogfun flink move --yes` leaves these states behind";
+const NO_ANSWER: &str = "Flink has not answered for five minutes: check that create-topics.sh has run, that its job runs, and \
+                         that it reaches `serve`";
+const NO_REST: &str =
+    "messages or operations still wait after five minutes without new records: see `fogfun status`";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::module::Specification;
+
+    #[test]
+    fn a_move_keeps_its_name() {
+        let yaml =
+            "kind: fogfun.flink.v1/cluster\nspec: {name: new, address: 'k:1', functions: 'http://f:1'}";
+        let config = Specification::parse("m", yaml, &|_| None).unwrap().flink.unwrap().config;
+        for (step, name) in [(Step::Here, "new"), (Step::Check, "old"), (Step::Moved, "old")] {
+            let mut stored = vec![0];
+            encode(&Progress { step, name: "old".to_owned(), ..Progress::default() }, &mut stored);
+            let status = Move::recover(Instant::MIN, Arc::clone(&config), 1, &stored).status();
+            assert_eq!((&*status.name, status.is_renamed), (name, name == "old"));
+        }
+    }
+}

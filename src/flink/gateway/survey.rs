@@ -1,0 +1,81 @@
+//! Turns pages of state into parcels: trials before a move, and the entries themselves during it.
+//!
+//! A *kind* of entry is a function type, a state's name, a value's type, and whether the entry has a subkey.
+//! A function takes all entries of a kind or none, so one trial per kind shows what would stay behind (M5).
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::flink::parcel::{Entry, States};
+use crate::flink::{ADDRESS_BYTES_MAX, entry_bytes};
+use crate::state::key::Key;
+use crate::state::value::StateValue;
+use crate::value::payload::Payload;
+
+pub(super) type Page = Vec<(Vec<u8>, StateValue)>;
+
+#[derive(Default)]
+pub(super) struct Survey {
+    kinds: Vec<u64>,
+    /// The function type and id of the last entry, and the bytes of that address so far.
+    address: (String, String, usize),
+}
+
+impl Survey {
+    /// Returns a trial for each kind that is new, and adds what cannot move to `findings`.
+    pub(super) fn try_out(&mut self, page: Page, findings: &mut Vec<String>) -> Vec<States> {
+        let mut trials = Vec::new();
+        for (key, value) in page {
+            let Some(Key::State { id, function_type, name, subkey }) = Key::decode(&key) else { continue };
+            if (&*self.address.0, &*self.address.1) != (function_type, id) {
+                self.address = (function_type.to_owned(), id.to_owned(), 0);
+            }
+            let before = self.address.2;
+            self.address.2 += entry_bytes(name, subkey, &value);
+            if (before..self.address.2).contains(&ADDRESS_BYTES_MAX) {
+                findings.push(format!(
+                    "{function_type}/{id} has more than {ADDRESS_BYTES_MAX} bytes of state, and on Flink all of it \
+                     travels with each call: spread `{name}` over several ids"
+                ));
+            }
+            let kind = kind_of(function_type, name, subkey, &value);
+            // Further kinds move without a trial. If one is refused then, the move ends on the node.
+            if !self.kinds.contains(&kind) && self.kinds.len() < KINDS_MAX {
+                self.kinds.push(kind);
+                let entry = Entry::new(name, subkey, &StateValue { value: Payload::EMPTY, ..value });
+                trials.push(States { trial: Some(kind), entries: vec![entry], ..parcel(function_type, id) });
+            }
+        }
+        trials
+    }
+}
+
+/// Returns one parcel for each address of the page, without the entries whose kind is in `left`.
+pub(super) fn pack(page: Page, left: &[u64]) -> Vec<States> {
+    let mut parcels = Vec::<States>::new();
+    for (key, value) in page {
+        let Some(Key::State { id, function_type, name, subkey }) = Key::decode(&key) else { continue };
+        if left.contains(&kind_of(function_type, name, subkey, &value)) {
+            continue;
+        }
+        let entry = Entry::new(name, subkey, &value);
+        match parcels.last_mut().filter(|last| last.id == id && last.function_type == function_type) {
+            Some(last) => last.entries.push(entry),
+            None => parcels.push(States { entries: vec![entry], ..parcel(function_type, id) }),
+        }
+    }
+    parcels
+}
+
+/// A parcel without entries, number and time.
+pub(super) fn parcel(function_type: &str, id: &str) -> States {
+    let (function_type, id) = (function_type.to_owned(), id.to_owned());
+    States { number: 0, trial: None, function_type, id, now_ms: 0, entries: Vec::new() }
+}
+
+fn kind_of(function_type: &str, name: &str, subkey: &[u8], value: &StateValue) -> u64 {
+    let first = xxh3_64(function_type.as_bytes()) ^ u64::from(subkey.is_empty());
+    xxh3_64_with_seed(value.typename.as_bytes(), xxh3_64_with_seed(name.as_bytes(), first))
+}
+
+/// Kinds that get a trial. An application has a few per function.
+const KINDS_MAX: usize = 1_024;

@@ -1,0 +1,187 @@
+//! The same application on Flink StateFun: the node as its gateway, and its functions as an endpoint.
+//!
+//! ```text
+//! ingresses ─▶ workers ─▶ gateway ─▶ Kafka NAME.in ──▶ Flink ◀─ HTTP ─▶ serve ─▶ Rust, programs, URLs
+//! egresses ◀── workers ◀─ gateway ◀─ Kafka NAME.out ◀──┘
+//! ```
+//! The node keeps all that faces the world, and Flink keeps state and timers. The two ends talk in
+//! [parcels](parcel). Each hop is exactly once: the gateway's by the rules of [`kafka`](crate::kafka), and
+//! Flink's by its checkpoints.
+//!
+//! | part | is |
+//! |---|---|
+//! | `gateway` | the connector on the node, and the steps of the move |
+//! | [`serve`] | the functions behind StateFun's request–reply protocol, without any stored state |
+//! | [`files`] | Flink's module and settings |
+//!
+//! An application whose ingresses and egresses are all Kafka's needs no node: Flink reads and writes those.
+//! docs/protocols/flink.md has the rules M1 to M6, which comments here cite.
+
+pub mod files;
+mod gateway;
+pub mod parcel;
+pub mod serve;
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+
+use crate::connector::format::Format;
+use crate::connector::moving::GATEWAY;
+use crate::connector::{Connector, ConnectorConfig, Opening};
+use crate::kafka::config::{Cluster, Egress, KafkaConfig, Role};
+use crate::remote::config::{EndpointConfig, RetryPolicy};
+use crate::state::key::Direction;
+use crate::value::TypeName;
+
+pub(crate) use gateway::outdated;
+
+/// The settings of `fogfun.flink.v1/cluster`.
+#[derive(Clone, Debug)]
+pub struct FlinkConfig {
+    /// Names the two topics and Flink's job.
+    pub name: String,
+    pub cluster: Cluster,
+    /// The URL at which Flink reaches `serve`.
+    pub functions: String,
+    pub outline: Outline,
+}
+
+/// What Flink and the gateway must know of the application. It is empty until the module is linked.
+#[derive(Clone, Debug, Default)]
+pub struct Outline {
+    /// A hash of the names of all functions, egresses and operations.
+    pub fingerprint: u64,
+    /// The function types that the module or the program names.
+    pub functions: Vec<TypeName>,
+    /// The namespaces of all functions.
+    pub namespaces: Vec<String>,
+    /// Why the application cannot run on Flink.
+    pub obstacles: Vec<String>,
+}
+
+/// An application as it runs on Flink.
+pub struct Deployment {
+    /// The name of the job, with which the names of its own topics begin.
+    pub name: String,
+    pub outline: Outline,
+    pub edge: Edge,
+    pub endpoints: Vec<Arc<EndpointConfig>>,
+    /// How Rust functions are retried.
+    pub retry: RetryPolicy,
+}
+
+/// Where records enter and leave.
+pub enum Edge {
+    Node(Arc<FlinkConfig>),
+    /// Flink runs these ingresses and egresses itself.
+    Kafka(Vec<Arc<KafkaConfig>>),
+}
+
+impl Deployment {
+    /// How long Flink waits for a request. Finding a message that hangs its program takes several timeouts.
+    fn call_seconds(&self) -> u64 {
+        self.endpoints.iter().map(|endpoint| 8 * endpoint.transport.call.as_secs()).fold(300, u64::max)
+    }
+
+    /// The topic that Flink writes for the node, or else for dead letters. Its egress is `fogfun/TOPIC`:
+    /// Flink names transactions after the egress, so two applications must not share that name.
+    pub fn own_topic(&self) -> String {
+        match &self.edge {
+            Edge::Node(config) => config.topic_out(),
+            Edge::Kafka(_) => format!("{}.dead-letters", self.name),
+        }
+    }
+}
+
+impl FlinkConfig {
+    fn named(&self, name: &str) -> Self {
+        Self { name: name.to_owned(), ..self.clone() }
+    }
+
+    /// The topic from the node to Flink.
+    pub fn topic_in(&self) -> String {
+        format!("{}.in", self.name)
+    }
+
+    pub fn topic_out(&self) -> String {
+        format!("{}.out", self.name)
+    }
+
+    /// An egress for each of the two topics, with which `doctor` probes them. A node may keep another `name`.
+    pub fn probes(&self, name: Option<&str>) -> [Arc<KafkaConfig>; 2] {
+        let named = self.named(name.unwrap_or(&self.name));
+        [named.topic_in(), named.topic_out()].map(|topic| {
+            let role =
+                Role::Egress(Egress { topic: Some(topic.into()), format: Format::Raw, batch_bytes_max: 0 });
+            Arc::new(KafkaConfig { name: GATEWAY, cluster: self.cluster.clone(), role })
+        })
+    }
+}
+
+impl ConnectorConfig for FlinkConfig {
+    fn name(&self) -> &TypeName {
+        static NAME: TypeName = GATEWAY;
+        &NAME
+    }
+
+    fn direction(&self) -> Direction {
+        Direction::Out
+    }
+
+    fn place(&self) -> String {
+        self.cluster.place()
+    }
+
+    fn detail(&self) -> Option<String> {
+        Some(format!("Flink: {}", self.name))
+    }
+
+    fn is_addressable(&self) -> bool {
+        false
+    }
+
+    fn is_gateway(&self) -> bool {
+        true
+    }
+
+    fn follows_clock(&self) -> bool {
+        true
+    }
+
+    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+        Box::new(gateway::Gateway::new(now, self, opening))
+    }
+}
+
+/// The parcel by which the shell of a cluster tells the gateway which boards could not go on with a move.
+#[derive(Debug)]
+pub(crate) struct LaggingBoards(pub(crate) Vec<String>);
+
+/// The parcel by which the gateway tells the shell that the node calls no function any more.
+#[derive(Debug)]
+pub(crate) struct FunctionsLeft;
+
+/// What `fogfun flink move` tells the gateway, as the names of triggers.
+pub mod order {
+    pub const MOVE: &str = "move";
+    /// Moves, and leaves behind the states that no function takes.
+    pub const MOVE_ANYWAY: &str = "move-anyway";
+    pub const CANCEL: &str = "cancel";
+}
+
+/// The function that gets all parcels from the node, because Flink fixes the targets of a topic.
+const DOOR: TypeName = TypeName::from_static("fogfun/door");
+/// The type of a record that Flink reads without a node begins with this, and ends with the topic.
+const RECORD_OF: &str = "fogfun.topics/";
+
+/// Bytes of one address's states. All of them travel with each call (chosen: the bound of its effects).
+const ADDRESS_BYTES_MAX: usize = if cfg!(test) { 16 * 1024 } else { 4 * 1024 * 1024 };
+
+/// What an entry counts towards [`ADDRESS_BYTES_MAX`].
+fn entry_bytes(name: &str, subkey: &[u8], value: &crate::state::value::StateValue) -> usize {
+    name.len() + subkey.len() + value.typename.len() + value.value.len() + 16
+}
+
+#[cfg(test)]
+mod tests;

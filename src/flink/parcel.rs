@@ -1,0 +1,153 @@
+//! The records of the two topics between the gateway and `serve`: a byte with the version, then CBOR.
+//!
+//! Messages, timers and values inside are encoded as on storage. docs/formats/parcels.md has the table.
+
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use crate::state::value::{Envelope, StateValue, decode_state, encode, encode_state, encode_unsent};
+use crate::value::Address;
+
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub enum Parcel {
+    /// A message with its target. Inwards that is a function. Outwards it is an egress or a waiting client,
+    /// or the function for which the node starts an operation or stores a dead letter.
+    #[n(0)]
+    Message(#[n(0)] ByteVec),
+    #[n(1)]
+    Hello(#[n(0)] Hello),
+    #[n(2)]
+    Welcome(#[n(0)] Welcome),
+    #[n(3)]
+    States(#[n(0)] States),
+    /// The number of the move, the due time, and the delayed message.
+    #[n(4)]
+    Timer(#[n(0)] u64, #[n(1)] u64, #[n(2)] ByteVec),
+    #[n(5)]
+    Receipt(#[n(0)] Receipt),
+}
+
+/// Asks whether the whole loop works.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub struct Hello {
+    /// Tells one attempt to move from all others.
+    #[n(0)]
+    pub number: u64,
+    #[n(1)]
+    pub sent_ms: u64,
+    /// M6: whether this move takes the job, unless another has it.
+    #[n(2)]
+    pub claims: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub struct Welcome {
+    #[n(0)]
+    pub hello: Hello,
+    /// The move that has claimed the job.
+    #[n(1)]
+    pub owner: Option<u64>,
+    #[n(2)]
+    pub fingerprint: u64,
+    /// What functions get as `now_ms`.
+    #[n(3)]
+    pub now_ms: u64,
+    /// Why `serve` has lately made Flink wait.
+    #[n(4)]
+    pub trouble: Option<String>,
+}
+
+/// Entries of one address.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub struct States {
+    #[n(0)]
+    pub number: u64,
+    /// If set, nothing is stored. The receipt repeats it, and says whether such entries could be.
+    #[n(1)]
+    pub trial: Option<u64>,
+    #[n(2)]
+    pub function_type: String,
+    #[n(3)]
+    pub id: String,
+    /// When the node read them.
+    #[n(4)]
+    pub now_ms: u64,
+    #[n(5)]
+    pub entries: Vec<Entry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub struct Entry {
+    #[n(0)]
+    pub name: String,
+    #[n(1)]
+    pub subkey: ByteVec,
+    #[n(2)]
+    value: ByteVec,
+}
+
+/// Answers a parcel with states or a timer.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub struct Receipt {
+    #[n(0)]
+    pub number: u64,
+    #[n(1)]
+    pub trial: Option<u64>,
+    /// Why the entries were not taken.
+    #[n(2)]
+    pub refusal: Option<String>,
+}
+
+impl Parcel {
+    /// The type of a value that is a parcel.
+    pub const TYPENAME: &str = "fogfun.types/parcel";
+
+    pub fn message(target: &Address, envelope: &Envelope) -> Self {
+        let mut bytes = Vec::new();
+        encode_unsent(target, envelope, &mut bytes);
+        Self::Message(bytes.into())
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![VERSION];
+        encode(self, &mut bytes);
+        bytes
+    }
+
+    /// The error is a message for the operator.
+    pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
+        let parcel = bytes.strip_prefix(&[VERSION]).and_then(|rest| minicbor::decode(rest).ok());
+        parcel.ok_or("the record is not a parcel of this version of FogFun")
+    }
+}
+
+impl Entry {
+    pub fn new(name: &str, subkey: &[u8], value: &StateValue) -> Self {
+        let mut bytes = Vec::new();
+        encode_state(value, &mut bytes);
+        Self { name: name.to_owned(), subkey: subkey.to_vec().into(), value: bytes.into() }
+    }
+
+    pub fn value(&self) -> Option<StateValue> {
+        decode_state(&self.value)
+    }
+}
+
+impl States {
+    /// Answers the parcel. `refusal` says why its entries were not taken.
+    pub fn receipt(&self, refusal: Option<&str>) -> Receipt {
+        let what = match self.entries.first() {
+            Some(entry) => format!("the state `{}` of {}", entry.name, self.function_type),
+            None => self.function_type.clone(),
+        };
+        let refusal = refusal.map(|why| format!("{what}: {why}"));
+        Receipt { number: self.number, trial: self.trial, refusal }
+    }
+}
+
+/// The key of a parcel for or from this id. Flink fails at a record without a key.
+pub(super) fn key_of(id: &str) -> &[u8] {
+    if id.is_empty() { b"-" } else { id.as_bytes() }
+}
+
+const VERSION: u8 = 1;

@@ -1,0 +1,166 @@
+//! The application's functions as an endpoint for Flink. It stores nothing, so any number may run.
+//!
+//! ```text
+//! ToFunction ─▶ door       passes each parcel of the node to its address
+//!            ─▶ embedded   invokes a Rust function
+//!            ─▶ remote     calls a program or a URL                    ─▶ answer ─▶ FromFunction
+//! ```
+//! Invariants:
+//! - A reply has nothing at which Flink fails its job: every effect has passed a `Context`, as on a node.
+//! - A message that keeps failing becomes a dead letter, and its batch goes on.
+//! - Only an endpoint that is down, or a function that fails for every id, makes Flink repeat a request.
+//!
+//! The shell makes an `Exchange` for each request, and does what its `advance` asks for.
+
+use std::sync::{Arc, Weak};
+
+use embassy_time::{Duration, Instant};
+
+use super::files::NAMESPACES;
+use super::{DOOR, Deployment};
+use crate::compute::helper::{Helper, Provider};
+use crate::remote::call::{CallOutcome, EndpointIndex};
+use crate::remote::server::Request;
+use crate::value::{Address, TypeName};
+
+mod answer;
+mod batch;
+mod door;
+mod embedded;
+mod remote;
+mod state;
+
+use batch::Batch;
+pub use batch::Next;
+use state::State;
+
+/// The application, as far as an endpoint needs it.
+pub(crate) trait Functions: Provider {
+    /// The endpoint of a function that is not written in Rust.
+    fn endpoint_of(&self, function_type: &TypeName) -> Option<EndpointIndex>;
+}
+
+/// What all requests share. Losing it loses nothing.
+pub struct Endpoint {
+    functions: Arc<dyn Functions>,
+    deployment: Arc<Deployment>,
+    helper: Helper,
+    remotes: remote::Remotes,
+    /// When, for which address and why Flink has had to repeat a request that it has not had answered since.
+    refused: Option<(Instant, Address, String)>,
+    /// The requests that wait for an endpoint, oldest first.
+    waiting: Vec<Weak<(Instant, Address)>>,
+    /// What the shell must log, each text with its kind.
+    pub(crate) events: Vec<(&'static str, String)>,
+}
+
+impl Endpoint {
+    pub(crate) fn new(functions: Arc<dyn Functions>, deployment: Deployment) -> Self {
+        let (helper, remotes, refused, waiting, events) = Default::default();
+        Self { functions, deployment: Arc::new(deployment), helper, remotes, refused, waiting, events }
+    }
+
+    /// What holds Flink up, for the answer to a hello.
+    pub(super) fn trouble(&mut self, now: Instant) -> Option<String> {
+        let oldest = self.waiting.iter().find_map(Weak::upgrade).filter(|oldest| oldest.0 + SLOW <= now);
+        if let Some((since, address)) = oldest.as_deref() {
+            let text = format!("{address} has not answered for {} s", (now - *since).as_secs());
+            self.events.push(("endpoint-failing", text.clone()));
+            return Some(text);
+        }
+        self.refused.take_if(|(at, ..)| *at + TROUBLE_TIME <= now);
+        self.refused.as_ref().map(|(_, address, why)| format!("{address}: {why}"))
+    }
+
+    /// Keeps the first address that was refused, since those that follow may only suffer from it.
+    fn note(&mut self, now: Instant, address: &Address, next: &Next) {
+        match next {
+            Next::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
+            Next::Unavailable(why) => {
+                self.events.push(("endpoint-failing", format!("{address}: {why}")));
+                if self.refused.as_ref().is_none_or(|refused| refused.1 == *address) {
+                    let why = &why[..why.floor_char_boundary(TROUBLE_BYTES_MAX)];
+                    self.refused = Some((now, address.clone(), why.to_owned()));
+                }
+            }
+            Next::Call(_) | Next::Wait(_) => {}
+        }
+    }
+}
+
+/// One request, until it is answered.
+pub struct Exchange<'a> {
+    batch: Batch<'a>,
+    /// The time of the first step, and the target.
+    begun: Option<Arc<(Instant, Address)>>,
+    embedded: Option<State>,
+    remote: Option<remote::Remote>,
+}
+
+impl<'a> Exchange<'a> {
+    /// `now_ms` is the runtime time that functions see.
+    pub fn new(endpoint: &Endpoint, request: Request<'a>, now_ms: u64) -> Self {
+        let batch = Batch::new(Arc::clone(&endpoint.deployment), request, now_ms);
+        Self { batch, begun: None, embedded: None, remote: None }
+    }
+
+    /// Learns from the request's path which namespaces Flink knows.
+    pub(crate) fn read_path(&mut self, path: &str) {
+        let segment = path.rsplit('/').nth(1).filter(|segment| segment.starts_with(NAMESPACES));
+        self.batch.answer.namespaces = segment.map(str::to_owned);
+    }
+
+    /// Works until the shell must act. `outcome` answers the call that the last step has asked for.
+    pub fn advance(&mut self, endpoint: &mut Endpoint, now: Instant, outcome: Option<CallOutcome>) -> Next {
+        let begun = Arc::clone(self.begun.get_or_insert_with(|| Arc::new((now, self.batch.address.clone()))));
+        self.batch.is_late = begun.0 + Duration::from_secs(endpoint.deployment.call_seconds() / 2) <= now;
+        let next = self.dispatch(endpoint, now, outcome);
+        if matches!(next, Next::Call(_)) && Arc::weak_count(&begun) == 0 {
+            endpoint.waiting.retain(|other| 0 < other.strong_count());
+            endpoint.waiting.push(Arc::downgrade(&begun));
+        }
+        endpoint.events.extend(self.batch.answer.buried.drain(..).map(|text| ("dead-letter", text)));
+        endpoint.note(now, &begun.1, &next);
+        next
+    }
+
+    fn dispatch(&mut self, endpoint: &mut Endpoint, now: Instant, outcome: Option<CallOutcome>) -> Next {
+        let batch = &mut self.batch;
+        let function_type = match batch.request.target.to_address() {
+            Ok(address) => address.function_type().clone(),
+            Err(error) => return batch.refuse_all(&error.to_string()),
+        };
+        if function_type == door::RECEPTION {
+            let lacking = endpoint.deployment.outline.namespaces.iter().find(|it| !batch.answer.knows(it));
+            let lacking = lacking.map(|namespace| format!("{namespace}/*: {}", answer::NO_ENDPOINT));
+            return door::welcome(batch, endpoint.trouble(now).or(lacking));
+        }
+        let Endpoint { functions, helper, remotes, .. } = endpoint;
+        let functions = &**functions;
+        if function_type == DOOR {
+            return door::pass_on(batch, functions);
+        } else if !door::is_bound(functions, &function_type) {
+            return batch.refuse_all(door::UNBOUND);
+        } else if let Some(remote) = &mut self.remote {
+            return remote.advance(now, batch, remotes, functions, outcome);
+        }
+        let state = match self.embedded.take().map_or_else(|| State::open(batch), Ok) {
+            Ok(state) => state,
+            Err(next) => return next,
+        };
+        match functions.endpoint_of(&function_type) {
+            Some(index) => {
+                let remote = self.remote.insert(remote::Remote::new(now, batch, index, state));
+                remote.advance(now, batch, remotes, functions, outcome)
+            }
+            None => embedded::advance(self.embedded.insert(state), batch, helper, functions),
+        }
+    }
+}
+
+/// How long a request may wait for an endpoint before answers to hellos mention it.
+const SLOW: Duration = Duration::from_secs(10);
+/// Chosen: room for an error and its remedy.
+const TROUBLE_BYTES_MAX: usize = 512;
+/// How long answers to hellos mention a refused request, which Flink may have repeated at another `serve`.
+const TROUBLE_TIME: Duration = Duration::from_secs(300);

@@ -1,0 +1,158 @@
+//! Writes effects into Flink's reply. What is for the node goes into parcels on its topic.
+
+use std::sync::Arc;
+
+use crate::admin::AdminValue;
+use crate::connector::REPLY_TYPE;
+use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
+use crate::connector::moving::{FAILED, OPERATION};
+use crate::flink::files::tag_of;
+use crate::flink::parcel::{Parcel, key_of};
+use crate::flink::{DOOR, Deployment, Edge};
+use crate::function::effects::{DelayedEffect, Effects};
+use crate::kafka::config::Role;
+use crate::kafka::producer_record;
+use crate::limits::VALUE_BYTES_MAX;
+use crate::remote::server::Response;
+use crate::state::key::SESSION_TYPE;
+use crate::state::value::{DeadLetter, Envelope, encode_dead_letter, encode_operation};
+use crate::value::message::{EgressRecord, Message};
+use crate::value::{Address, TypedValue};
+
+pub(super) struct Answer {
+    deployment: Arc<Deployment>,
+    topic: String,
+    /// The namespaces for which Flink's module has endpoints, if the request's URL names them.
+    pub(super) namespaces: Option<String>,
+    pub(super) response: Response,
+    /// A line for the log for each dead letter, up to a bound.
+    pub(super) buried: Vec<String>,
+}
+
+impl Answer {
+    pub(super) fn new(deployment: Arc<Deployment>) -> Self {
+        Self {
+            topic: deployment.own_topic(),
+            namespaces: None,
+            deployment,
+            response: Response::default(),
+            buried: Vec::new(),
+        }
+    }
+
+    /// Whether Flink can deliver a message to this function. It fails its job at any other.
+    pub(super) fn reaches(&self, target: &Address) -> bool {
+        self.knows(target.function_type().namespace())
+    }
+
+    pub(super) fn knows(&self, namespace: &str) -> bool {
+        self.namespaces.as_ref().is_none_or(|known| known.contains(&tag_of(namespace)))
+    }
+
+    /// Takes all effects of an invocation of `sender`, except those on its state.
+    pub(super) fn add(&mut self, sender: &Address, effects: &mut Effects) {
+        let from_sender = |argument| Envelope { caller: Some(sender.clone()), argument, headers: None };
+        for Message { target, argument, .. } in effects.messages.drain(..) {
+            if *target.function_type() == REPLY_TYPE {
+                self.for_node(sender.id(), &Parcel::message(&target, &from_sender(argument)));
+            } else if !self.reaches(&target) {
+                self.bury(&target, from_sender(argument), NO_ENDPOINT, 1);
+            } else {
+                self.response.send(&target, &argument);
+            }
+        }
+        for effect in effects.delayed.drain(..) {
+            match effect {
+                DelayedEffect::Cancel { token } => self.response.cancel(&token),
+                DelayedEffect::Send { delay, message: Message { target, argument, .. }, token } => {
+                    let delay_ms = u64::try_from(delay.as_nanos().div_ceil(1_000_000)).unwrap_or(0);
+                    if *target.function_type() == REPLY_TYPE || !self.reaches(&target) {
+                        self.delay_at_door(delay_ms, &target, &from_sender(argument), token.as_deref());
+                    } else {
+                        self.response.send_after(delay_ms, &target, &argument, token.as_deref());
+                    }
+                }
+            }
+        }
+        for effect in effects.operations.drain(..) {
+            let mut bytes = Vec::new();
+            encode_operation(&effect.operation, &effect.request, &mut bytes);
+            self.errand(sender, TypedValue::new(OPERATION, bytes));
+        }
+        for EgressRecord { egress, value } in effects.egress.drain(..) {
+            let Ok(target) = Address::new(SESSION_TYPE, egress.as_str()) else { continue };
+            self.egress(sender.id(), &target, from_sender(value));
+        }
+    }
+
+    /// Sends a delayed message in a parcel, so that it keeps its caller and Flink need not know its target.
+    pub(super) fn delay_at_door(
+        &mut self,
+        delay_ms: u64,
+        to: &Address,
+        message: &Envelope,
+        token: Option<&str>,
+    ) {
+        let Ok(door) = Address::new(DOOR, to.id()) else { return };
+        let parcel = TypedValue::new(Parcel::TYPENAME, Parcel::message(to, message).encode());
+        self.response.send_after(delay_ms, &door, &parcel, token);
+    }
+
+    fn egress(&mut self, sender: &str, egress: &Address, value: Envelope) {
+        let Edge::Kafka(all) = &self.deployment.edge else {
+            return self.for_node(sender, &Parcel::message(egress, &value));
+        };
+        for config in all.iter().filter(|config| config.name.as_str() == egress.id()) {
+            let Role::Egress(settings) = &config.role else { continue };
+            return match producer_record(settings, &value) {
+                Ok(record) => self.response.egress(config.name.namespace(), config.name.name(), &record),
+                Err(why) => self.bury(egress, value, &why, 1),
+            };
+        }
+    }
+
+    pub(super) fn bury(&mut self, target: &Address, mut letter: Envelope, why: &str, attempts: u32) {
+        let why = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
+        if self.buried.len() < LOGGED_MAX {
+            self.buried.push(format!("{target}: {why}"));
+        }
+        // Kafka would refuse the record, and Flink would fail at that.
+        letter.argument.value.take_if(|value| VALUE_BYTES_MAX < value.len());
+        if let Edge::Kafka(_) = self.deployment.edge {
+            let json = serde_json::json!({
+                "function_type": target.function_type().as_str(),
+                "id": target.id(),
+                "caller": letter.caller.map(|caller| caller.to_string()),
+                "reason": why,
+                "attempts": attempts,
+                "value": AdminValue::new(&letter.argument.typename, letter.argument.bytes()),
+            });
+            return self.write(target.id(), json.to_string().as_bytes());
+        }
+        let dead = DeadLetter { letter, reason: why.to_owned(), kind: "failed".into(), attempts, at_ms: 0 };
+        let mut bytes = Vec::new();
+        encode_dead_letter(&dead, &mut bytes);
+        self.errand(target, TypedValue::new(FAILED, bytes));
+    }
+
+    fn errand(&mut self, address: &Address, argument: TypedValue) {
+        let envelope = Envelope { caller: Some(address.clone()), argument, headers: None };
+        self.for_node(address.id(), &Parcel::message(address, &envelope));
+    }
+
+    /// Parcels from one id share a partition, and so keep their order.
+    pub(super) fn for_node(&mut self, sender: &str, parcel: &Parcel) {
+        self.write(sender, &parcel.encode());
+    }
+
+    fn write(&mut self, id: &str, value: &[u8]) {
+        let record = KafkaRecord { key: key_of(id), value, topic: &self.topic }.encode();
+        self.response.egress(DOOR.namespace(), &self.topic, &TypedValue::new(KAFKA_PRODUCER_RECORD, record));
+    }
+}
+
+pub(super) const NO_ENDPOINT: &str =
+    "Flink's module lacks this namespace: run `fogfun flink files`, and restart Flink from its checkpoint";
+const REASON_BYTES_MAX: usize = 2_048;
+/// Dead letters of one request that are logged.
+const LOGGED_MAX: usize = 10;

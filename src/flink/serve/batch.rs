@@ -1,0 +1,190 @@
+//! The messages of one request: which is next, what it is, and how often it has failed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::answer::Answer;
+use crate::backoff::Backoff;
+use crate::flink::parcel::{Parcel, Receipt, States};
+use crate::flink::{DOOR, Deployment, Edge, RECORD_OF};
+use crate::function::check_size;
+use crate::kafka::config::Role;
+use crate::remote::call::Call;
+use crate::remote::config::RetryPolicy;
+use crate::remote::server::Request;
+use crate::state::value::{Envelope, decode_unsent};
+use crate::value::message::Headers;
+use crate::value::{Address, TypeName};
+
+/// What the shell must do for a request.
+#[derive(Debug)]
+pub enum Next {
+    Call(Call),
+    Wait(Duration),
+    /// Answer with this `FromFunction`.
+    Reply(Vec<u8>),
+    /// Answer with 503 for this reason, so that Flink repeats the request.
+    Unavailable(String),
+}
+
+pub(super) struct Batch<'a> {
+    pub(super) deployment: Arc<Deployment>,
+    pub(super) request: Request<'a>,
+    /// The target; the door's address in place of one that exceeds FogFun's limits.
+    pub(super) address: Address,
+    pub(super) now_ms: u64,
+    pub(super) answer: Answer,
+    /// The position of the next message, and the number of its failed attempts.
+    next: usize,
+    pub(super) failures: u32,
+    /// The time that was spent between attempts.
+    paused: Duration,
+    /// Whether Flink's patience with the request is nearly spent.
+    pub(super) is_late: bool,
+}
+
+pub(super) enum Item {
+    Message(Envelope),
+    States(States),
+    /// The address's own reminder to delete what has expired.
+    Sweep,
+    /// A message that no function may get, and why.
+    Invalid(Envelope, String),
+}
+
+impl<'a> Batch<'a> {
+    pub(super) fn new(deployment: Arc<Deployment>, request: Request<'a>, now_ms: u64) -> Self {
+        let address = request.target.to_address().unwrap_or_else(|_| own_address(DOOR, ""));
+        let answer = Answer::new(Arc::clone(&deployment));
+        Self {
+            deployment,
+            request,
+            address,
+            now_ms,
+            answer,
+            next: 0,
+            failures: 0,
+            paused: Duration::ZERO,
+            is_late: false,
+        }
+    }
+
+    /// The message that follows the next one by `ahead`.
+    pub(super) fn peek(&self, ahead: usize) -> Option<Item> {
+        let envelope = self.request.message(self.next + ahead)?;
+        let (caller, typename) = (envelope.caller.as_ref(), envelope.argument.typename.as_str());
+        let opened = if typename == SWEEP && caller == Some(&self.address) {
+            Ok(Item::Sweep)
+        } else if typename == Parcel::TYPENAME && caller.is_some_and(|door| *door.function_type() == DOOR) {
+            open_parcel(envelope.argument.bytes())
+        } else if let Err(error) = check_size(&envelope.argument) {
+            Err(error.to_string())
+        } else if let (None, Some(topic)) = (caller, typename.strip_prefix(RECORD_OF)) {
+            self.decode_record(topic, &envelope).map(Item::Message)
+        } else {
+            Ok(Item::Message(envelope.clone()))
+        };
+        Some(match opened {
+            Ok(Item::Message(message)) if EFFECTS_BYTES_MAX < self.answer.response.byte_count() => {
+                Item::Invalid(message, "the effects of its batch are too large: retry it".to_owned())
+            }
+            Ok(Item::Message(message)) if self.is_late => {
+                Item::Invalid(message, "its batch has taken too long: retry it".to_owned())
+            }
+            Ok(item) => item,
+            Err(why) => Item::Invalid(envelope, why),
+        })
+    }
+
+    /// Gives a record that Flink has read from Kafka the value that its topic's `format` makes of it.
+    fn decode_record(&self, name: &str, record: &Envelope) -> Result<Envelope, String> {
+        let all = if let Edge::Kafka(all) = &self.deployment.edge { &all[..] } else { &[] };
+        let mut topics = all.iter().flat_map(|config| match &config.role {
+            Role::Ingress(ingress) => &ingress.topics[..],
+            Role::Egress(_) => &[],
+        });
+        let topic =
+            topics.rfind(|topic| topic.name == name && topic.targets.contains(self.address.function_type()));
+        let topic =
+            topic.ok_or_else(|| format!("module.yaml does not send the topic `{name}` to this function"))?;
+        let payload = record.argument.value.as_ref().map(|value| value.to_bytes()).unwrap_or_default();
+        let argument = topic.format.check(&payload, topic.value_type.as_deref()).and_then(|mended| {
+            topic.format.decode(mended.as_ref().unwrap_or(&payload), topic.value_type.clone())
+        });
+        let mut headers = Headers::new();
+        headers.push("topic", name.as_bytes());
+        Ok(Envelope {
+            caller: None,
+            argument: argument.map_err(|error| error.to_string())?,
+            headers: Some(headers.into()),
+        })
+    }
+
+    pub(super) fn consume(&mut self, count: usize) {
+        (self.next, self.failures) = (self.next + count, 0);
+    }
+
+    /// Makes a dead letter of the next message, which is `letter`.
+    pub(super) fn bury(&mut self, letter: Envelope, why: &str) {
+        self.answer.bury(&self.address, letter, why, self.failures.max(1));
+        self.consume(1);
+    }
+
+    /// Answers the next message, which has states.
+    pub(super) fn acknowledge(&mut self, receipt: Receipt) {
+        self.answer.for_node(self.address.id(), &Parcel::Receipt(receipt));
+        self.consume(1);
+    }
+
+    /// The pause before the next attempt. Flink's patience with a request is finite, so that of all its
+    /// messages together is too.
+    pub(super) fn pause(&mut self, retry: &RetryPolicy) -> Next {
+        let wanted =
+            Duration::from(Backoff::configured(retry.backoff_first, retry.backoff_max).nth(self.failures));
+        let pause = wanted.min(PAUSES_MAX - self.paused);
+        self.paused += pause;
+        Next::Wait(pause)
+    }
+
+    /// Answers a request for a function that cannot run.
+    pub(super) fn refuse_all(&mut self, why: &str) -> Next {
+        while let Some(item) = self.peek(0).filter(|_| self.answer.response.byte_count() < REPLY_BYTES_MAX) {
+            match item {
+                Item::Message(letter) | Item::Invalid(letter, _) => self.bury(letter, why),
+                Item::States(states) => self.acknowledge(states.receipt(Some(why))),
+                Item::Sweep => self.consume(1),
+            }
+        }
+        self.finish()
+    }
+
+    pub(super) fn finish(&mut self) -> Next {
+        match std::mem::take(&mut self.answer.response) {
+            response if response.byte_count() < REPLY_BYTES_MAX => Next::Reply(response.finish()),
+            _ => Next::Unavailable(format!("the reply has more than {REPLY_BYTES_MAX} bytes")),
+        }
+    }
+}
+
+fn open_parcel(bytes: &[u8]) -> Result<Item, String> {
+    match Parcel::decode(bytes)? {
+        Parcel::Message(message) => decode_unsent(&message).map(|(_, envelope)| Item::Message(envelope)),
+        Parcel::States(states) => Some(Item::States(states)),
+        _ => None,
+    }
+    .ok_or_else(|| "the parcel is not meant for a function".to_owned())
+}
+
+/// An address of one of FogFun's own functions. `id` is that of a valid address.
+pub(super) fn own_address(function_type: TypeName, id: &str) -> Address {
+    let Ok(address) = Address::new(function_type, id) else { unreachable!("the id has been checked") };
+    address
+}
+
+pub(super) const SWEEP: &str = "fogfun.types/sweep";
+/// Further messages of a batch become dead letters once its reply has this many bytes.
+const EFFECTS_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of a reply: the effects, and dead letters for all messages of the largest request.
+const REPLY_BYTES_MAX: usize = crate::flink::files::PAYLOAD_BYTES_MAX - 1024;
+/// The pauses between attempts within one request (chosen: enough for three messages by default).
+const PAUSES_MAX: Duration = Duration::from_secs(5);

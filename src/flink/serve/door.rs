@@ -1,0 +1,100 @@
+//! FogFun's own two functions on Flink: the door, which gets every parcel of the node, and the reception.
+//!
+//! The door has no state. The reception has one address, which answers hellos and remembers which move has
+//! claimed the job (M6).
+
+use super::Functions;
+use super::answer::NO_ENDPOINT;
+use super::batch::{Batch, Next, own_address};
+use crate::connector::REPLY_TYPE;
+use crate::flink::DOOR;
+use crate::flink::parcel::{Parcel, Receipt, Welcome};
+use crate::limits::DELAY_MS_MAX;
+use crate::remote::server::Response;
+use crate::state::key::address_of;
+use crate::state::value::{StateValue, decode_delayed, decode_unsent};
+use crate::value::{TypeName, TypedValue, UnknownFields, Value};
+
+pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> Next {
+    for position in 0..batch.request.count() {
+        let Some(envelope) = batch.request.message(position) else { break };
+        let parcel = TypedValue::new(Parcel::TYPENAME, envelope.argument.value.clone().unwrap_or_default());
+        if let Err(why) = pass_one_on(batch, functions, &parcel) {
+            batch.answer.bury(&batch.address, envelope, why, 1);
+        }
+    }
+    batch.finish()
+}
+
+/// Flink fails its job at a message for a function without an endpoint, so each target is checked.
+fn pass_one_on(
+    batch: &mut Batch<'_>,
+    functions: &dyn Functions,
+    value: &TypedValue,
+) -> Result<(), &'static str> {
+    let Batch { answer, address: door, now_ms, .. } = batch;
+    match &Parcel::decode(value.bytes())? {
+        parcel @ Parcel::Message(message) => match decode_unsent(message).ok_or(MALFORMED)? {
+            (target, _) if *target.function_type() == REPLY_TYPE => answer.for_node(door.id(), parcel),
+            (target, letter) if is_bound(functions, target.function_type()) && !answer.reaches(&target) => {
+                answer.bury(&target, letter, NO_ENDPOINT, 1)
+            }
+            (target, _) if is_bound(functions, target.function_type()) => {
+                answer.response.send(&target, value)
+            }
+            (target, letter) => answer.bury(&target, letter, UNBOUND, 1),
+        },
+        Parcel::States(states) => match address_of(&states.function_type, &states.id).ok_or(MALFORMED)? {
+            target if is_bound(functions, target.function_type()) && !answer.reaches(&target) => {
+                answer.for_node(door.id(), &Parcel::Receipt(states.receipt(Some(NO_ENDPOINT))))
+            }
+            target if is_bound(functions, target.function_type()) => answer.response.send(&target, value),
+            _ => answer.for_node(door.id(), &Parcel::Receipt(states.receipt(Some(UNBOUND)))),
+        },
+        Parcel::Timer(number, due_ms, delayed) => {
+            let (target, message, token) = decode_delayed(delayed).ok_or(MALFORMED)?;
+            // Flink keeps a token under the id that has set it, which must be the sender's.
+            if let Some(sender) = message.caller.as_ref().filter(|sender| sender.id() != door.id()) {
+                answer.response.send(&own_address(DOOR, sender.id()), value);
+                return Ok(());
+            }
+            let delay_ms = due_ms.saturating_sub(*now_ms).min(DELAY_MS_MAX);
+            answer.delay_at_door(delay_ms, &target, &message, token.as_deref());
+            let receipt = Receipt { number: *number, trial: None, refusal: None };
+            answer.for_node(door.id(), &Parcel::Receipt(receipt));
+        }
+        Parcel::Hello(_) => answer.response.send(&own_address(RECEPTION, "hello"), value),
+        Parcel::Welcome(_) | Parcel::Receipt(_) => return Err("the parcel is meant for a node"),
+    }
+    Ok(())
+}
+
+pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> Next {
+    let Some(stored) = batch.request.state(OWNER) else {
+        return Next::Reply(Response::missing(OWNER, i64::TYPENAME));
+    };
+    let mut owner = stored.and_then(|stored| i64::decode(&stored.value).ok()).map(i64::cast_unsigned);
+    for envelope in (0..batch.request.count()).filter_map(|position| batch.request.message(position)) {
+        let Ok(Parcel::Hello(hello)) = Parcel::decode(envelope.argument.bytes()) else { continue };
+        if hello.claims && owner.is_none() {
+            owner = Some(hello.number);
+            let (typename, value) = (i64::TYPENAME.into(), hello.number.cast_signed().encode());
+            let state =
+                StateValue { typename, value, expires_at_ms: None, unknown_fields: UnknownFields::NONE };
+            batch.answer.response.set(OWNER, Some(&state));
+        }
+        let (fingerprint, now_ms) = (batch.deployment.outline.fingerprint, batch.now_ms);
+        let welcome = Welcome { hello, owner, fingerprint, now_ms, trouble: trouble.clone() };
+        batch.answer.for_node(batch.address.id(), &Parcel::Welcome(welcome));
+    }
+    batch.finish()
+}
+
+pub(super) fn is_bound(functions: &dyn Functions, function_type: &TypeName) -> bool {
+    *function_type != REPLY_TYPE && functions.binds_function(function_type)
+}
+
+pub(super) const RECEPTION: TypeName = TypeName::from_static("fogfun/reception");
+pub(super) const UNBOUND: &str = "the application has no such function";
+const OWNER: &str = "owner";
+const MALFORMED: &str = "the parcel is malformed";

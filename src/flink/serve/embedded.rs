@@ -1,0 +1,44 @@
+//! Invokes a Rust function for Flink.
+
+use std::time::Duration;
+
+use super::Functions;
+use super::batch::{Batch, Item, Next};
+use super::state::State;
+use crate::compute::helper::Helper;
+
+pub(super) fn advance(
+    state: &mut State,
+    batch: &mut Batch<'_>,
+    helper: &mut Helper,
+    functions: &dyn Functions,
+) -> Next {
+    for _ in 0..MESSAGES_PER_STEP {
+        match batch.peek(0) {
+            None => return state.finish(batch),
+            Some(Item::Message(message)) => {
+                let invoked = helper.run(functions, &batch.address, &message, &mut state.copy, &|| 0);
+                let Err(error) = invoked.and_then(|_| state.apply(&mut helper.effects)) else {
+                    batch.answer.add(&batch.address, &mut helper.effects);
+                    batch.consume(1);
+                    continue;
+                };
+                batch.failures += 1;
+                if batch.failures < batch.deployment.retry.attempts_max {
+                    return batch.pause(&batch.deployment.retry.clone());
+                }
+                batch.bury(message, &error.to_string());
+            }
+            Some(Item::States(states)) => {
+                let refusal = state.import(&states).is_none().then_some("it is malformed");
+                batch.acknowledge(states.receipt(refusal));
+            }
+            Some(Item::Sweep) => state.sweep(batch),
+            Some(Item::Invalid(letter, why)) => batch.bury(letter, &why),
+        }
+    }
+    Next::Wait(Duration::ZERO)
+}
+
+/// The messages between two readings of the clock.
+const MESSAGES_PER_STEP: usize = 8;

@@ -1,0 +1,357 @@
+//! Calls a function in a program or at a URL for Flink.
+//!
+//! A failure is judged as on a node (docs/protocols/remote-functions.md): a probe shows whether the endpoint
+//! works, and other addresses show whether the function does. Only then is a message to blame.
+
+use std::sync::Arc;
+
+use embassy_time::{Duration, Instant};
+
+use super::Functions;
+use super::batch::{Batch, Item, Next, own_address};
+use super::state::State;
+use crate::flink::parcel::States;
+use crate::function::Context;
+use crate::function::effects::Effects;
+use crate::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
+use crate::remote::config::EndpointConfig;
+use crate::remote::health::{Health, PATIENCE};
+use crate::remote::outcome::{Verdict, judge};
+use crate::remote::reply::{Reply, apply_reply};
+use crate::remote::request::{Recipient, encode_request_for, invocation_bytes};
+use crate::remote::specs::Specs;
+use crate::state::value::Envelope;
+use crate::value::{Address, TypeName};
+
+/// What the requests so far have shown of each remote function.
+#[derive(Default)]
+pub(super) struct Remotes(Vec<Function>);
+
+struct Function {
+    function_type: TypeName,
+    endpoint: EndpointIndex,
+    specs: Specs,
+    /// Whether `specs` has all states that the function declares.
+    is_declared: bool,
+    has_answered: bool,
+    health: Health,
+    /// The address that has failed last, and when.
+    last_failure: Option<(Address, Instant)>,
+}
+
+/// One request for a remote function.
+pub(super) struct Remote {
+    endpoint: EndpointIndex,
+    config: Arc<EndpointConfig>,
+    began: Instant,
+    state: State,
+    asked: Asked,
+    /// Whether a call has failed, so that each further one has one message.
+    is_split: bool,
+    /// Whether a call has broken or timed out, so that a program gets the next one without other suspects.
+    is_suspect: bool,
+    /// Until when an endpoint that a broken call may have ended is awaited.
+    restart_until: Option<Instant>,
+    others_fail: bool,
+    /// Whether the function's patience is spent. It holds for all messages: Flink takes no partial reply.
+    gives_up: bool,
+}
+
+/// The call in flight.
+enum Asked {
+    /// This many messages, or none to learn the states; with the version of the specs.
+    Messages(usize, u64),
+    /// A probe after this many messages have failed for this reason.
+    Probe(usize, String),
+    /// No call: a pause, after which that probe is repeated.
+    Pause(usize, String),
+}
+
+impl Remotes {
+    fn find(&mut self, function_type: &TypeName, endpoint: EndpointIndex) -> &mut Function {
+        let position = self.0.iter().position(|known| known.function_type == *function_type);
+        let position = position.unwrap_or_else(|| {
+            self.0.truncate(FUNCTIONS_MAX - 1);
+            let (specs, is_declared, has_answered, health, last_failure) = Default::default();
+            let function_type = function_type.clone();
+            self.0.push(Function {
+                function_type,
+                endpoint,
+                specs,
+                is_declared,
+                has_answered,
+                health,
+                last_failure,
+            });
+            self.0.len() - 1
+        });
+        &mut self.0[position]
+    }
+
+    /// The function to probe. An SDK refuses all requests for a name that it lacks, so one that has never
+    /// answered says nothing about its endpoint.
+    fn witness(&self, failed: &TypeName, endpoint: EndpointIndex) -> TypeName {
+        let sound = self.0.iter().filter(|known| known.endpoint == endpoint && known.has_answered);
+        let witness = sound.max_by_key(|known| known.function_type == *failed);
+        witness.map_or(failed, |known| &known.function_type).clone()
+    }
+}
+
+impl Function {
+    /// Has the function declare its states again, since it may be a new version.
+    fn outdate(&mut self) {
+        self.specs.outdate();
+        self.is_declared = false;
+    }
+}
+
+impl Remote {
+    pub(super) fn new(now: Instant, batch: &Batch<'_>, endpoint: EndpointIndex, state: State) -> Self {
+        let (config, asked) = (Arc::clone(&batch.deployment.endpoints[endpoint.0]), Asked::Messages(0, 0));
+        let (is_split, is_suspect, restart_until, others_fail, gives_up) = Default::default();
+        Self {
+            endpoint,
+            config,
+            began: now,
+            state,
+            asked,
+            is_split,
+            is_suspect,
+            restart_until,
+            others_fail,
+            gives_up,
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        batch: &mut Batch<'_>,
+        remotes: &mut Remotes,
+        functions: &dyn Functions,
+        outcome: Option<CallOutcome>,
+    ) -> Next {
+        if let Some(next) =
+            outcome.and_then(|outcome| self.on_outcome(now, batch, remotes, functions, &outcome))
+        {
+            return next;
+        }
+        if let Asked::Pause(count, why) = &self.asked
+            && let Some(next) = self.probe(batch, remotes, *count, why.clone())
+        {
+            return next;
+        }
+        let function = remotes.find(batch.address.function_type(), self.endpoint);
+        while let Some(item) = batch.peek(0) {
+            match item {
+                Item::States(states) if function.is_declared => {
+                    let refusal = self.import(&function.specs, &states).err();
+                    batch.acknowledge(states.receipt(refusal));
+                }
+                Item::Message(_) | Item::States(_) => return self.call(batch, &function.specs),
+                Item::Sweep => self.state.sweep(batch),
+                Item::Invalid(letter, why) => batch.bury(letter, &why),
+            }
+        }
+        self.state.finish(batch)
+    }
+
+    /// M5: takes only what the function declares.
+    fn import(&mut self, specs: &Specs, states: &States) -> Result<(), &'static str> {
+        for entry in &states.entries {
+            let spec = specs.current().find(|spec| spec.name == entry.name && entry.subkey.is_empty());
+            let spec = spec.ok_or("the function does not declare it")?;
+            entry
+                .value()
+                .filter(|value| spec.takes(&value.typename))
+                .ok_or("the function declares it with another type")?;
+        }
+        self.state.import(states).ok_or("it is malformed")
+    }
+
+    /// Calls the function with the next messages, as far as the endpoint's limits allow.
+    fn call(&mut self, batch: &mut Batch<'_>, specs: &Specs) -> Next {
+        let recipient = if self.config.is_program() { Recipient::Program } else { Recipient::Url };
+        let count_max = if self.is_split { 1 } else { self.config.batch.invocations_max as usize };
+        let (mut messages, mut bytes) = (Vec::<Envelope>::new(), 0);
+        while messages.len() < count_max
+            && let Some(Item::Message(message)) = batch.peek(messages.len())
+        {
+            bytes += invocation_bytes(recipient, &message);
+            if self.config.batch.bytes_max < bytes && !messages.is_empty() {
+                break;
+            }
+            messages.push(message);
+        }
+        let copy = &self.state.copy;
+        let value_of = |name: &str| copy.get(name, &[]).filter(|value| !value.is_expired(copy.now_ms));
+        let states = specs.current().map(|spec| (spec.name.as_str(), value_of(&spec.name)));
+        let body = encode_request_for(recipient, &batch.address, states, messages.iter());
+        self.asked = Asked::Messages(messages.len(), specs.version());
+        let trial = match messages.len() {
+            0 => Trial::Probe,
+            _ if self.is_suspect => Trial::Suspect,
+            _ => Trial::Ordinary,
+        };
+        match self.config.url.url(batch.address.function_type()) {
+            Some(url) => {
+                Next::Call(Call { number: CallNumber(0), endpoint: self.endpoint, url, body, trial })
+            }
+            None => batch.refuse_all("its name is not valid in its endpoint's URL"),
+        }
+    }
+
+    fn probe(&mut self, batch: &Batch<'_>, remotes: &Remotes, count: usize, why: String) -> Option<Next> {
+        let witness =
+            own_address(remotes.witness(batch.address.function_type(), self.endpoint), batch.address.id());
+        let body = crate::remote::request::encode_request(&witness, std::iter::empty(), std::iter::empty());
+        self.asked = Asked::Probe(count, why);
+        let url = self.config.url.url(witness.function_type())?;
+        Some(Next::Call(Call {
+            number: CallNumber(0),
+            endpoint: self.endpoint,
+            url,
+            body,
+            trial: Trial::Probe,
+        }))
+    }
+
+    /// Returns `None` if the request goes on with its next message.
+    fn on_outcome(
+        &mut self,
+        now: Instant,
+        batch: &mut Batch<'_>,
+        remotes: &mut Remotes,
+        functions: &dyn Functions,
+        outcome: &CallOutcome,
+    ) -> Option<Next> {
+        let function = remotes.find(batch.address.function_type(), self.endpoint);
+        let is_timeout = matches!(outcome, CallOutcome::Failed { failure: CallFailure::TimedOut, .. });
+        let asked = std::mem::replace(&mut self.asked, Asked::Messages(0, 0));
+        let may_wait = !batch.is_late && self.restart_until.is_some_and(|until| now < until);
+        let (count, why) = match (asked, judge(outcome, &self.config.retry)) {
+            (Asked::Messages(count, version), Verdict::Reply(body)) => {
+                (count, self.apply(now, batch, function, functions, (&body, count, version)).err()?)
+            }
+            // Fewer messages may be quick enough, and a program reveals a hang only to a suspect.
+            (Asked::Messages(count @ 1.., _), _)
+                if is_timeout && (1 < count || self.config.is_program() && !self.is_suspect) =>
+            {
+                (self.is_split, self.is_suspect) = (true, true);
+                return None;
+            }
+            // The probe shows whether the endpoint is down, or only this message takes too long.
+            (Asked::Messages(1, _), Verdict::Down(why)) if is_timeout => {
+                self.is_suspect = true;
+                (1, why)
+            }
+            // After a 503 the attempts begin anew, so a message that ends its program would never be buried.
+            (Asked::Probe(count, why), Verdict::Down(_) | Verdict::Broken(_)) if may_wait => {
+                self.asked = Asked::Pause(count, why);
+                return Some(Next::Wait(RESTART_POLL));
+            }
+            (Asked::Messages(..), Verdict::Down(_)) if may_wait => return Some(Next::Wait(RESTART_POLL)),
+            (_, Verdict::Down(why)) | (Asked::Probe(..), Verdict::Broken(why)) => {
+                return Some(Next::Unavailable(why));
+            }
+            (Asked::Probe(count, why) | Asked::Pause(count, why), verdict) => {
+                return self.blame(now, batch, function, count, why, matches!(verdict, Verdict::Reply(_)));
+            }
+            (Asked::Messages(count, _), Verdict::Broken(why) | Verdict::Hung(why)) => {
+                (self.is_suspect, self.restart_until) = (true, Some(now + RESTART_TIME));
+                (count, why)
+            }
+            (Asked::Messages(count, _), Verdict::Failed(why) | Verdict::TooLong(why)) => (count, why),
+        };
+        let last = function.last_failure.replace((batch.address.clone(), now));
+        self.others_fail |= last.is_some_and(|(address, at)| address != batch.address && self.began <= at);
+        self.probe(batch, remotes, count, why)
+    }
+
+    fn apply(
+        &mut self,
+        now: Instant,
+        batch: &mut Batch<'_>,
+        function: &mut Function,
+        functions: &dyn Functions,
+        (body, count, version): (&[u8], usize, u64),
+    ) -> Result<(), String> {
+        let (mut effects, now_ms) = (Effects::default(), self.state.copy.now_ms);
+        let mut context =
+            Context::new(&batch.address, None, None, now_ms, &mut effects, &mut self.state.copy, functions);
+        let registered = match apply_reply(body, &function.specs, &mut context) {
+            Ok(Reply::Done) => {
+                function.is_declared |= version == function.specs.version();
+                function.has_answered = true;
+                if 0 < count {
+                    self.state.apply(&mut effects).map_err(|error| error.to_string())?;
+                    function.health.answered(now);
+                    batch.answer.add(&batch.address, &mut effects);
+                    batch.consume(count);
+                }
+                return Ok(());
+            }
+            Ok(Reply::Missing(specs)) => function.specs.register(specs).map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        match registered {
+            Ok(0) if version == function.specs.version() => {
+                Err("it asks for states that it was given".to_owned())
+            }
+            Ok(_) => Ok(()),
+            Err(why) => {
+                function.outdate();
+                Err(why)
+            }
+        }
+    }
+
+    /// Decides what becomes of `count` messages that have failed. `works` is the result of the probe.
+    fn blame(
+        &mut self,
+        now: Instant,
+        batch: &mut Batch<'_>,
+        function: &mut Function,
+        count: usize,
+        why: String,
+        works: bool,
+    ) -> Option<Next> {
+        let letter = match batch.peek(0)? {
+            Item::Message(letter) => letter,
+            Item::States(states) if states.trial.is_some() => {
+                batch.acknowledge(states.receipt(Some(&why)));
+                return None;
+            }
+            Item::Invalid(..) => return None,
+            _ => return Some(Next::Unavailable(why)),
+        };
+        if 1 < count {
+            self.is_split = true;
+            return None;
+        }
+        batch.failures += 1;
+        // Another address may have ended the program, so a suspect gets a second attempt. A hang is costly.
+        let (least, most) = if self.is_suspect { (2, 3) } else { (1, u32::MAX) };
+        if works && batch.failures < self.config.retry.attempts_max.clamp(least, most) {
+            return Some(batch.pause(&self.config.retry));
+        }
+        let health = &mut function.health;
+        let fails_for_all = self.others_fail && !health.has_answered_since(self.began);
+        if !self.gives_up && (!works || fails_for_all || health.fails_since().is_some()) {
+            // Bad messages can fill Flink's queues, so that no good one gets through to prove the function.
+            let is_spent = works && health.fails_since().is_some_and(|since| since + PATIENCE <= now);
+            self.gives_up = is_spent || health.gives_one_up(now);
+            if !self.gives_up {
+                return Some(Next::Unavailable(why));
+            }
+        }
+        batch.bury(letter, &why);
+        None
+    }
+}
+
+/// How long an endpoint may take to come back after a broken call: a program's longest pause, and its start.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+const RESTART_POLL: std::time::Duration = std::time::Duration::from_millis(500);
+/// Function types that are remembered. A namespace that is bound as a whole has any number of them.
+const FUNCTIONS_MAX: usize = 4_096;

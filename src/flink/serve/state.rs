@@ -1,0 +1,144 @@
+//! The state of an address on Flink: one value with all its entries and their expiry times.
+//!
+//! The protocol knows no tables, and Flink fails its job for good if a state's type or expiry changes. So it
+//! learns nothing of what a function declares. An expired entry reads as absent, and leaves with the next
+//! write. A delayed message makes that write for an address that gets no other.
+
+use minicbor::{Decode, Encode};
+
+use super::batch::{Batch, Next, SWEEP};
+use crate::compute::helper::StateCopy;
+use crate::flink::parcel::{Entry, States};
+use crate::flink::{ADDRESS_BYTES_MAX, entry_bytes};
+use crate::function::FunctionError;
+use crate::function::effects::{Change, Effects, Mutation};
+use crate::limits::DELAY_MS_MAX;
+use crate::remote::server::Response;
+use crate::state::value::{StateValue, to_cbor};
+use crate::value::payload::Payload;
+use crate::value::{TypedValue, UnknownFields};
+
+/// An address's state during a request.
+pub(super) struct State {
+    pub(super) copy: StateCopy,
+    /// An upper bound of the state's size.
+    bytes: usize,
+    sweep_ms: Option<u64>,
+    is_changed: bool,
+}
+
+/// The value of the state [`NAME`].
+#[derive(Default, Encode, Decode)]
+struct Stored {
+    /// The time of the last write. Functions see no earlier one, whichever machine invokes them.
+    #[n(0)]
+    written_ms: u64,
+    /// When the pending sweep is due.
+    #[n(1)]
+    sweep_ms: Option<u64>,
+    #[n(2)]
+    entries: Vec<Entry>,
+}
+
+impl State {
+    /// The error is the answer to the request.
+    pub(super) fn open(batch: &mut Batch<'_>) -> Result<Self, Next> {
+        let Some(stored) = batch.request.state(NAME) else {
+            return Err(Next::Reply(Response::missing(NAME, TYPENAME)));
+        };
+        let state = Self::decode(stored, batch.now_ms);
+        state.ok_or_else(|| {
+            batch.refuse_all("its state was written by a later version of FogFun, or is damaged")
+        })
+    }
+
+    /// Takes the reminder to delete what has expired.
+    pub(super) fn sweep(&mut self, batch: &mut Batch<'_>) {
+        (self.sweep_ms, self.is_changed) = (None, true);
+        batch.consume(1);
+    }
+
+    /// Answers the request.
+    pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> Next {
+        if self.is_changed {
+            self.store(batch);
+        }
+        batch.finish()
+    }
+
+    fn decode(value: Option<&StateValue>, now_ms: u64) -> Option<Self> {
+        let stored = value.map_or(Some(Stored::default()), |value| minicbor::decode(&value.value).ok())?;
+        let copy = StateCopy::whole(now_ms.max(stored.written_ms));
+        let mut address = Self { copy, bytes: 0, sweep_ms: stored.sweep_ms, is_changed: false };
+        address.add(&stored.entries)?;
+        Some(address)
+    }
+
+    pub(super) fn import(&mut self, states: &States) -> Option<()> {
+        if states.trial.is_none() {
+            (self.copy.now_ms, self.is_changed) = (self.copy.now_ms.max(states.now_ms), true);
+            self.add(&states.entries)?;
+        }
+        Some(())
+    }
+
+    /// M6: an entry that exists is newer than any that arrives.
+    fn add(&mut self, entries: &[Entry]) -> Option<()> {
+        for entry in entries {
+            let (subkey, value) = (Payload::copy_from(&entry.subkey), entry.value()?);
+            if self.copy.get(&entry.name, &subkey).is_none() {
+                self.bytes += entry_bytes(&entry.name, &subkey, &value);
+                self.copy.apply(Mutation {
+                    name: entry.name.as_str().into(),
+                    change: Change::Put { subkey, value },
+                });
+            }
+        }
+        Some(())
+    }
+
+    /// Applies an invocation's changes, unless the state grows beyond its bound by them.
+    pub(super) fn apply(&mut self, effects: &mut Effects) -> Result<(), FunctionError> {
+        let size =
+            |state: &StateCopy| state.live().map(|(name, key, value)| entry_bytes(name, key, value)).sum();
+        for Mutation { name, change } in &effects.mutations {
+            if let Change::Put { subkey, value } = change {
+                self.bytes += entry_bytes(name, subkey, value);
+            }
+            self.is_changed = true;
+        }
+        let before = (ADDRESS_BYTES_MAX < self.bytes).then(|| self.copy.clone());
+        effects.mutations.drain(..).for_each(|mutation| self.copy.apply(mutation));
+        let Some(before) = before else { return Ok(()) };
+        self.bytes = size(&self.copy);
+        if ADDRESS_BYTES_MAX.max(size(&before)) < self.bytes {
+            self.copy = before;
+            return Err(format!("on Flink the state of an address may have {ADDRESS_BYTES_MAX} bytes").into());
+        }
+        Ok(())
+    }
+
+    fn store(&mut self, batch: &mut Batch<'_>) {
+        let (now_ms, response) = (self.copy.now_ms, &mut batch.answer.response);
+        let first_expiry = self.copy.live().filter_map(|(.., value)| value.expires_at_ms).min();
+        let wanted = first_expiry.map(|at_ms| at_ms.max(now_ms + SWEEP_PAUSE_MS));
+        if let Some(due_ms) = wanted.filter(|due_ms| self.sweep_ms.is_none_or(|pending| *due_ms < pending)) {
+            // All functions of an id share its tokens.
+            let token = format!("{SWEEP} {}", batch.address.function_type());
+            let (delay_ms, sweep) =
+                ((due_ms - now_ms).min(DELAY_MS_MAX), TypedValue::new(SWEEP, Payload::EMPTY));
+            response.send_after(delay_ms, &batch.address, &sweep, Some(&token));
+            self.sweep_ms = Some(due_ms);
+        }
+        let entries = self.copy.live().map(|(name, subkey, value)| Entry::new(name, subkey, value)).collect();
+        let stored = Stored { written_ms: now_ms, sweep_ms: self.sweep_ms, entries };
+        let (typename, value) = (TYPENAME.into(), to_cbor(&stored).into());
+        let value = StateValue { typename, value, expires_at_ms: None, unknown_fields: UnknownFields::NONE };
+        response.set(NAME, Some(&value).filter(|_| !stored.entries.is_empty()));
+    }
+}
+
+const NAME: &str = "fogfun_state";
+const TYPENAME: &str = "fogfun.types/states";
+/// The least time between a write and a sweep, so that entries which expire one by one share a call.
+const SWEEP_PAUSE_MS: u64 = 60_000;

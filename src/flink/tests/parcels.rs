@@ -1,0 +1,44 @@
+//! Parcels wait in Kafka across updates, so their bytes must not change. The fuzzer's corpus holds them.
+
+use super::*;
+use crate::flink::parcel::{Entry, Hello, Parcel, Receipt, States, Welcome};
+use crate::remote::request::encode_request;
+use crate::remote::server::Request;
+use crate::state::value::{Envelope, StateValue, encode_delayed};
+use crate::value::UnknownFields;
+
+#[test]
+fn parcels_keep_their_bytes() {
+    let target = Address::new(ECHO, "a").unwrap();
+    let message = Envelope { caller: Some(target.clone()), argument: "one".to_owned().into(), headers: None };
+    let (typename, unknown_fields) = (i64::TYPENAME.into(), UnknownFields::NONE);
+    let value = StateValue { typename, value: 7_i64.encode(), expires_at_ms: Some(9_000), unknown_fields };
+    let (hello, mut delayed) = (Hello { number: 1, sent_ms: 2, claims: true }, Vec::new());
+    encode_delayed(&target, &message, Some("token"), &mut delayed);
+    let (function_type, id, entries) =
+        (ECHO.to_string(), "a".to_owned(), vec![Entry::new("count", b"", &value)]);
+    let welcome = Welcome { hello: hello.clone(), owner: Some(1), fingerprint: 3, now_ms: 4, trouble: None };
+    for (name, parcel) in [
+        ("message", Parcel::message(&target, &message)),
+        ("hello", Parcel::Hello(hello)),
+        ("welcome", Parcel::Welcome(welcome)),
+        ("states", Parcel::States(States { number: 1, trial: None, function_type, id, now_ms: 4, entries })),
+        ("timer", Parcel::Timer(1, 5, delayed.into())),
+        ("receipt", Parcel::Receipt(Receipt { number: 1, trial: Some(6), refusal: Some("no".into()) })),
+    ] {
+        let path = format!("{}/tests/fuzz/corpus/flink_request/{name}", env!("CARGO_MANIFEST_DIR"));
+        let golden = std::fs::read(path).unwrap();
+        assert_eq!((parcel.encode(), Parcel::decode(&golden)), (golden.clone(), Ok(parcel)), "{name}");
+    }
+}
+
+#[test]
+fn a_request_is_read_as_the_node_writes_it() {
+    let target = Address::new(ECHO, "a").unwrap();
+    let message = Envelope { caller: Some(target.clone()), argument: "one".to_owned().into(), headers: None };
+    let body = encode_request(&target, [("count", None)].into_iter(), [&message].into_iter());
+    let request = Request::decode(&body).unwrap();
+    assert_eq!((request.target.to_address(), request.message(0)), (Ok(target), Some(message)));
+    assert_eq!((request.count(), request.state("count"), request.state("other")), (1, Some(None), None));
+    assert!(Request::decode(&body[..body.len() - 1]).is_err() && Request::decode(b"").is_err());
+}

@@ -1,0 +1,330 @@
+//! The listener's sockets, on thread 0. They have an epoll of their own and no task, so a turn costs the same
+//! with a thousand idle clients as with none.
+//!
+//! ```text
+//! accept, read ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
+//! `Admit` ─▶ the thread that checks passwords ─▶ the leadership check ─▶ `Admitted`
+//! ```
+//! This module parses no MQTT and decides nothing about it. It bounds the number of connections, and the
+//! bytes that a turn reads. On a follower, the [`relay`] has the ports instead.
+
+mod logins;
+mod ports;
+pub mod relay;
+mod socket;
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Context;
+
+use bytes::Bytes;
+use rustix::buffer::spare_capacity;
+use rustix::event::Timespec;
+use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
+use smol::Async;
+
+use super::reactor::Reactor;
+use super::server::{Server, ServerStart};
+use crate::connector::io::{ConnectionNumber, Parcel};
+use crate::host::event::Event;
+use crate::host::process::inbox::Inbox;
+use crate::mqtt::listener::ListenerConfig;
+use crate::mqtt::listener::io::{Input, Output};
+use crate::worker::io::SessionIndex;
+use logins::Logins;
+pub use ports::{Ports, files_needed, lack_of_files, remedy};
+use relay::Relay;
+use socket::Socket;
+
+/// Returns the server, if the module has the listener. `ports` are those that the start has bound already.
+/// Only a member of a cluster has a `relay`.
+pub fn start(
+    node: &ServerStart<'_>,
+    ports: Option<Ports>,
+    relay: Option<Arc<Relay>>,
+) -> Option<Box<dyn Server>> {
+    let (session, config) = node.application.of_kind::<ListenerConfig>().pop()?;
+    Some(Box::new(Sockets {
+        session,
+        inbox: Arc::clone(node.inbox),
+        ports,
+        epoll: None,
+        logins: None,
+        connections_max: config.connections_max,
+        config,
+        slots: Vec::new(),
+        free: Vec::new(),
+        opened: 0,
+        lingering: VecDeque::new(),
+        touched: Vec::new(),
+        // In a cluster, the member thread knows the other boards.
+        inputs: if relay.is_some() { Vec::new() } else { vec![Input::OlderBoards(Vec::new())] },
+        relay,
+        events: Vec::with_capacity(SOCKETS_PER_TURN),
+        buffer: vec![0; READ_BYTES_MAX],
+        is_readable: false,
+        may_accept: false,
+    }))
+}
+
+struct Sockets {
+    session: SessionIndex,
+    config: Arc<ListenerConfig>,
+    inbox: Arc<Inbox<Event>>,
+    /// `None` once the node stops.
+    ports: Option<Ports>,
+    /// Knows the boards that may pass connections on to this one.
+    relay: Option<Arc<Relay>>,
+    epoll: Option<Rc<Async<OwnedFd>>>,
+    logins: Option<Logins>,
+    connections_max: usize,
+    /// The lower bits of a connection's number are its slot.
+    slots: Vec<Option<Socket>>,
+    free: Vec<usize>,
+    opened: u64,
+    /// The sockets that the listener has closed, and whose clients have not yet. The oldest come first.
+    lingering: VecDeque<ConnectionNumber>,
+    /// The sockets that [`flush`](Server::flush) must visit.
+    touched: Vec<ConnectionNumber>,
+    inputs: Vec<Input>,
+    events: Vec<epoll::Event>,
+    /// The one read buffer. It holds no data between calls.
+    buffer: Vec<u8>,
+    is_readable: bool,
+    /// Whether connections may wait at a port. The ports are edge-triggered, so a failing accept cannot spin.
+    may_accept: bool,
+}
+
+impl Server for Sockets {
+    fn listen(&mut self) -> Result<(), String> {
+        let ports = self.ports.take().map_or_else(|| Ports::bind(&self.config), Ok)?;
+        let epoll = epoll::create(CreateFlags::CLOEXEC).map_err(io::Error::from).and_then(Async::new);
+        self.epoll = Some(Rc::new(epoll.map_err(|error| format!("the listener has no epoll: {error}"))?));
+        let (session, inbox) = (self.session, Arc::clone(&self.inbox));
+        self.logins =
+            self.config.users_file.clone().map(|file| Logins::start(file, session, inbox)).transpose()?;
+        self.connections_max = ports::room_for(self.config.connections_max);
+        lack_of_files(&self.config).iter().for_each(|text| log::warn!("listener-full: {text}"));
+        log::info!("listening for MQTT clients on {}", self.config.addresses()[0]);
+        self.ports = Some(ports);
+        Ok(())
+    }
+
+    fn poll_readable(&mut self, context: &mut Context<'_>, reactor: Option<&Reactor>) -> bool {
+        if let Some(epoll) = self.epoll.as_ref().filter(|_| !self.is_readable) {
+            self.is_readable = match reactor {
+                Some(reactor) => reactor.poll_readable(epoll),
+                None => epoll.poll_readable(context).is_ready(),
+            };
+        }
+        self.is_readable || self.may_accept || !self.inputs.is_empty()
+    }
+
+    fn receive(&mut self) -> Option<(SessionIndex, Parcel)> {
+        if std::mem::take(&mut self.is_readable) {
+            self.read_all();
+        }
+        if std::mem::take(&mut self.may_accept) {
+            self.accept();
+        }
+        (!self.inputs.is_empty()).then(|| (self.session, Parcel::new(std::mem::take(&mut self.inputs))))
+    }
+
+    fn handle_parcel(&mut self, _: SessionIndex, parcel: &Parcel) {
+        for output in parcel.get::<Vec<Output>>().into_iter().flatten() {
+            match *output {
+                Output::Ready => self.watch_ports(),
+                Output::Admit { connection, login: None } => {
+                    self.inbox.push(admitted(self.session, connection, true))
+                }
+                Output::Admit { connection, login: Some(ref login) } => {
+                    if let (Some(socket), Some(logins)) =
+                        (socket_of(&mut self.slots, connection), &self.logins)
+                    {
+                        logins.check(connection, socket.peer.ip(), socket.watch(), login.clone());
+                    }
+                }
+                Output::Transmit { connection, ref bytes } => {
+                    self.change(connection, &|it| it.queue(bytes.clone()))
+                }
+                Output::Drain { connection } => self.change(connection, &|it| it.reports_drain = true),
+                Output::Read { connection, is_wanted } => {
+                    self.change(connection, &|it| it.is_read = is_wanted)
+                }
+                Output::Close { connection } => self.close(connection),
+            }
+        }
+    }
+
+    fn flush(&mut self) {
+        let Some(epoll) = self.epoll.clone() else { return };
+        while let Some(connection) = self.touched.pop() {
+            let Some(socket) = socket_of(&mut self.slots, connection) else { continue };
+            match socket.flush(epoll.get_ref()) {
+                Ok(true) => self.inputs.push(Input::Drained { connection }),
+                Ok(false) => {}
+                Err(_) => self.remove(connection),
+            }
+        }
+        while let Some(&oldest) = self.lingering.front()
+            && (LINGERING_MAX < self.lingering.len()
+                || socket_of(&mut self.slots, oldest).is_some_and(|it| it.has_lingered()))
+        {
+            self.remove(oldest);
+        }
+    }
+
+    fn handle_stop(&mut self) {
+        self.ports = None;
+    }
+}
+
+impl Sockets {
+    fn watch_ports(&mut self) {
+        let (Some(epoll), Some(ports)) = (&self.epoll, &self.ports) else { return };
+        for port in ports.iter() {
+            if let Err(error) =
+                epoll::add(epoll.get_ref(), port, EventData::new_u64(PORTS), EventFlags::IN | EventFlags::ET)
+            {
+                self.inbox.push(Event::Alarm { kind: "accept-failed", text: error.to_string() });
+            }
+        }
+    }
+
+    fn read_all(&mut self) {
+        let Some(epoll) = &self.epoll else { return };
+        let mut events = std::mem::take(&mut self.events);
+        // After a signal there are no events, and the epoll is still readable.
+        let _interrupted =
+            epoll::wait(epoll.get_ref(), spare_capacity(&mut events), Some(&Timespec::default()));
+        let bytes_max = READ_BYTES_MAX.min(TURN_BYTES_MAX / events.len().max(1));
+        for epoll::Event { flags, data, .. } in events.drain(..) {
+            let connection = ConnectionNumber(data.u64());
+            self.may_accept |= connection.0 == PORTS;
+            if flags.contains(EventFlags::OUT) {
+                self.change(connection, &|_| ());
+            }
+            if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
+                self.read(connection, bytes_max);
+            }
+        }
+        self.events = events;
+    }
+
+    fn read(&mut self, connection: ConnectionNumber, bytes_max: usize) {
+        let Some(socket) = socket_of(&mut self.slots, connection) else { return };
+        match socket.read(&mut self.buffer[..bytes_max]) {
+            Ok(0) => {}
+            Ok(count) => {
+                self.is_readable |= count == bytes_max;
+                let mut bytes = &self.buffer[..count];
+                // A follower writes its line at once, and the line is shorter than any segment or read.
+                if let Some(relay) = self.relay.as_ref().filter(|_| std::mem::take(&mut socket.is_new))
+                    && let Some((peer, length)) = relay.client_of(socket.peer.ip(), bytes)
+                {
+                    (socket.peer, bytes) = (peer, &bytes[length..]);
+                    self.inputs.push(Input::Opened { connection, peer });
+                }
+                self.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
+            }
+            Err(_) => self.remove(connection),
+        }
+    }
+
+    fn accept(&mut self) {
+        for _ in 0..ACCEPTS_PER_TURN {
+            match self.ports.as_ref().and_then(Ports::accept) {
+                None => return,
+                Some(Ok((stream, peer))) => {
+                    self.open(stream, SocketAddr::new(peer.ip().to_canonical(), peer.port()))
+                }
+                Some(Err(error)) if error.kind() == ErrorKind::ConnectionAborted => {}
+                Some(Err(error)) => {
+                    return self.inbox.push(Event::Alarm { kind: "accept-failed", text: error.to_string() });
+                }
+            }
+        }
+        self.may_accept = true;
+    }
+
+    /// Takes over the connection of the client at `peer`.
+    fn open(&mut self, stream: TcpStream, peer: SocketAddr) {
+        let (Some(epoll), connections_max) = (&self.epoll, self.connections_max) else { return };
+        if connections_max <= self.slots.len() - self.free.len() - self.lingering.len() {
+            return self.inputs.push(Input::TurnedAway { peer, connections_max });
+        }
+        self.opened += 1;
+        let slot = self.free.last().copied().unwrap_or(self.slots.len());
+        let connection = ConnectionNumber(self.opened << SLOT_BITS | slot as u64);
+        let socket = match Socket::new(stream, connection, peer, epoll.get_ref()) {
+            Ok(socket) => Some(socket),
+            Err(error) => {
+                return self.inbox.push(Event::Alarm { kind: "accept-failed", text: error.to_string() });
+            }
+        };
+        match self.free.pop() {
+            Some(slot) => self.slots[slot] = socket,
+            None => self.slots.push(socket),
+        }
+        self.inputs.push(Input::Opened { connection, peer });
+        // The CONNECT is often there already.
+        self.read(connection, TURN_BYTES_MAX / SOCKETS_PER_TURN);
+    }
+
+    fn change(&mut self, connection: ConnectionNumber, change: &dyn Fn(&mut Socket)) {
+        let Some(socket) = socket_of(&mut self.slots, connection) else { return };
+        change(socket);
+        if !std::mem::replace(&mut socket.is_touched, true) {
+            self.touched.push(connection);
+        }
+    }
+
+    fn close(&mut self, connection: ConnectionNumber) {
+        if socket_of(&mut self.slots, connection).is_some_and(|socket| !socket.is_closing()) {
+            self.change(connection, &Socket::close);
+            self.lingering.push_back(connection);
+        }
+    }
+
+    fn remove(&mut self, connection: ConnectionNumber) {
+        let Some(socket) = self.slots[slot_of(connection)].take() else { return };
+        if socket.is_closing() {
+            self.lingering.retain(|other| *other != connection);
+        } else {
+            self.inputs.push(Input::Closed { connection });
+        }
+        // A child process that is being started may still have the socket, which would keep it in the epoll.
+        self.epoll.iter().for_each(|epoll| socket.leave(epoll.get_ref()));
+        self.free.push(slot_of(connection));
+    }
+}
+
+fn socket_of(slots: &mut [Option<Socket>], connection: ConnectionNumber) -> Option<&mut Socket> {
+    slots.get_mut(slot_of(connection))?.as_mut().filter(|socket| socket.connection == connection)
+}
+
+fn slot_of(connection: ConnectionNumber) -> usize {
+    usize::try_from(connection.0 % (1 << SLOT_BITS)).unwrap_or(0)
+}
+
+/// The answer to `Admit`. A deposed leader must not say whether a session is present.
+fn admitted(session: SessionIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
+    Event::Confirm { session, parcel: Parcel::new(vec![Input::Admitted { connection, is_login_right }]) }
+}
+
+/// Enough for the highest `connectionsMax`.
+const SLOT_BITS: u32 = 20;
+/// Stands for the ports in the epoll. No connection has this number.
+const PORTS: u64 = 0;
+/// The sockets that one turn reads, and their bytes. The others follow in the next turns, in rotation.
+const SOCKETS_PER_TURN: usize = 64;
+const TURN_BYTES_MAX: usize = 256 * 1024;
+/// The bytes of one read. As many may wait in the connection if the intake closes.
+const READ_BYTES_MAX: usize = 16 * 1024;
+const ACCEPTS_PER_TURN: usize = 32;
+/// The closed sockets that may wait for their clients. They use files that are kept in reserve.
+const LINGERING_MAX: usize = 64;

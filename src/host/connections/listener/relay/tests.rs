@@ -1,0 +1,132 @@
+//! Relays on loopback, with a plain socket in the leader's place.
+
+use std::collections::VecDeque;
+use std::io::{BufRead, BufReader, Write};
+use std::net::Ipv4Addr;
+
+use super::*;
+use crate::mqtt::listener::ListenerConfig;
+
+const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A relay on a thread of its own, which ends when this is dropped.
+struct Follower {
+    relay: Arc<Relay>,
+    address: SocketAddr,
+    _stop: Sender<()>,
+}
+
+impl Follower {
+    fn start(connections_max: usize) -> Self {
+        let config = ListenerConfig { address: Some(HERE), port: 0, ..ListenerConfig::default() };
+        let (ports, relay) = (Ports::bind(&config).unwrap(), Relay::new(Arc::default()));
+        let address = ports.iter().next().unwrap().local_addr().unwrap();
+        let ((_stop, stopped), running) = (smol::channel::bounded(1), Arc::clone(&relay));
+        std::thread::spawn(move || {
+            let stopped = async { format!("{:?}", stopped.recv().await) };
+            smol::block_on(or(stopped, running.run(&ports, connections_max)))
+        });
+        Self { relay, address, _stop }
+    }
+
+    fn follow(&self, term: u64, to: SocketAddr) {
+        self.relay.set_routes(Routes { leader: Some(Route { term, from: HERE, to }), linked: Vec::new() });
+    }
+
+    fn client(&self) -> TcpStream {
+        let mut client = TcpStream::connect(self.address).unwrap();
+        client.set_read_timeout(Some(PATIENCE)).unwrap();
+        let _closed_already = client.write_all(b"hello\n");
+        client
+    }
+
+    fn alarm(&self) -> &'static str {
+        let mut events = VecDeque::new();
+        self.relay.main.take_waiting(&mut events, Some(PATIENCE));
+        let Some(Event::Alarm { kind, .. }) = events.pop_front() else { panic!("no alarm") };
+        kind
+    }
+}
+
+fn leader() -> (TcpListener, SocketAddr) {
+    let leader = TcpListener::bind((HERE, 0)).unwrap();
+    sockopt::set_socket_timeout(&leader, sockopt::Timeout::Recv, Some(PATIENCE)).unwrap();
+    let address = leader.local_addr().unwrap();
+    (leader, address)
+}
+
+/// Accepts a connection, and reads its PROXY line and the client's greeting.
+fn passed(leader: &TcpListener) -> (BufReader<TcpStream>, String) {
+    let (mut stream, mut lines) = (BufReader::new(leader.accept().unwrap().0), String::new());
+    (0..2).for_each(|_| assert_ne!(stream.read_line(&mut lines).unwrap(), 0));
+    (stream, lines.strip_suffix("hello\n").unwrap().to_owned())
+}
+
+fn is_closed(mut client: TcpStream) -> bool {
+    client.read(&mut [0]).map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, |count| count == 0)
+}
+
+#[test]
+fn a_client_waits_for_a_leader_and_its_bytes_pass_both_ways_to_their_end() {
+    let (follower, (leader, address)) = (Follower::start(8), leader());
+    let mut client = follower.client();
+    follower.follow(1, address);
+    let (mut passed, line) = passed(&leader);
+    let ports = (client.local_addr().unwrap().port(), follower.address.port());
+    assert_eq!(line, format!("PROXY TCP4 127.0.0.1 127.0.0.1 {} {}\r\n", ports.0, ports.1));
+    let sent: Vec<u8> = (0..=u8::MAX).cycle().take(5 * CHUNK_BYTES + 1).collect();
+    let (mut up, mut down) = (Vec::new(), Vec::new());
+    client.write_all(&sent).unwrap();
+    client.shutdown(Shutdown::Write).unwrap();
+    passed.read_to_end(&mut up).unwrap();
+    passed.into_inner().write_all(&up).unwrap();
+    client.read_to_end(&mut down).unwrap();
+    assert_eq!(down, sent);
+}
+
+#[test]
+fn passes_in_a_circle() {
+    let (one, other) = (Follower::start(8), Follower::start(8));
+    one.follow(1, other.address);
+    other.follow(2, one.address);
+    assert!(is_closed(one.client()));
+    assert_eq!(other.alarm(), "relay-failed");
+    assert_eq!([&one, &other].map(|it| it.relay.counts()[1]), [0, 1]);
+}
+
+#[test]
+fn a_new_term_closes_what_was_passed_and_so_does_a_long_time_without_a_leader() {
+    let (follower, (leader, address)) = (Follower::start(8), leader());
+    follower.follow(1, address);
+    let (client, _silent) = (follower.client(), passed(&leader));
+    follower.follow(2, address);
+    assert!(is_closed(client));
+    let (client, _silent) = (follower.client(), passed(&leader));
+    follower.relay.set_routes(Routes::default());
+    assert!(is_closed(client));
+}
+
+#[test]
+fn clients_beyond_the_bound_are_closed_and_counted() {
+    let (follower, (leader, address)) = (Follower::start(1), leader());
+    follower.follow(1, address);
+    let _first = (follower.client(), passed(&leader));
+    assert!(is_closed(follower.client()));
+    assert_eq!((follower.alarm(), follower.relay.counts()), ("listener-full", [1, 1]));
+}
+
+#[test]
+fn a_leader_believes_only_a_whole_proxy_line_of_a_linked_board() {
+    let relay = Relay::new(Arc::default());
+    relay.set_routes(Routes { leader: None, linked: vec![HERE] });
+    for (client, own) in [("192.0.2.7:50000", "192.0.2.1:1883"), ("[2001:db8::7]:1", "[2001:db8::1]:1883")] {
+        let client = client.parse().unwrap();
+        let line = proxy_line(client, own.parse().unwrap());
+        let bytes = format!("{line}\x10\n").into_bytes();
+        assert_eq!(relay.client_of(HERE, &bytes), Some((client, line.len())));
+        assert_eq!(relay.client_of(client.ip(), &bytes), None);
+        assert!((0..line.len()).all(|length| relay.client_of(HERE, &bytes[..length]).is_none()));
+    }
+    assert_eq!(relay.client_of(HERE, b"PROXY UNKNOWN\r\n"), None);
+}

@@ -1,0 +1,133 @@
+//! One client's socket, with the bytes that it has not taken yet.
+//!
+//! A socket that the listener closes *lingers*: it sends its last bytes and discards what arrives. Closing it
+//! with unread bytes would reset the connection, and the client might never read why.
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use rustix::event::epoll::{self, EventData, EventFlags};
+
+use crate::connector::io::ConnectionNumber;
+use crate::host::connections::stream::consume;
+
+pub(super) struct Socket {
+    pub(super) connection: ConnectionNumber,
+    pub(super) peer: SocketAddr,
+    pub(super) is_read: bool,
+    /// Whether the listener wants to hear when all bytes are written.
+    pub(super) reports_drain: bool,
+    pub(super) is_touched: bool,
+    /// Whether no byte has arrived yet.
+    pub(super) is_new: bool,
+    stream: TcpStream,
+    unwritten: VecDeque<Bytes>,
+    /// What the epoll watches.
+    interest: EventFlags,
+    closed_at: Option<Instant>,
+    /// Lets another thread see whether the socket is still open.
+    token: Option<Arc<()>>,
+}
+
+impl Socket {
+    pub(super) fn new(
+        stream: TcpStream,
+        connection: ConnectionNumber,
+        peer: SocketAddr,
+        epoll: &OwnedFd,
+    ) -> io::Result<Self> {
+        stream.set_nonblocking(true)?;
+        epoll::add(epoll, &stream, EventData::new_u64(connection.0), EventFlags::IN)?;
+        Ok(Self {
+            connection,
+            peer,
+            is_read: true,
+            reports_drain: false,
+            is_touched: false,
+            is_new: true,
+            stream,
+            unwritten: VecDeque::new(),
+            interest: EventFlags::IN,
+            closed_at: None,
+            token: None,
+        })
+    }
+
+    /// Returns how many bytes have arrived for the listener. The end of the stream is an error.
+    pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.stream.read(buffer) {
+            Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
+            Ok(_) if self.is_closing() => Ok(0),
+            Err(error) if is_passing(&error) => Ok(0),
+            read => read,
+        }
+    }
+
+    pub(super) fn queue(&mut self, bytes: Bytes) {
+        self.unwritten.push_back(bytes);
+    }
+
+    /// Writes what the socket takes, and updates the epoll. Returns whether to report `Drained`.
+    pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<bool> {
+        self.is_touched = false;
+        if !self.unwritten.is_empty() {
+            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+            let count =
+                slices.iter_mut().zip(&self.unwritten).map(|(to, bytes)| *to = IoSlice::new(bytes)).count();
+            match self.stream.write_vectored(&slices[..count]) {
+                Ok(written) => consume(&mut self.unwritten, written),
+                Err(error) if is_passing(&error) => {}
+                // The client is gone, but its last records may be unread. Reading finds the end behind them.
+                Err(_) => self.unwritten.clear(),
+            }
+        }
+        let (is_written, mut interest) = (self.unwritten.is_empty(), EventFlags::empty());
+        interest.set(EventFlags::IN, self.is_read);
+        interest.set(EventFlags::OUT, !is_written);
+        if std::mem::replace(&mut self.interest, interest) != interest {
+            epoll::modify(epoll, &self.stream, EventData::new_u64(self.connection.0), interest)?;
+        }
+        if is_written {
+            self.unwritten.shrink_to(4);
+            if self.is_closing() {
+                self.stream.shutdown(Shutdown::Write)?;
+            }
+        }
+        Ok(is_written && std::mem::take(&mut self.reports_drain))
+    }
+
+    pub(super) fn close(&mut self) {
+        (self.closed_at, self.is_read, self.token) = (Some(Instant::now()), true, None);
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.closed_at.is_some()
+    }
+
+    pub(super) fn has_lingered(&self) -> bool {
+        self.closed_at.is_some_and(|at| LINGER <= at.elapsed())
+    }
+
+    /// Returns a reference that is alive while the socket is open.
+    pub(super) fn watch(&mut self) -> Weak<()> {
+        Arc::downgrade(self.token.get_or_insert_default())
+    }
+
+    pub(super) fn leave(&self, epoll: &OwnedFd) {
+        let _closed_anyway = epoll::delete(epoll, &self.stream);
+    }
+}
+
+fn is_passing(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}
+
+/// The slices of one `writev`. The epoll reports room for the rest at once.
+const SLICES_MAX: usize = 16;
+/// After this time, the next turn drops a socket that lingers.
+const LINGER: Duration = Duration::from_secs(2);

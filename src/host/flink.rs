@@ -1,0 +1,149 @@
+//! The process of `serve`: an HTTP server for Flink in front of the module's functions, on one thread.
+//!
+//! The path of a request ends with the difference between Unix time and runtime time, in milliseconds.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::net::{SocketAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+
+use hyper::body::Incoming;
+use hyper::{Method, Request, StatusCode};
+use smol::lock::Semaphore;
+use smol::{Async, Timer};
+
+use super::connections::http::HttpClient;
+use super::connections::http_server::{HttpServer, RequestsPerConnection, ResponseBody};
+use super::connections::trial::with_programs;
+use crate::flink::serve::{Endpoint, Exchange, Next};
+use crate::host::event::Event;
+use crate::host::operator::alarms::Alarms;
+use crate::host::process::inbox::Inbox;
+use crate::host::process::notify::Supervisor;
+use crate::host::process::{clock, signals};
+use crate::http::server::answer;
+use crate::http::server::request::{Refusal, refuse_pages};
+use crate::module::Application;
+use crate::remote::outcome::CONTENT_TYPE;
+use crate::remote::server;
+
+/// Serves until SIGTERM or SIGINT. Flink repeats the requests that are under way then.
+pub fn serve(application: Application, address: SocketAddr, request_bytes_max: usize) -> Result<(), String> {
+    let (application, inbox) = (Arc::new(application), Arc::<Inbox<Event>>::default());
+    let endpoint = RefCell::new(application.flink_endpoint()?);
+    let listener = Async::<TcpListener>::bind(address);
+    let listener =
+        listener.map_err(|error| format!("cannot listen at {address}: {error}; see `--listen`"))?;
+    let address = listener.get_ref().local_addr().unwrap_or(address);
+    let pools =
+        application.endpoints.iter().map(|it| Semaphore::new(it.transport.pool_size.into())).collect();
+    with_programs(&application, &inbox, |executor, programs, client| {
+        programs.restart_at_once();
+        let (supervisor, stopped) = (Supervisor::from_environment(), Arc::clone(&inbox));
+        signals::watch(executor, move || stopped.push(Event::Stop), &supervisor, None)
+            .map_err(|error| format!("cannot handle signals: {error}"))?;
+        let bodies_bytes_max = request_bytes_max.saturating_mul(4);
+        let server =
+            HttpServer::with_bodies(CONNECTIONS_MAX, RequestsPerConnection::Many, bodies_bytes_max, &inbox);
+        let shared = Rc::new(Shared {
+            endpoint,
+            client,
+            pools,
+            request_bytes_max,
+            server: Rc::clone(&server),
+            inbox: Arc::clone(&inbox),
+        });
+        let handler = async move |request| {
+            let response = match shared.respond(request).await {
+                Ok(reply) => answer::whole(StatusCode::OK, Some(CONTENT_TYPE), reply.into()),
+                Err(refusal) => answer::refused(&refusal, "POST"),
+            };
+            response.map(ResponseBody::Whole)
+        };
+        let _listening = server.serve("serve", listener, executor, handler);
+        log::info!("serving the functions at http://{address}");
+        supervisor.ready();
+        smol::block_on(executor.run(log_until_stop(&inbox)));
+        Ok(())
+    })
+}
+
+async fn log_until_stop(inbox: &Inbox<Event>) {
+    let (mut alarms, mut events) = (Alarms::default(), VecDeque::new());
+    loop {
+        poll_fn(|context| if inbox.is_ready(context.waker()) { Poll::Ready(()) } else { Poll::Pending })
+            .await;
+        inbox.take(&mut events);
+        alarms.handle_timeout(clock::now()).iter().for_each(|line| log::warn!("{line}"));
+        for event in events.drain(..) {
+            match event {
+                Event::Stop => return,
+                Event::Alarm { kind, text } if alarms.count_event(clock::now(), kind, &text) => {
+                    log::warn!("{kind}: {text}");
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+struct Shared {
+    endpoint: RefCell<Endpoint>,
+    client: HttpClient,
+    /// Each endpoint's `pool_size`.
+    pools: Vec<Semaphore>,
+    request_bytes_max: usize,
+    server: Rc<HttpServer>,
+    inbox: Arc<Inbox<Event>>,
+}
+
+impl Shared {
+    async fn respond(&self, mut request: Request<Incoming>) -> Result<Vec<u8>, Refusal> {
+        refuse_pages(&[], request.headers())?;
+        if request.method() != Method::POST {
+            return Err(Refusal::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "this is an endpoint for Flink StateFun",
+            ));
+        }
+        let path = request.uri().path().to_owned();
+        let offset_ms = path.rsplit('/').next().and_then(|last| last.parse().ok());
+        let now_ms = clock::wall_ms().saturating_sub_signed(offset_ms.unwrap_or(0)).min(u64::MAX / 2);
+        let read = self.server.read_body(request.body_mut(), self.request_bytes_max).await;
+        let mut held = read.map_err(|refusal| self.explain(refusal))?;
+        let body = held.bytes();
+        let request = server::Request::decode(&body);
+        let request = request.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+        let (mut exchange, mut outcome) = (Exchange::new(&self.endpoint.borrow(), request, now_ms), None);
+        exchange.read_path(&path);
+        loop {
+            let next = exchange.advance(&mut self.endpoint.borrow_mut(), clock::now(), outcome.take());
+            let events = std::mem::take(&mut self.endpoint.borrow_mut().events);
+            events.into_iter().for_each(|(kind, text)| self.inbox.push(Event::Alarm { kind, text }));
+            match next {
+                Next::Call(call) => {
+                    let _permit = self.pools[call.endpoint.0].acquire().await;
+                    outcome = Some(self.client.perform(&call).await);
+                }
+                Next::Wait(pause) => _ = Timer::after(pause).await,
+                Next::Reply(reply) => return Ok(reply),
+                Next::Unavailable(text) => return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)),
+            }
+        }
+    }
+
+    /// Flink repeats a request that is too large for ever, so the operator must hear of it.
+    fn explain(&self, mut refusal: Refusal) -> Refusal {
+        if refusal.status == StatusCode::PAYLOAD_TOO_LARGE {
+            refusal.text += ". Flink's job waits until `serve` has a higher `--request-mib`";
+            self.inbox.push(Event::Alarm { kind: "request-too-large", text: refusal.text.clone() });
+        }
+        refusal
+    }
+}
+
+/// Flink keeps 16 connections per function type and task. Chosen: half of the usual limit of open files.
+const CONNECTIONS_MAX: usize = 512;

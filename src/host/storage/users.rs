@@ -1,0 +1,75 @@
+//! Reads and changes a file of users: that of the live page, or the listener's.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::Path;
+
+use super::files;
+use crate::value::users::{SALT_BYTES, Strength, Users};
+
+/// Adds a user or changes a password. A running node sees the change at once.
+pub(crate) fn set(path: &Path, name: &str, password: &str, strength: Strength) -> Result<(), String> {
+    let salt = random()?;
+    change(path, &mut |users| users.set(name, password, strength, salt).map(|()| true)).map(drop)
+}
+
+/// Returns whether the user existed.
+pub(crate) fn remove(path: &Path, name: &str) -> Result<bool, String> {
+    change(path, &mut |users| Ok(users.remove(name)))
+}
+
+/// Returns 128 random bits as text.
+pub(crate) fn random_password() -> Result<String, String> {
+    random().map(hex::encode)
+}
+
+/// A missing file has no users.
+pub(in crate::host) fn read(path: &Path) -> Result<Users, String> {
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    match fs::read(path) {
+        Ok(bytes) => Users::read(&bytes).map_err(|error| with_path(&error)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Users::default()),
+        Err(error) => Err(with_path(&error)),
+    }
+}
+
+fn change(path: &Path, change: &mut dyn FnMut(&mut Users) -> Result<bool, String>) -> Result<bool, String> {
+    // Replacing a symbolic link would leave the file behind it unchanged.
+    let target = fs::canonicalize(path).ok().filter(|_| path.is_symlink());
+    let path = target.as_deref().unwrap_or(path);
+    let with_path = |error: io::Error| format!("{}: {error}", path.display());
+    // The lock keeps concurrent commands from overwriting each other's change.
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = fs::File::open(directory).map_err(with_path)?;
+    directory.lock().map_err(with_path)?;
+    let (mut users, before) = (read(path)?, fs::metadata(path));
+    let changed = change(&mut users)?;
+    files::replace_file(path, &users.to_text()).map_err(with_path)?;
+    // A service reads the file through its group. Only root may give a file away.
+    if let Ok(before) = before
+        && chown(path, Some(before.uid()), Some(before.gid())).is_ok()
+    {
+        fs::set_permissions(path, before.permissions()).map_err(with_path)?;
+    }
+    Ok(changed)
+}
+
+fn random() -> Result<[u8; SALT_BYTES], String> {
+    files::random().map_err(|error| format!("/dev/urandom: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_symbolic_link_stays_and_its_target_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        let [target, link] = ["target", "link"].map(|name| directory.path().join(name));
+        set(&target, "ada", "one", Strength::Random).unwrap();
+        std::os::unix::fs::symlink("target", &link).unwrap();
+        set(&link, "bob", "two", Strength::Random).unwrap();
+        assert!(link.is_symlink() && read(&target).unwrap().verified("bob", "two"));
+    }
+}

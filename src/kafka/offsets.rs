@@ -1,0 +1,132 @@
+//! Keeps a change of the module from skipping or repeating records, or from hiding a gap.
+//!
+//! Offsets stay under the id under which they were first stored, and are never copied or deleted. So a module
+//! can be rolled out board by board, and rolled back. If an ingress would read a topic whose offsets lie
+//! unused under another id, the node refuses to start until the module says `storedAs` or `ignoreOffsetsOf`.
+
+use super::config::{KafkaConfig, Topic};
+use super::values::{Position, position_of, topic_number};
+use crate::connector::{ConnectorConfig, Stored, UnusedOffsets};
+use crate::state::value::encode;
+
+/// Adds the offsets among `stored`, which no connector uses, and their gap.
+pub(crate) fn survey(id: &str, stored: &Stored, unused: &mut UnusedOffsets) {
+    let mut missed = 0_i64;
+    for (key, value) in stored {
+        let Some((topic, _, position)) = position_of(key, value) else { continue };
+        if unused.topics.last().is_none_or(|last| (last.0.as_str(), last.1) != (id, topic)) {
+            unused.topics.push((id.to_owned(), topic));
+        }
+        if let Some(count) = position.missed {
+            let mut accepted = Vec::new();
+            encode(&Position { missed: None, ..position }, &mut accepted);
+            unused.accepted.push((key.clone(), accepted));
+            missed = missed.saturating_add(count);
+        }
+    }
+    unused.gaps.extend((0 < missed).then(|| format!("{id}: {}", describe_gap(missed))));
+}
+
+pub(super) fn describe_gap(missed: i64) -> String {
+    format!("up to {missed} records were missed, because Kafka deleted them before they were read")
+}
+
+/// Checks a module against the ids and topic numbers that have offsets. An error is why it must not start.
+pub(crate) fn check(module: &[&KafkaConfig], stored: &[(String, u64)]) -> Result<(), String> {
+    let mut refusals = Vec::new();
+    for (id, number) in stored {
+        if module.iter().any(|config| config.home_id() == id && config.read(*number).is_some()) {
+            continue;
+        }
+        for config in module {
+            let is_unanswered = |topic: &&Topic| topic.ignored.iter().all(|ignored| ignored.as_str() != id);
+            let Some(Topic { name: topic, .. }) = config.read(*number).filter(is_unanswered) else {
+                continue;
+            };
+            refusals.push(format!(
+                "the ingress `{}` would skip or repeat records of `{topic}`, whose offsets are stored under \
+                 `{id}`. To continue there, read the topic in an ingress with `storedAs: {id}`. To leave them \
+                 unused, add `ignoreOffsetsOf: [{id}]` to the topic's entry (docs/kafka.md)",
+                config.name
+            ));
+        }
+    }
+    if refusals.is_empty() { Ok(()) } else { Err(refusals.join("\n")) }
+}
+
+impl KafkaConfig {
+    /// The topic with this number, if an ingress reads it.
+    pub(super) fn read(&self, number: u64) -> Option<&Topic> {
+        self.topics_read().iter().rfind(|topic| topic_number(&topic.name) == number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::values::partition_key;
+    use crate::kafka::wire::TopicPartition;
+    use crate::module::Specification;
+
+    /// Two partitions of `a`, of which one has missed 7 records, and one of `b`.
+    fn surveyed() -> UnusedOffsets {
+        let entries =
+            [("a", 0, &b"\x84\x09\x00\xf6\x07"[..]), ("a", 1, b"\x82\x09\x00"), ("b", 0, b"\x82\x09\x00")];
+        let stored = entries.map(|(topic, partition, value)| {
+            (
+                partition_key("x/old", &TopicPartition { topic: topic.into(), partition }).to_vec(),
+                value.to_vec(),
+            )
+        });
+        let mut unused = UnusedOffsets::default();
+        survey("x/old", &stored.into(), &mut unused);
+        unused
+    }
+
+    /// Returns the lines of the refusal. Each ingress is given by the keys for its `spec` and its topic.
+    fn refusals(ingresses: &[(&str, &str)]) -> Vec<String> {
+        let document = |(spec, topic): &(&str, &str)| {
+            format!(
+                "kind: io.statefun.kafka.v1/ingress\nspec: {{{spec}, address: 'k:1', topics: [{{{topic}, format: text}}]}}"
+            )
+        };
+        let yaml = ingresses.iter().map(document).collect::<Vec<_>>().join("\n---\n");
+        let module = Specification::parse("m", &yaml, &|_| None).unwrap();
+        assert!(module.warnings.is_empty());
+        module
+            .check_offsets(&surveyed().topics)
+            .err()
+            .unwrap_or_default()
+            .lines()
+            .map(str::to_owned)
+            .collect()
+    }
+
+    #[test]
+    fn a_renamed_ingress_is_refused_until_either_remedy_is_pasted() {
+        assert!(refusals(&[("id: x/old", "topic: a"), ("id: x/new", "topic: c")]).is_empty());
+        let [text] = &refusals(&[("id: x/new", "topic: a, ignoreOffsetsOf: [x/typo]")])[..] else { panic!() };
+        let [stays, leaves] = text.split('`').filter(|it| it.contains(": ")).collect::<Vec<_>>()[..] else {
+            panic!("{text}")
+        };
+        assert!(refusals(&[(&format!("id: x/new, {stays}"), "topic: a")]).is_empty());
+        assert!(refusals(&[("id: x/new", &format!("topic: a, {leaves}"))]).is_empty());
+    }
+
+    #[test]
+    fn a_split_needs_an_answer_for_each_topic() {
+        assert_eq!(refusals(&[("id: x/a", "topic: a"), ("id: x/b", "topic: b")]).len(), 2);
+        for first in ["id: x/old", "id: x/a, storedAs: x/old"] {
+            let [text] = &refusals(&[(first, "topic: a"), ("id: x/b", "topic: b")])[..] else { panic!() };
+            assert!(text.starts_with("the ingress `x/b` would skip or repeat records of `b`"), "{text}");
+            assert!(refusals(&[(first, "topic: a"), ("id: x/b, storedAs: x/old", "topic: b")]).is_empty());
+        }
+    }
+
+    #[test]
+    fn accepting_the_gap_of_unused_offsets_keeps_the_offsets() {
+        let UnusedOffsets { gaps, accepted, .. } = surveyed();
+        assert_eq!(gaps, [format!("x/old: {}", describe_gap(7))]);
+        assert_eq!(accepted.iter().map(|(_, value)| value).collect::<Vec<_>>(), [b"\x82\x09\x00"]);
+    }
+}

@@ -1,0 +1,171 @@
+//! A producer and a consumer that work for one connector, which gives their records a meaning of its own.
+//!
+//! Both store their keys under that connector's name, so one frame has what it has read, and what it has
+//! written in return.
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+use smol_str::SmolStr;
+
+use super::batch::Record;
+use super::brokers::Brokers;
+use super::config::{Cluster, EARLIEST, Egress, Ingress, KafkaConfig, Role, Start, Topic};
+use super::consumer::Consumer;
+use super::producer::Producer;
+use super::values::topic_number;
+use super::{BATCH_BYTES_LEAST, BATCH_BYTES_MOST};
+use crate::admin::SessionStatus;
+use crate::connector::format::Format;
+use crate::connector::io::SessionInput;
+use crate::connector::{Condition, Connector, MemoryUse, MessageId, Port, Stored};
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::Key;
+use crate::value::TypeName;
+
+pub(crate) struct Pair {
+    producer: Producer,
+    consumer: Consumer,
+    written: SmolStr,
+}
+
+pub(crate) struct PairConfig<'a> {
+    pub(crate) name: TypeName,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) written: SmolStr,
+    /// Read from its beginning, without the records of open and aborted transactions.
+    pub(crate) read: SmolStr,
+    pub(crate) memory_bytes: usize,
+    pub(crate) seed: u64,
+    /// The number of pairs that the connector has had before, whose connections must keep their numbers.
+    pub(crate) earlier: u64,
+}
+
+impl Pair {
+    pub(crate) fn open(now: Instant, config: PairConfig<'_>, stored: Stored) -> Self {
+        let PairConfig { name, cluster, written, read, memory_bytes, seed, earlier } = config;
+        let is_offset = |(key, _): &(Vec<u8>, _)| matches!(Key::decode(key), Some(Key::Accepted { incarnation, .. }) if incarnation == topic_number(&read));
+        let (offsets, outbox) = stored.into_iter().partition(is_offset);
+        let brokers = |role, side| {
+            let config = Arc::new(KafkaConfig { name: name.clone(), cluster: cluster.clone(), role });
+            let bytes_max = (memory_bytes / 8).clamp(BATCH_BYTES_LEAST, BATCH_BYTES_MOST);
+            let mut brokers = Brokers::new(now, config, bytes_max, seed ^ side);
+            brokers.sockets.connections = 2 * earlier * CONSUMER + side;
+            brokers
+        };
+        let egress =
+            Egress { topic: Some(written.clone()), format: Format::Raw, batch_bytes_max: 512 * 1024 };
+        let ingress = Ingress {
+            topics: vec![Topic {
+                name: read,
+                format: Format::Raw,
+                value_type: None,
+                targets: Vec::new(),
+                ignored: Vec::new(),
+            }],
+            group: None,
+            stored_as: None,
+            start: Start::Time(EARLIEST),
+            reset: EARLIEST,
+            skips_after_gap: false,
+            is_read_committed: true,
+            partition_bytes_max: usize::MAX,
+        };
+        let (writing, reading) = (Role::Egress(egress.clone()), Role::Ingress(ingress.clone()));
+        Self {
+            producer: Producer::new(now, name.clone(), egress, brokers(writing, 0), outbox),
+            consumer: Consumer::new(now, name.clone(), ingress, brokers(reading, CONSUMER), offsets),
+            written,
+        }
+    }
+
+    pub(crate) fn handle_input(&mut self, now: Instant, input: SessionInput) {
+        use SessionInput::*;
+        let copy = match &input {
+            Connected { connection } | Received { connection, .. } | Disconnected { connection, .. } => {
+                if connection.0 & CONSUMER == 0 {
+                    return self.producer.handle_input(now, input);
+                }
+                None
+            }
+            Committed { epoch } => Some(Committed { epoch: *epoch }),
+            Password(password) => Some(Password(password.clone())),
+            Notice(notice) => Some(Notice(*notice)),
+            Stop { deadline } => Some(Stop { deadline: *deadline }),
+            _ => None,
+        };
+        copy.into_iter().for_each(|copy| self.producer.handle_input(now, copy));
+        self.consumer.handle_input(now, input);
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.producer.poll_timeout().into_iter().chain(self.consumer.poll_timeout()).min()
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        self.producer.handle_timeout(now);
+        self.consumer.handle_timeout(now);
+    }
+
+    /// Flushes the consumer. `take` gets each record, and whether it was written in a transaction.
+    pub(crate) fn read(
+        &mut self,
+        now: Instant,
+        port: &mut dyn Port,
+        take: &mut dyn FnMut(&Record, bool, &mut dyn Port),
+    ) {
+        self.consumer.flush_into(now, port, &mut |_, _, record, is_transactional, port| {
+            take(record, is_transactional, port);
+            record.value.as_ref().map_or(0, |value| value.len()) + RECORD_BYTES
+        });
+    }
+
+    pub(crate) fn has_read_all(&self) -> bool {
+        self.consumer.has_read_all()
+    }
+
+    /// Adds a record to the outbox, in the working epoch.
+    pub(crate) fn write(&mut self, key: &[u8], value: Vec<u8>, message_id: MessageId) {
+        self.producer.push(self.written.clone(), key, value, message_id);
+    }
+
+    pub(crate) fn flush_writes(&mut self, now: Instant, port: &mut dyn Port) {
+        self.producer.flush(now, port);
+    }
+
+    pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
+        self.producer.cut(epoch, frame);
+        self.consumer.cut(epoch, frame);
+    }
+
+    pub(crate) fn condition(&self) -> Condition {
+        let (writing, reading) = (self.producer.condition(), self.consumer.condition());
+        let (all, held) = (writing.bytes.all + reading.bytes.all, writing.bytes.held + reading.bytes.held);
+        let bytes = MemoryUse { all, held, ..writing.bytes };
+        Condition { bytes, is_dirty: writing.is_dirty || reading.is_dirty, ..writing }
+    }
+
+    pub(crate) fn unsent(&self) -> u64 {
+        self.producer.unsent()
+    }
+
+    pub(crate) fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+        let reading = self.consumer.status(general.clone())?;
+        let mut status = self.producer.status(general)?;
+        status.problems.extend(reading.problems);
+        Some(SessionStatus { lag: reading.lag, ..status })
+    }
+
+    /// Closes all connections, and returns the keys that the pair may have stored.
+    pub(crate) fn close(self, port: &mut dyn Port) -> Vec<Vec<u8>> {
+        let mut keys = self.producer.close(port);
+        keys.extend(self.consumer.close(port));
+        keys
+    }
+}
+
+/// The bit that is set in the numbers of the consumer's connections.
+const CONSUMER: u64 = 1 << 40;
+/// About what a record takes in a worker's memory, without its value.
+const RECORD_BYTES: usize = 256;

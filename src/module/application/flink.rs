@@ -1,0 +1,139 @@
+//! What Flink must know of an application, and what keeps the application from running there.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Application, Binding};
+use crate::flink::serve::{Endpoint, Functions};
+use crate::flink::{Deployment, Edge, Outline};
+use crate::module::{BoardProfile, Specification};
+use crate::remote::call::EndpointIndex;
+use crate::remote::config::{OnFailure, RetryPolicy, Served};
+use crate::schedule::SchedulesConfig;
+use crate::value::TypeName;
+
+impl Application {
+    /// Describes the application as it runs on Flink. The error names all that cannot.
+    pub fn deployment(&self) -> Result<Deployment, String> {
+        let mut outline = self.outline();
+        let (name, edge) = match &self.flink {
+            Some(flink) => (flink.name.clone(), Edge::Node(Arc::clone(&flink.config))),
+            None => {
+                outline.obstacles.extend(self.needs_of_node());
+                let first = self.kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
+                let name = first.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+                (name, Edge::Kafka(self.kafka.iter().map(|kafka| Arc::clone(&kafka.config)).collect()))
+            }
+        };
+        if !outline.obstacles.is_empty() {
+            return Err(format!(
+                "The application cannot run on Flink:\n- {}",
+                outline.obstacles.join("\n- ")
+            ));
+        }
+        let board = BoardProfile::default();
+        let retry = RetryPolicy {
+            attempts_max: board.attempts_max,
+            backoff_first: Duration::from_millis(board.retry_first_ms),
+            backoff_max: Duration::from_millis(board.retry_max_ms),
+            down_statuses: Vec::new(),
+        };
+        let endpoints = self.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
+        Ok(Deployment { name, outline, edge, endpoints, retry })
+    }
+
+    /// The first reason why an application with the document for Flink cannot run there.
+    pub(crate) fn obstacle(&self) -> Option<&String> {
+        self.flink.as_ref()?.outline.obstacles.first()
+    }
+
+    /// Makes the endpoint that Flink calls.
+    pub fn flink_endpoint(self: &Arc<Self>) -> Result<Endpoint, String> {
+        Ok(Endpoint::new(Arc::clone(self) as _, self.deployment()?))
+    }
+
+    pub(super) fn outline(&self) -> Outline {
+        let (mut functions, mut namespaces) = (self.target_functions(), Vec::new());
+        functions.retain(|target| !self.functions.contains_key(target));
+        functions.extend(self.functions.keys().cloned());
+        for namespace in
+            self.functions.keys().map(TypeName::namespace).chain(self.namespaces.keys().map(|it| &**it))
+        {
+            if !namespaces.iter().any(|known| known == namespace) {
+                namespaces.push(namespace.to_owned());
+            }
+        }
+        let names = [
+            self.functions.keys().map(TypeName::as_str).collect::<Vec<_>>(),
+            self.namespaces.keys().map(String::as_str).collect(),
+            self.egresses.iter().map(|(name, _)| name.as_str()).collect(),
+            self.operations.keys().map(TypeName::as_str).collect(),
+        ];
+        let hash = |(names, seed): (&Vec<&str>, u64)| {
+            names.iter().fold(0, |hash, name| hash ^ xxh3_64_with_seed(name.as_bytes(), seed))
+        };
+        let fingerprint = names.iter().zip(0..).map(hash).fold(0, |all, hash| all ^ hash);
+        Outline { fingerprint, functions, namespaces, obstacles: self.obstacles() }
+    }
+
+    fn obstacles(&self) -> Vec<String> {
+        let mut obstacles = self.obstacles_in_documents();
+        // Flink names a state after its function, with a dot for the slash.
+        let dotted: Vec<_> = self.functions.keys().map(|name| name.as_str().replace('/', ".")).collect();
+        for (position, name) in dotted.iter().enumerate() {
+            if dotted[..position].contains(name) {
+                obstacles.push(format!("two functions would share the state of `{name}`: rename one"));
+            }
+        }
+        obstacles
+    }
+
+    /// Names what only a node can run.
+    fn needs_of_node(&self) -> Vec<String> {
+        let connectors = self.connectors();
+        let others = connectors.iter().map(|config| config.name());
+        let others = others.filter(|name| self.kafka.iter().all(|kafka| kafka.name != **name));
+        let mut needs: Vec<_> = others.map(|name| format!("`{name}`, which is not Kafka's,")).collect();
+        needs.extend(self.routers.keys().map(|ingress| format!("the router of `{ingress}`")));
+        needs.extend(self.operations.keys().map(|name| format!("the operation `{name}`")));
+        needs.iter_mut().for_each(|need| *need += " needs a node: add a document `fogfun.flink.v1/cluster`");
+        needs
+    }
+}
+
+impl Specification {
+    /// Names what Flink cannot run, as far as module.yaml alone shows it.
+    pub(crate) fn obstacles_in_documents(&self) -> Vec<String> {
+        let mut obstacles = Vec::new();
+        for (_, config) in self.of_kind::<SchedulesConfig>() {
+            obstacles
+                .extend(config.schedules.iter().filter(|schedule| schedule.id.is_none()).map(|schedule| {
+                let name = &schedule.name;
+                format!(
+                    "the schedule `{name}` has `ids: all`, but Flink cannot list ids: use delayed messages"
+                )
+            }));
+        }
+        for endpoint in self.endpoints.iter().filter(|endpoint| endpoint.on_failure == OnFailure::Block) {
+            let name = match &endpoint.functions {
+                Served::Function(name) => name.to_string(),
+                Served::Namespace(name) => format!("{name}/*"),
+            };
+            obstacles.push(format!(
+                "the endpoint of {name} has `onFailure: block`, which would stop the whole job"
+            ));
+        }
+        obstacles
+    }
+}
+
+impl Functions for Application {
+    fn endpoint_of(&self, function_type: &TypeName) -> Option<EndpointIndex> {
+        match self.binding(function_type)? {
+            Binding::Remote(endpoint) => Some(endpoint),
+            Binding::Embedded => None,
+        }
+    }
+}

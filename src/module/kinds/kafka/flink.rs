@@ -1,0 +1,39 @@
+//! `fogfun.flink.v1/cluster`: the Kafka and the endpoint through which the application may move to Flink.
+
+use super::cluster;
+use super::properties::Properties;
+use crate::flink::{FlinkConfig, Outline};
+use crate::module::declared::Declared;
+use crate::module::error::Report;
+use crate::module::fields::{self, Fields};
+use crate::module::yaml::Yaml;
+use crate::remote::url::Url;
+
+pub(in crate::module) const KIND: &str = "fogfun.flink.v1/cluster";
+
+pub(in crate::module) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<FlinkConfig>> {
+    let mut fields = Fields::of(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
+    let mut properties = Properties::read(fields.optional("properties"), report);
+    let name = fields.required("name", "home").and_then(|node| name(node, report));
+    let functions = fields.required("functions", "http://functions:8000").and_then(|node| {
+        let text = fields::text(node, report)?;
+        Url::parse(text).map_err(|message| report.add(node.place, message, None)).ok()?;
+        Some(text.to_owned())
+    });
+    let mut files = Vec::new();
+    let cluster = cluster::read(&mut fields, &mut properties, &mut files, report);
+    fields.finish(report);
+    properties.finish(report);
+    let config = FlinkConfig { name: name?, cluster, functions: functions?, outline: Outline::default() };
+    Some(Declared::new(config, spec, files))
+}
+
+/// Reads a name that suits a topic, an egress and a project of Compose.
+fn name(node: &Yaml, report: &mut Report) -> Option<String> {
+    let name = fields::text(node, report)?;
+    let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    if 64 < name.len() || name.starts_with('-') || !name.bytes().all(is_plain) {
+        return report.reject(node.place, "this name may have 64 small letters, digits and `-`", None);
+    }
+    Some(name.to_owned())
+}

@@ -1,0 +1,54 @@
+//! Checks `storedAs` and `ignoreOffsetsOf` against the other documents, and against the stored offsets.
+
+use crate::connector::{ConnectorConfig, Stored, UnusedOffsets};
+use crate::kafka::config::KafkaConfig;
+use crate::kafka::offsets;
+use crate::module::Specification;
+use crate::module::error::Report;
+
+impl Specification {
+    /// Adds the offsets among entries that no connector uses.
+    pub fn survey_offsets(&self, id: &str, stored: &Stored, unused: &mut UnusedOffsets) {
+        offsets::survey(id, stored, unused);
+    }
+
+    /// Returns why the module must not start with offsets under these ids and topic numbers.
+    pub fn check_offsets(&self, stored: &[(String, u64)]) -> Result<(), String> {
+        offsets::check(&self.kafka.iter().map(|kafka| &*kafka.config).collect::<Vec<_>>(), stored)
+    }
+
+    /// Only Kafka's ingresses may store under one id, and only with different topics.
+    pub(in crate::module) fn check_stored_ids(&self, report: &mut Report) {
+        let reads = |kafka: &KafkaConfig, topic: &str| kafka.topics_read().iter().any(|it| it.name == topic);
+        for kafka in &self.kafka {
+            let (id, topics) = (kafka.home_id(), kafka.topics_read());
+            let may_share = |other: &KafkaConfig| {
+                !other.topics_read().is_empty() && topics.iter().all(|topic| !reads(other, &topic.name))
+            };
+            for other in self.connectors().iter().filter(|it| it.home_id() == id && id != kafka.name.as_str())
+            {
+                let name = other.name();
+                if *name != kafka.name && !self.kafka.iter().any(|it| it.name == *name && may_share(it)) {
+                    let message = format!("`{name}` stores its data under `{id}` too");
+                    let help = "only Kafka ingresses with different topics can share that id".to_owned();
+                    report.add(kafka.place(&["storedAs"]), message, help);
+                }
+            }
+            for topic in topics {
+                for user in self
+                    .kafka
+                    .iter()
+                    .filter(|it| topic.ignored.contains(it.stored_id()) && reads(it, &topic.name))
+                {
+                    let message = format!(
+                        "`ignoreOffsetsOf: [{}]` has no effect: `{}` uses those offsets of `{}`",
+                        user.stored_id(),
+                        user.name,
+                        topic.name
+                    );
+                    report.warn(kafka.place(&["topics"]), message, "remove that id from the list".to_owned());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! An MQTT ingress or egress at the node's own listener. It has no session: records travel as messages.
+//!
+//! It stays on the worker that owns its name, so its message ids, announcements and dead letters keep their
+//! keys when it moves from a broker. It then ends its session there, and passes its outbox to the listener.
+//! The subscribers move later than the node, so that waits until one has come, or for five minutes.
+//! The listener always counts a result that finds no subscriber. For five more minutes that is an alarm too.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use embassy_time::{Duration, Instant};
+
+use super::announced::Announcer;
+use super::former::CurrentSessions;
+use super::records::accept_message;
+use crate::admin::{SessionProblem, SessionStatus};
+use crate::connector::io::{Intake, Notice, SessionIndex, SessionInput};
+use crate::connector::{
+    Condition, Connector, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing, Port, Retired, SendError,
+};
+use crate::mqtt::config::{Role, SessionConfig};
+use crate::mqtt::format::outbox_of;
+use crate::mqtt::io::OutboxRecord;
+use crate::mqtt::listener::record::{Occasion, Record};
+use crate::mqtt::listener::{ListenerConfig, NAME};
+use crate::mqtt::values::RecoveredSession;
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::Key;
+use crate::state::value::Envelope;
+
+pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn Connector> {
+    let Opening { stored, identity, module, .. } = opening;
+    let index_of = |name| SessionIndex(module.iter().take_while(|other| other.name() != name).count());
+    let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
+    let had_session = stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. })));
+    let recovered = RecoveredSession::of(stored);
+    let retire = || CurrentSessions::of(module, identity).retire(config.name.as_str(), &recovered);
+    let (retired, of_other_kind) = (had_session.then(retire).unwrap_or_default(), recovered.of_other_kind);
+    let (outbox, stale) = recovered.into_outbox();
+    Box::new(Local {
+        own: index_of(&config.name),
+        listener: index_of(&NAME),
+        announcer: Announcer::of(&config, INCARNATION),
+        held_bytes: outbox.iter().map(|it| size_of_val(it) + it.topic.len() + it.payload.len()).sum(),
+        start: Some(Box::new((retired, outbox))),
+        held_until: None,
+        moved_until: Instant::MIN,
+        uncommitted: Vec::new(),
+        stale,
+        ended: None,
+        has_left: false,
+        intake: (false, false),
+        letters: Vec::new(),
+        letters_max: listener.and_then(|listener| listener.dead_letters_max),
+        births: 0,
+        of_other_kind,
+        config,
+    })
+}
+
+struct Local {
+    config: Arc<SessionConfig>,
+    own: SessionIndex,
+    listener: SessionIndex,
+    announcer: Option<Box<Announcer>>,
+    /// What a session at a broker has left, and its outbox, until the first flush that does not hold them.
+    /// Values wait meanwhile, so they overtake no record that the start finds.
+    start: Option<Box<(Retired, Vec<OutboxRecord>)>>,
+    held_bytes: usize,
+    /// When that outbox leaves without a subscriber.
+    held_until: Option<Instant>,
+    /// Until this time a subscriber may still be on its way from the broker.
+    moved_until: Instant,
+    /// The number of results in each epoch that is not committed.
+    uncommitted: Vec<(Epoch, u64)>,
+    /// The incarnation and number of each entry of that outbox, which are deleted as it leaves.
+    stale: Vec<(u64, u64)>,
+    /// The value for the `Session` key once the broker has ended the session.
+    ended: Option<Vec<u8>>,
+    has_left: bool,
+    /// Whether the intake is closed, and whether the listener was last told so.
+    intake: (bool, bool),
+    /// The dead letters of each client, by the hash of its id.
+    letters: Vec<(u64, u32)>,
+    letters_max: Option<u32>,
+    /// The birth messages, which the worker counts among the values.
+    births: u64,
+    of_other_kind: u64,
+}
+
+impl Connector for Local {
+    fn handle_input(&mut self, _: Instant, input: SessionInput) {
+        match input {
+            SessionInput::Intake(intake) if !self.config.is_egress() => {
+                self.intake.0 = intake == Intake::Closed
+            }
+            SessionInput::Notice(Notice::Intake { of, is_closed: false }) if of == self.own => {
+                self.held_until = self.held_until.and(Some(Instant::MIN));
+            }
+            SessionInput::Committed { epoch } => self.uncommitted.retain(|(later, _)| epoch < *later),
+            SessionInput::Left => self.has_left = true,
+            _ => {}
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.held_until.or_else(|| self.announcer.as_ref()?.round.poll_timeout())
+    }
+
+    fn flush(&mut self, now: Instant, port: &mut dyn Port) {
+        if let Some(first) = self.held().first().filter(|_| self.held_until.is_none()) {
+            port.post(self.listener, Record::awaiting(first, self.own).into_message(Occasion::Awaited));
+            self.held_until = Some(now + HELD_MAX);
+        }
+        if self.held_until.is_some_and(|until| now < until) {
+            return;
+        }
+        if self.held_until.take().is_some() {
+            (self.moved_until, self.held_bytes) = (now + HELD_MAX, 0);
+        }
+        if let Some(start) = self.start.take() {
+            self.leave_broker(now, start.0, port);
+            start.1.iter().for_each(|record| self.post(record, now, port));
+        }
+        if let Some(ended) = self.ended.take_if(|_| self.has_left) {
+            port.append(2, now, self.session_key(), ended);
+        }
+        let (is_closed, was_closed) = self.intake;
+        if is_closed != was_closed {
+            self.intake.1 = is_closed;
+            port.notify(Notice::Intake { of: self.own, is_closed });
+        }
+        if let Some(announcer) = &mut self.announcer {
+            let outbox_bytes = if port.has_room() { 0 } else { usize::MAX };
+            announcer
+                .announce_again(now, outbox_bytes, port)
+                .iter()
+                .for_each(|record| self.post(record, now, port));
+        }
+    }
+
+    fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+        let Role::Egress(egress) = &self.config.role else {
+            return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
+        };
+        if !value.has_room {
+            return Err(SendError::NoRoom);
+        } else if Record::of_message(value.envelope).is_some() {
+            self.births += 1;
+            self.announcer.iter_mut().for_each(|announcer| announcer.round.begin(now, port));
+            return Ok(());
+        }
+        let Envelope { caller, argument, .. } = value.envelope;
+        let record = outbox_of(egress, caller.as_ref(), argument, value.message_id)
+            .map_err(|error| SendError::Unfit(error.to_string()))?;
+        if record.topic.starts_with('$') {
+            return Err(SendError::Unfit("the listener takes no topic that begins with `$`".to_owned()));
+        }
+        if let Some(announcer) = &mut self.announcer {
+            let before = announcer.announce(now, INCARNATION, caller.as_ref(), &record.topic, port);
+            before.iter().for_each(|record| self.post(record, now, port));
+        }
+        self.post(&record, now, port);
+        match (port.uncommitted(), self.uncommitted.last_mut()) {
+            (Some(epoch), Some((last, count))) if epoch == *last => *count += 1,
+            (epoch, _) => self.uncommitted.extend(epoch.map(|epoch| (epoch, 1))),
+        }
+        Ok(())
+    }
+
+    fn accept_again(&mut self, message: &Envelope, port: &mut dyn Port) {
+        let Self { config, letters, letters_max, .. } = self;
+        accept_message(
+            config,
+            message,
+            &mut |origin| letters_max.is_none_or(|max| count(letters, origin) <= max),
+            port,
+        );
+    }
+
+    fn cut(&mut self, _: Epoch, frame: &mut FrameBuilder) {
+        for (incarnation, number) in self.stale.extract_if(.., |_| self.start.is_none()) {
+            frame.delete(&Key::Outbox { id: self.config.name.as_str(), incarnation, number });
+        }
+    }
+
+    fn condition(&self) -> Condition {
+        Condition {
+            bytes: MemoryUse { all: self.held_bytes, held: 0, outbox: self.held_bytes },
+            is_dirty: !self.stale.is_empty() && self.start.is_none(),
+            is_away: self.held_until.is_some(),
+            is_closed: self.start.is_some(),
+            delays_stop: false,
+        }
+    }
+
+    fn unsent(&self) -> u64 {
+        self.held().len() as u64
+    }
+
+    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+        let mut problems = Vec::from_iter(SessionProblem::of_other_kind(self.of_other_kind, 0));
+        if let Some(first) = self.held().first() {
+            let text = format!("its results wait for a subscriber of `{}`", first.topic.escape_debug());
+            problems.push(SessionProblem { kind: "results-held".to_owned(), text, since_ms: 0 });
+        }
+        Some(SessionStatus {
+            connection: "connected".to_owned(),
+            away_since_ms: None,
+            published: general.published.saturating_sub(self.births),
+            outbox_in_flight: self.uncommitted.iter().map(|(_, count)| count).sum(),
+            problems,
+            ..general
+        })
+    }
+}
+
+impl Local {
+    /// Ends the session at the broker, as for a name that the module no longer has.
+    fn leave_broker(&mut self, now: Instant, retired: Retired, port: &mut dyn Port) {
+        if let Some(marked) = retired.marked {
+            port.append(1, now, self.session_key(), marked);
+            self.moved_until = now + HELD_MAX;
+            // The retained announcements have stayed at the broker.
+            self.announcer.iter_mut().for_each(|announcer| announcer.round.begin(now, port));
+        }
+        if let Some((formers, ended)) = retired.farewell {
+            self.ended = Some(ended);
+            port.leave(formers);
+        }
+    }
+
+    fn held(&self) -> &[OutboxRecord] {
+        self.start.as_ref().map_or(&[], |start| &start.1)
+    }
+
+    fn post(&self, record: &OutboxRecord, now: Instant, port: &mut dyn Port) {
+        let occasion = if now < self.moved_until { Occasion::Moved } else { Occasion::Published };
+        port.post(self.listener, Record::of_egress(record).into_message(occasion));
+    }
+
+    fn session_key(&self) -> Vec<u8> {
+        Key::Session { id: self.config.name.as_str() }.to_vec()
+    }
+}
+
+/// Counts a dead letter of a client, and returns how many it has caused.
+fn count(letters: &mut Vec<(u64, u32)>, origin: u64) -> u32 {
+    let before = letters.iter().position(|(other, _)| *other == origin).map(|at| letters.remove(at).1);
+    if CLIENTS_COUNTED_MAX <= letters.len() {
+        letters.remove(0);
+    }
+    letters.push((origin, before.unwrap_or(0).saturating_add(1)));
+    letters[letters.len() - 1].1
+}
+
+/// How long subscribers may take to follow the node from a broker to the listener (chosen).
+const HELD_MAX: Duration = Duration::from_secs(300);
+/// The seed of announcements. No session at a broker uses it, so each topic is announced again after a move.
+const INCARNATION: u64 = 0;
+/// The clients whose dead letters are counted: those that have most recently caused one. 16 KiB.
+const CLIENTS_COUNTED_MAX: usize = 1_024;

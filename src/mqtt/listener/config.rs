@@ -1,0 +1,76 @@
+//! The settings of the listener, and what it must know of the ingresses and egresses at it.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::value::TypeName;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ListenerConfig {
+    /// `None` stands for 127.0.0.1 and ::1.
+    pub address: Option<IpAddr>,
+    pub port: u16,
+    /// Without this file, logins are ignored.
+    pub users_file: Option<PathBuf>,
+    /// Whether a client needs no login although there is a users file.
+    pub is_login_optional: bool,
+    /// The longest absence after which a kept session ends.
+    pub session_expiry: Duration,
+    pub connections_max: usize,
+    /// Bytes of storage for the queue of one kept session.
+    pub queue_bytes_max: u64,
+    /// The records that one client may have unanswered.
+    pub receive_maximum: u16,
+    /// Bytes of memory for connections, sessions and queues. They are apart from the workers' accounts.
+    pub memory_bytes: usize,
+    /// Bytes of storage for all queues, and as many again for retained values.
+    pub stored_bytes_max: u64,
+    /// The dead letters that one client may cause in one ingress since the start; `None` for any number.
+    pub dead_letters_max: Option<u32>,
+}
+
+impl ListenerConfig {
+    /// The addresses to listen at. A board may lack any but the first.
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        let loopback = || vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let all = self.address.map_or_else(loopback, |address| vec![address]);
+        all.into_iter().map(|address| SocketAddr::new(address, self.port)).collect()
+    }
+
+    /// Whether a connection from this board to that host and port is known to reach the listener.
+    pub fn is_at(&self, host: &str, port: u16) -> bool {
+        let host = if host == "localhost" { Ok(Ipv4Addr::LOCALHOST.into()) } else { host.parse::<IpAddr>() };
+        let takes = |own: IpAddr, host: IpAddr| own == host || own.is_unspecified() && host.is_loopback();
+        port == self.port && host.is_ok_and(|host| self.addresses().iter().any(|own| takes(own.ip(), host)))
+    }
+
+    pub fn is_loopback(&self) -> bool {
+        self.address.is_none_or(|address| address.is_loopback())
+    }
+}
+
+/// The defaults of `module.yaml`, on the generic board.
+impl Default for ListenerConfig {
+    fn default() -> Self {
+        Self {
+            address: None,
+            port: 1883,
+            users_file: None,
+            is_login_optional: false,
+            session_expiry: Duration::from_secs(7 * 86_400),
+            connections_max: 1_024,
+            queue_bytes_max: 16 * 1024 * 1024,
+            receive_maximum: 1_000,
+            memory_bytes: 13 * 1024 * 1024,
+            stored_bytes_max: 4 << 30,
+            dead_letters_max: Some(100),
+        }
+    }
+}
+
+pub static NAME: TypeName = TypeName::from_static(crate::admin::LISTENER_NAME);
+/// The id of the listener's address. It hashes to key group 0, whose worker shares a thread with the sockets.
+pub const HOME_ID: &str = "exchange-53";
+/// The largest packet that a client may send, in bytes (chosen: eight times Zigbee2MQTT's list of devices).
+pub const PACKET_BYTES_MAX: usize = 1024 * 1024;

@@ -1,0 +1,168 @@
+//! Reads a client's CONNECT.
+
+use embassy_time::Instant;
+use smol_str::SmolStr;
+
+use super::cursor::{Cursor, Header, Refusal, Version, code, is_name, kind, property, refuse};
+use super::io::Login;
+use super::record::{Parts, Record, expiry_ms};
+use crate::value::credentials::Secret;
+
+#[derive(Debug)]
+pub(super) struct Connect {
+    pub(super) version: Version,
+    /// Whether the client is a Mosquitto that bridges, and says so in its protocol level.
+    pub(super) is_bridge: bool,
+    /// Empty if the listener is to assign one.
+    pub(super) client_id: SmolStr,
+    pub(super) is_clean_start: bool,
+    pub(super) keep_alive_s: u16,
+    /// How long the client wants its session kept after the connection.
+    pub(super) expiry_s: u32,
+    pub(super) receive_maximum: u16,
+    pub(super) packet_bytes_max: u32,
+    pub(super) will: Option<Will>,
+    pub(super) login: Option<Login>,
+}
+
+#[derive(Debug)]
+pub(super) struct Will {
+    record: Record,
+    pub(super) delay_s: u32,
+    expiry_s: Option<u32>,
+}
+
+impl Will {
+    /// The record to publish now for the client with this hash of its id.
+    pub(super) fn record(&self, now: Instant, origin: u64) -> Record {
+        let expires_at_ms = self.expiry_s.map(|seconds| expiry_ms(now, seconds));
+        Record::new(&Parts { origin: Some(origin), expires_at_ms, ..self.record.parts() })
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.record.bytes().len()
+    }
+}
+
+impl Connect {
+    /// Reads the first packet of a connection, and returns it with its length; `None` if it is incomplete.
+    /// Sets `version` as soon as that is known, since the answer to an error depends on it.
+    pub(super) fn read(bytes: &[u8], version: &mut Version) -> Result<Option<(Self, usize)>, Refusal> {
+        if bytes.first().is_some_and(|first| first & 0xF0 != kind::CONNECT || *first == TLS_HANDSHAKE) {
+            return refuse(code::PROTOCOL_ERROR, "bytes that are no CONNECT, as of TLS or WebSocket");
+        }
+        let Some(header) = Header::read(bytes, *version)? else { return Ok(None) };
+        if CONNECT_BYTES_MAX < header.end {
+            return refuse(code::TOO_LARGE, "a CONNECT of more than 16 KiB");
+        }
+        let Some(body) = bytes.get(header.start..header.end) else { return Ok(None) };
+        let mut body = Cursor(body);
+        let (name, level) = (body.binary()?, body.byte()?);
+        *version = match (name, level) {
+            (b"MQIsdp", 3 | 0x83) => Version::V31,
+            (b"MQTT", 4 | 0x84) => Version::V311,
+            (b"MQTT", 5) => Version::V5,
+            (b"MQTT" | b"MQIsdp", _) => {
+                // The client of a later version reads the refusal in the form of MQTT 5.
+                if 5 < level & 0x7F {
+                    *version = Version::V5;
+                }
+                return refuse(code::UNSUPPORTED_VERSION, "an unknown version of MQTT");
+            }
+            _ => return refuse(code::MALFORMED, "another protocol's name"),
+        };
+        Header::read(bytes, *version)?;
+        if header.first != kind::CONNECT && *version != Version::V31 {
+            return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
+        }
+        Ok(Some((Self { is_bridge: 0x80 <= level, ..Self::read_body(body, *version)? }, header.end)))
+    }
+
+    fn read_body(mut body: Cursor<'_>, version: Version) -> Result<Self, Refusal> {
+        use property::*;
+        let (flags, keep_alive_s) = (body.byte()?, body.u16()?);
+        let [is_reserved, is_clean_start, has_will, has_password, has_user] =
+            [1, 2, 4, 0x40, 0x80].map(|bit| flags & bit != 0);
+        let (will_qos, is_v5) = (flags >> 3 & 3, version == Version::V5);
+        // MQTT 3.1 does not prescribe the value of unused bits.
+        let has_unused = version != Version::V31 && (is_reserved || !has_will && flags & 0x38 != 0);
+        if has_unused || has_will && will_qos == 3 || has_password && !has_user && !is_v5 {
+            return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
+        }
+        let mut expiry_s = if is_v5 || is_clean_start { 0 } else { u32::MAX };
+        let mut receive_maximum = if is_v5 { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
+        let (mut packet_bytes_max, mut has_method, mut has_data) = (u32::MAX, false, false);
+        let limits = [SESSION_EXPIRY, RECEIVE_MAXIMUM, PACKET_MAXIMUM, ALIAS_MAXIMUM];
+        let allowed = [limits, [WANTS_PROBLEMS, WANTS_RESPONSE, METHOD, METHOD_DATA]];
+        body.properties(version, allowed.as_flattened(), &mut |one| match one.id {
+            SESSION_EXPIRY => expiry_s = one.number,
+            RECEIVE_MAXIMUM => receive_maximum = u16::try_from(one.number).unwrap_or(u16::MAX),
+            PACKET_MAXIMUM => packet_bytes_max = one.number,
+            METHOD => has_method = true,
+            METHOD_DATA => has_data = true,
+            _ => {}
+        })?;
+        let client_id = body.text()?;
+        let will = has_will.then(|| read_will(&mut body, version, flags)).transpose()?;
+        let user = has_user.then(|| body.text()).transpose()?;
+        let password = if has_password { body.binary()? } else { &[] };
+        body.end()?;
+        if has_method {
+            return refuse(code::BAD_METHOD, "a request for enhanced authentication");
+        } else if has_data {
+            return refuse(code::PROTOCOL_ERROR, "authentication data without a method");
+        } else if CLIENT_ID_BYTES_MAX < client_id.len() {
+            return refuse(code::CLIENT_ID_INVALID, "a client id of more than 255 bytes");
+        } else if client_id.is_empty() && !is_v5 && !is_clean_start {
+            return refuse(code::CLIENT_ID_INVALID, "no client id, and asks for a kept session");
+        } else if (packet_bytes_max as usize) < connack_bytes_max(client_id, expiry_s) {
+            return refuse(code::TOO_LARGE, "a Maximum Packet Size that is too small for CONNACK");
+        }
+        let password = Secret(String::from_utf8_lossy(password).into_owned());
+        Ok(Self {
+            version,
+            is_bridge: false,
+            client_id: client_id.into(),
+            is_clean_start,
+            keep_alive_s,
+            expiry_s,
+            receive_maximum,
+            packet_bytes_max,
+            will,
+            login: user.map(|user| Login { user: user.to_owned(), password }),
+        })
+    }
+}
+
+fn read_will(body: &mut Cursor<'_>, version: Version, flags: u8) -> Result<Will, Refusal> {
+    use property::*;
+    let (mut delay_s, mut expiry_s, mut properties) = (0, None, Vec::new());
+    let allowed =
+        [WILL_DELAY, MESSAGE_EXPIRY, PAYLOAD_FORMAT, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA];
+    body.properties(version, &allowed, &mut |one| match one.id {
+        WILL_DELAY => delay_s = one.number,
+        MESSAGE_EXPIRY => expiry_s = Some(one.number),
+        _ => properties.extend_from_slice(one.encoded),
+    })?;
+    let (topic, payload) = (body.text()?, body.binary()?);
+    if !is_name(topic) {
+        return refuse(code::TOPIC_INVALID, "a will whose topic is empty or has a wildcard");
+    }
+    let (qos, retain, properties) = (flags >> 3 & 3, flags & 0x20 != 0, &properties[..]);
+    let record = Record::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() });
+    Ok(Will { record, delay_s, expiry_s })
+}
+
+/// The bytes of MQTT 5's CONNACK, which may name an assigned client id and a lowered expiry.
+fn connack_bytes_max(client_id: &str, expiry_s: u32) -> usize {
+    18 + if client_id.is_empty() { 40 } else { 0 } + if expiry_s == 0 { 0 } else { 5 }
+}
+
+/// The first byte that a client of TLS sends.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// The largest CONNECT, in bytes (chosen: a will is short).
+pub(super) const CONNECT_BYTES_MAX: usize = 16 * 1024;
+/// The longest client id, in bytes. It is part of a key.
+const CLIENT_ID_BYTES_MAX: usize = 255;
+/// The window of a client that announces none. Mosquitto uses the same.
+const RECEIVE_MAXIMUM_V311: u16 = 20;

@@ -1,0 +1,271 @@
+//! Reads MQTT's data types strictly, and names the reason codes. [3.1.2-3] cites a statement of MQTT 5.
+
+/// The first byte of each kind of packet, with its fixed flags.
+pub(super) mod kind {
+    pub(crate) const CONNECT: u8 = 0x10;
+    pub(crate) const CONNACK: u8 = 0x20;
+    pub(crate) const PUBLISH: u8 = 0x30;
+    pub(crate) const PUBACK: u8 = 0x40;
+    pub(crate) const PUBREC: u8 = 0x50;
+    pub(crate) const PUBREL: u8 = 0x62;
+    pub(crate) const PUBCOMP: u8 = 0x70;
+    pub(crate) const SUBSCRIBE: u8 = 0x82;
+    pub(crate) const SUBACK: u8 = 0x90;
+    pub(crate) const UNSUBSCRIBE: u8 = 0xA2;
+    pub(crate) const UNSUBACK: u8 = 0xB0;
+    pub(crate) const PINGREQ: u8 = 0xC0;
+    pub(crate) const PINGRESP: u8 = 0xD0;
+    pub(crate) const DISCONNECT: u8 = 0xE0;
+}
+
+/// The reason codes of MQTT 5.
+pub(super) mod code {
+    pub(crate) const SUCCESS: u8 = 0;
+    pub(crate) const NO_SUBSCRIBERS: u8 = 0x10;
+    pub(crate) const NO_SUBSCRIPTION: u8 = 0x11;
+    /// This code and all higher ones are failures.
+    pub(crate) const FAILURE: u8 = 0x80;
+    pub(crate) const MALFORMED: u8 = 0x81;
+    pub(crate) const PROTOCOL_ERROR: u8 = 0x82;
+    pub(crate) const UNSUPPORTED_VERSION: u8 = 0x84;
+    pub(crate) const CLIENT_ID_INVALID: u8 = 0x85;
+    pub(crate) const WRONG_LOGIN: u8 = 0x86;
+    pub(crate) const NOT_AUTHORIZED: u8 = 0x87;
+    pub(crate) const SHUTTING_DOWN: u8 = 0x8B;
+    pub(crate) const BAD_METHOD: u8 = 0x8C;
+    pub(crate) const KEEP_ALIVE_TIMEOUT: u8 = 0x8D;
+    pub(crate) const TAKEN_OVER: u8 = 0x8E;
+    pub(crate) const FILTER_INVALID: u8 = 0x8F;
+    pub(crate) const TOPIC_INVALID: u8 = 0x90;
+    pub(crate) const ID_NOT_FOUND: u8 = 0x92;
+    pub(crate) const RECEIVE_MAXIMUM_EXCEEDED: u8 = 0x93;
+    pub(crate) const ALIAS_INVALID: u8 = 0x94;
+    pub(crate) const TOO_LARGE: u8 = 0x95;
+    pub(crate) const QUOTA_EXCEEDED: u8 = 0x97;
+    pub(crate) const SHARED_UNSUPPORTED: u8 = 0x9E;
+}
+
+/// The identifiers of MQTT 5's properties.
+pub(super) mod property {
+    pub(crate) const PAYLOAD_FORMAT: u8 = 1;
+    pub(crate) const MESSAGE_EXPIRY: u8 = 2;
+    pub(crate) const CONTENT_TYPE: u8 = 3;
+    pub(crate) const RESPONSE_TOPIC: u8 = 8;
+    pub(crate) const CORRELATION_DATA: u8 = 9;
+    pub(crate) const SUBSCRIPTION_ID: u8 = 11;
+    pub(crate) const SESSION_EXPIRY: u8 = 17;
+    pub(crate) const ASSIGNED_ID: u8 = 18;
+    pub(crate) const METHOD: u8 = 21;
+    pub(crate) const METHOD_DATA: u8 = 22;
+    pub(crate) const WANTS_PROBLEMS: u8 = 23;
+    pub(crate) const WILL_DELAY: u8 = 24;
+    pub(crate) const WANTS_RESPONSE: u8 = 25;
+    pub(crate) const SERVER_REFERENCE: u8 = 28;
+    pub(crate) const REASON_STRING: u8 = 31;
+    pub(crate) const RECEIVE_MAXIMUM: u8 = 33;
+    pub(crate) const ALIAS_MAXIMUM: u8 = 34;
+    pub(crate) const ALIAS: u8 = 35;
+    pub(crate) const USER: u8 = 38;
+    pub(crate) const PACKET_MAXIMUM: u8 = 39;
+    pub(crate) const SHARED_AVAILABLE: u8 = 42;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Version {
+    V31,
+    V311,
+    V5,
+}
+
+/// Why the listener closes a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Refusal {
+    pub(super) code: u8,
+    /// What the client has sent, or done.
+    pub(super) text: &'static str,
+}
+
+pub(super) fn refuse<T>(code: u8, text: &'static str) -> Result<T, Refusal> {
+    Err(Refusal { code, text })
+}
+
+/// The unread part of a packet.
+pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
+
+#[derive(Default)]
+pub(super) struct Property<'a> {
+    pub(super) id: u8,
+    pub(super) number: u32,
+    /// The name of a user property.
+    pub(super) name: &'a str,
+    pub(super) text: &'a str,
+    pub(super) bytes: &'a [u8],
+    /// The whole property as it was sent.
+    pub(super) encoded: &'a [u8],
+}
+
+impl<'a> Cursor<'a> {
+    pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], Refusal> {
+        self.0.split_off(..count).ok_or(TRUNCATED)
+    }
+
+    pub(super) fn byte(&mut self) -> Result<u8, Refusal> {
+        self.0.split_off_first().copied().ok_or(TRUNCATED)
+    }
+
+    pub(super) fn u16(&mut self) -> Result<u16, Refusal> {
+        Ok(u16::from_be_bytes([self.byte()?, self.byte()?]))
+    }
+
+    pub(super) fn packet_id(&mut self) -> Result<u16, Refusal> {
+        match self.u16()? {
+            0 => refuse(code::PROTOCOL_ERROR, "the packet id 0"),
+            id => Ok(id),
+        }
+    }
+
+    /// Reads a Variable Byte Integer. MQTT 5 allows only the shortest form [1.5.5-1].
+    pub(super) fn variable(&mut self, version: Version) -> Result<u32, Refusal> {
+        let mut number = 0;
+        for place in 0..4 {
+            let byte = self.byte()?;
+            number |= u32::from(byte & 0x7F) << (7 * place);
+            if byte == 0 && 0 < place && version == Version::V5 {
+                return refuse(code::MALFORMED, "a length with needless bytes");
+            } else if byte < 0x80 {
+                return Ok(number);
+            }
+        }
+        refuse(code::MALFORMED, "a length of more than four bytes")
+    }
+
+    pub(super) fn binary(&mut self) -> Result<&'a [u8], Refusal> {
+        let length = self.u16()?;
+        self.take(length.into())
+    }
+
+    /// Reads UTF-8 without U+0000 [1.5.4-1, -2].
+    pub(super) fn text(&mut self) -> Result<&'a str, Refusal> {
+        match str::from_utf8(self.binary()?) {
+            Ok(text) if !text.as_bytes().contains(&0) => Ok(text),
+            _ => refuse(code::MALFORMED, "a text that is not UTF-8, or has U+0000"),
+        }
+    }
+
+    pub(super) fn end(&self) -> Result<(), Refusal> {
+        if self.0.is_empty() { Ok(()) } else { refuse(code::MALFORMED, "a packet with surplus bytes") }
+    }
+
+    /// Visits a packet's properties, if its version has any. User properties are always `allowed`.
+    pub(super) fn properties(
+        &mut self,
+        version: Version,
+        allowed: &[u8],
+        visit: &mut dyn FnMut(Property<'a>),
+    ) -> Result<(), Refusal> {
+        if version != Version::V5 {
+            return Ok(());
+        }
+        let length = self.variable(version)?;
+        let (mut all, mut seen) = (Cursor(self.take(length as usize)?), 0_u64);
+        while !all.0.is_empty() {
+            let one = all.property()?;
+            if one.id != property::USER {
+                if !allowed.contains(&one.id) {
+                    return refuse(code::MALFORMED, "a property that its packet must not have");
+                } else if seen >> one.id & 1 == 1 {
+                    return refuse(code::PROTOCOL_ERROR, "a property twice");
+                }
+                seen |= 1 << one.id;
+            }
+            visit(one);
+        }
+        Ok(())
+    }
+
+    /// Reads one of the properties that a client may send.
+    pub(super) fn property(&mut self) -> Result<Property<'a>, Refusal> {
+        use property::*;
+        let before = self.0;
+        let mut one = Property { id: self.byte()?, ..Property::default() };
+        match one.id {
+            PAYLOAD_FORMAT | WANTS_PROBLEMS | WANTS_RESPONSE => one.number = self.byte()?.into(),
+            RECEIVE_MAXIMUM | ALIAS_MAXIMUM | ALIAS => one.number = self.u16()?.into(),
+            MESSAGE_EXPIRY | SESSION_EXPIRY | WILL_DELAY | PACKET_MAXIMUM => {
+                one.number = u32::from(self.u16()?) << 16 | u32::from(self.u16()?);
+            }
+            SUBSCRIPTION_ID => one.number = self.variable(Version::V5)?,
+            CONTENT_TYPE | RESPONSE_TOPIC | METHOD | SERVER_REFERENCE | REASON_STRING => {
+                one.text = self.text()?
+            }
+            CORRELATION_DATA | METHOD_DATA => one.bytes = self.binary()?,
+            USER => (one.name, one.text) = (self.text()?, self.text()?),
+            _ => return refuse(code::MALFORMED, "an unknown property"),
+        }
+        one.encoded = &before[..before.len() - self.0.len()];
+        match (one.id, one.number) {
+            (PAYLOAD_FORMAT | WANTS_PROBLEMS | WANTS_RESPONSE, 2..)
+            | (RECEIVE_MAXIMUM | PACKET_MAXIMUM | SUBSCRIPTION_ID, 0) => {
+                refuse(code::PROTOCOL_ERROR, "a property with a forbidden value")
+            }
+            (RESPONSE_TOPIC, _) if !is_name(one.text) => {
+                refuse(code::PROTOCOL_ERROR, "an invalid response topic")
+            }
+            _ => Ok(one),
+        }
+    }
+}
+
+/// Whether MQTT allows the text as a topic name [3.3.2-2, 4.7.3-1].
+pub(super) fn is_name(topic: &str) -> bool {
+    !topic.is_empty() && !topic.bytes().any(|byte| byte == b'+' || byte == b'#')
+}
+
+/// A packet's first byte and lengths.
+pub(super) struct Header {
+    pub(super) first: u8,
+    /// The offset of the body.
+    pub(super) start: usize,
+    /// The length of the whole packet.
+    pub(super) end: usize,
+}
+
+impl Header {
+    /// Returns `None` if the header is incomplete.
+    pub(super) fn read(bytes: &[u8], version: Version) -> Result<Option<Self>, Refusal> {
+        let mut cursor = Cursor(bytes);
+        match cursor.byte().and_then(|first| Ok((first, cursor.variable(version)?))) {
+            Ok((first, length)) => {
+                let start = bytes.len() - cursor.0.len();
+                Ok(Some(Self { first, start, end: start + length as usize }))
+            }
+            Err(TRUNCATED) => Ok(None),
+            Err(refusal) => Err(refusal),
+        }
+    }
+}
+
+pub(super) const TRUNCATED: Refusal = Refusal { code: code::MALFORMED, text: "a packet that ends too early" };
+
+/// Appends a Variable Byte Integer.
+pub(super) fn put_variable(out: &mut Vec<u8>, mut number: usize) {
+    loop {
+        let [low, ..] = number.to_le_bytes();
+        number >>= 7;
+        if number == 0 {
+            return out.push(low);
+        }
+        out.push(low | 0x80);
+    }
+}
+
+pub(super) fn variable_bytes(number: usize) -> usize {
+    (1..4).find(|bytes| number < 1 << (7 * bytes)).unwrap_or(4)
+}
+
+/// Appends bytes with their length. Their source has checked that it fits.
+pub(super) fn put_binary(out: &mut Vec<u8>, bytes: &[u8]) {
+    let Ok(length) = u16::try_from(bytes.len()) else { unreachable!("texts are bounded where they come in") };
+    out.extend_from_slice(&length.to_be_bytes());
+    out.extend_from_slice(bytes);
+}

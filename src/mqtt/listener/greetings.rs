@@ -1,0 +1,197 @@
+//! The connections that have no session yet: their CONNECT is incomplete, or waits to be admitted.
+//!
+//! The listener refuses only a wrong login and what it cannot understand. Otherwise a CONNECT waits, since
+//! some clients give up for good when they are refused.
+
+use std::net::SocketAddr;
+
+use embassy_time::{Duration, Instant};
+
+use super::connect::{CONNECT_BYTES_MAX, Connect};
+use super::cursor::{Refusal, Version, code};
+use super::io::Output;
+use super::link::Arrival;
+use super::outlet::turn_away;
+use super::table::Table;
+use super::turn::{Turn, quoted};
+use crate::connector::io::ConnectionNumber;
+
+#[derive(Default)]
+pub(super) struct Greetings(Table<ConnectionNumber, Stage>);
+
+enum Stage {
+    Incomplete {
+        peer: SocketAddr,
+        bytes: Vec<u8>,
+        due: Instant,
+    },
+    /// The shell checks the login and the leadership. With `braked_until` it has done so.
+    Complete {
+        arrival: Box<Arrival>,
+        braked_until: Option<Instant>,
+    },
+}
+
+impl Greetings {
+    pub(super) fn on_opened(&mut self, now: Instant, connection: ConnectionNumber, peer: SocketAddr) {
+        self.0.insert(connection, Stage::Incomplete { peer, bytes: Vec::new(), due: now + CONNECT_TIME_MAX });
+    }
+
+    pub(super) fn on_received(&mut self, connection: ConnectionNumber, received: &[u8], turn: &mut Turn<'_>) {
+        let (peer, bytes) = match self.0.get_mut(&connection) {
+            None => return,
+            Some(Stage::Incomplete { peer, bytes, .. }) => (*peer, bytes),
+            Some(Stage::Complete { arrival, .. }) => {
+                arrival.bytes.extend_from_slice(received);
+                if CONNECT_BYTES_MAX < arrival.bytes.len() && !std::mem::replace(&mut arrival.is_paused, true)
+                {
+                    turn.common.wire.push(Output::Read { connection, is_wanted: false });
+                }
+                return;
+            }
+        };
+        bytes.extend_from_slice(received);
+        let mut version = Version::V311;
+        let (mut connect, length) = match Connect::read(bytes, &mut version) {
+            Ok(None) => return,
+            Ok(Some(read)) => read,
+            Err(Refusal { code, text }) => {
+                self.0.remove(&connection);
+                turn.event("client-refused", &format!("a client at {} has sent {text}", peer.ip()));
+                return turn_away(connection, version, code, &mut turn.common.wire);
+            }
+        };
+        let config = &turn.common.config;
+        // Some devices send a default login, which an open listener must not refuse.
+        connect.login.take_if(|_| config.users_file.is_none());
+        if connect.login.is_none() && config.users_file.is_some() && !config.is_login_optional {
+            self.0.remove(&connection);
+            let text = format!("{} at {} has no login", client(&connect.client_id), peer.ip());
+            turn.event("login-refused", &text);
+            return turn_away(connection, version, code::NOT_AUTHORIZED, &mut turn.common.wire);
+        }
+        turn.common.wire.push(Output::Admit { connection, login: connect.login.clone() });
+        let bytes = bytes[length..].to_vec();
+        let arrival = Arrival { connection, peer, connect, bytes, is_paused: false, is_ended: false };
+        self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), braked_until: None });
+    }
+
+    /// A client may send its records behind CONNECT and close at once [3.1.4-6]. They count, unless that
+    /// would cost a check of its password.
+    pub(super) fn on_closed(&mut self, connection: ConnectionNumber, turn: &mut Turn<'_>) {
+        if let Some(Stage::Complete { arrival, .. }) = self.0.get_mut(&connection)
+            && !arrival.bytes.is_empty()
+        {
+            if arrival.connect.login.is_none() {
+                arrival.is_ended = true;
+                return;
+            }
+            let (id, address) = (client(&arrival.connect.client_id), arrival.peer.ip());
+            let text = format!("{id} at {address} has not waited for CONNACK: its packets are dropped");
+            turn.event("login-refused", &text);
+        }
+        self.0.remove(&connection);
+    }
+
+    /// Returns the connection if it may have a session.
+    pub(super) fn on_admitted(
+        &mut self,
+        connection: ConnectionNumber,
+        is_login_right: bool,
+        turn: &mut Turn<'_>,
+    ) -> Option<Arrival> {
+        let Stage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
+        if is_login_right {
+            return Some(*arrival);
+        }
+        let Connect { client_id, login, version, .. } = &arrival.connect;
+        let (id, user) = (client(client_id), quoted(login.as_ref().map_or("", |login| &login.user)));
+        turn.event(
+            "login-refused",
+            &format!(
+                "{id} at {} has a wrong password for {user}, or that user is unknown",
+                arrival.peer.ip()
+            ),
+        );
+        turn_away(connection, *version, code::WRONG_LOGIN, &mut turn.common.wire);
+        None
+    }
+
+    /// Makes an admitted connection wait, so that two devices with one client id take turns slowly.
+    pub(super) fn brake(&mut self, now: Instant, arrival: Arrival) {
+        let connection = arrival.connection;
+        self.0.insert(
+            connection,
+            Stage::Complete { arrival: Box::new(arrival), braked_until: Some(now + BRAKE) },
+        );
+    }
+
+    /// Closes the oldest incomplete connections if they take too much memory, or the last free places.
+    pub(super) fn enforce_bound(&mut self, other_connections: usize, turn: &mut Turn<'_>) {
+        while INCOMPLETE_MAX < self.0.len() {
+            let is_full = turn.common.config.connections_max <= other_connections + self.0.len();
+            let counts = |stage: &Stage| matches!(stage, Stage::Incomplete { bytes, .. } if is_full || !bytes.is_empty());
+            let mut counted = self.0.entries().iter().filter(|(_, stage)| counts(stage));
+            let Some(&(oldest, _)) = counted.next().filter(|_| INCOMPLETE_MAX <= counted.count()) else {
+                return;
+            };
+            self.give_up(oldest, turn);
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.0.entries().iter().filter_map(|(_, stage)| stage.due()).min()
+    }
+
+    /// Closes the connections whose CONNECT is late, and returns the next one whose brake has ended.
+    pub(super) fn handle_timeout(&mut self, turn: &mut Turn<'_>) -> Option<Arrival> {
+        loop {
+            let is_due = |stage: &Stage| stage.due().is_some_and(|due| due <= turn.now);
+            match *self.0.entries().iter().find(|(_, stage)| is_due(stage))? {
+                (connection, Stage::Incomplete { .. }) => self.give_up(connection, turn),
+                (connection, Stage::Complete { .. }) => return self.on_admitted(connection, true, turn),
+            }
+        }
+    }
+
+    /// Gives each client its time again, because the node was suspended.
+    pub(super) fn excuse(&mut self, now: Instant) {
+        for (_, stage) in self.0.iter_mut() {
+            if let Stage::Incomplete { due, .. } = stage {
+                *due = now + CONNECT_TIME_MAX;
+            }
+        }
+    }
+
+    pub(super) fn close_all(&mut self, turn: &mut Turn<'_>) {
+        for &(connection, _) in std::mem::take(&mut self.0).entries() {
+            turn.common.wire.push(Output::Close { connection });
+        }
+    }
+
+    fn give_up(&mut self, connection: ConnectionNumber, turn: &mut Turn<'_>) {
+        if let Some(Stage::Incomplete { peer, .. }) = self.0.remove(&connection) {
+            turn.event("connect-late", &format!("a client at {} has sent no complete CONNECT", peer.ip()));
+            turn.common.wire.push(Output::Close { connection });
+        }
+    }
+}
+
+fn client(id: &str) -> String {
+    if id.is_empty() { "a client without an id".to_owned() } else { format!("the client {}", quoted(id)) }
+}
+
+impl Stage {
+    fn due(&self) -> Option<Instant> {
+        match self {
+            Self::Incomplete { due, .. } => Some(*due),
+            Self::Complete { braked_until, .. } => *braked_until,
+        }
+    }
+}
+
+/// The connections without a complete CONNECT. Each may take 16 KiB.
+const INCOMPLETE_MAX: usize = 64;
+pub(super) const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
+/// Tasmota waits 4 s for its CONNACK.
+pub(super) const BRAKE: Duration = Duration::from_secs(2);

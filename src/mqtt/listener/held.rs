@@ -1,0 +1,81 @@
+//! The packet ids of the QoS 2 records that a client has published and not yet released.
+//!
+//! A held id makes a PUBLISH a repeat if it comes on the same connection, or has the same content [4.3.3-10].
+//! Otherwise the device has rebooted and forgotten its ids, and the record is new. DUP does not decide,
+//! because FogFun's own egress repeats without it.
+
+use super::reader::Publish;
+use super::stored::held_key;
+use super::table::Table;
+use super::turn::{LAZILY, Turn};
+
+#[derive(Debug, Default)]
+pub(super) struct Held {
+    /// The session's incarnation, if it is kept.
+    stored_as: Option<u64>,
+    ids: Table<u16, Entry>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Entry {
+    hash: u64,
+    /// Whether the current connection has sent a PUBLISH with the id.
+    is_mentioned: bool,
+    /// Whether a second PUBREC was due. PUBCOMP must not overtake that.
+    pub(super) is_repeated: bool,
+}
+
+impl Held {
+    pub(super) fn new(stored_as: Option<u64>) -> Self {
+        Self { stored_as, ids: Table::default() }
+    }
+
+    pub(super) fn recover(&mut self, id: u16, hash: u64) {
+        self.ids.insert(id, Entry { hash, is_mentioned: false, is_repeated: false });
+    }
+
+    /// Holds the record's id. Returns false if the record is a repeat.
+    pub(super) fn hold(&mut self, publish: &Publish, turn: &mut Turn<'_>) -> bool {
+        let Publish { id, hash, .. } = *publish;
+        if let Some(entry) = self.ids.get_mut(&id).filter(|entry| entry.is_mentioned || entry.hash == hash) {
+            (entry.is_mentioned, entry.is_repeated) = (true, true);
+            return false;
+        }
+        self.ids.insert(id, Entry { hash, is_mentioned: true, is_repeated: false });
+        if let Some(incarnation) = self.stored_as {
+            turn.write(held_key(incarnation, id), Some(hash.to_be_bytes().to_vec()));
+        }
+        true
+    }
+
+    pub(super) fn release(&mut self, id: u16, turn: &mut Turn<'_>) -> Option<Entry> {
+        let entry = self.ids.remove(&id)?;
+        if let Some(incarnation) = self.stored_as {
+            turn.write(held_key(incarnation, id), None);
+        }
+        Some(entry)
+    }
+
+    pub(super) fn on_disconnected(&mut self) {
+        self.ids.iter_mut().for_each(|(_, entry)| entry.is_mentioned = false);
+    }
+
+    /// Forgets the ids that the current connection has not used.
+    pub(super) fn forget_unmentioned(&mut self, turn: &mut Turn<'_>) {
+        let Some(incarnation) = self.stored_as else { return };
+        self.ids.retain(|id, entry| {
+            if !entry.is_mentioned {
+                turn.write_lazily(held_key(incarnation, *id), None, LAZILY);
+            }
+            entry.is_mentioned
+        });
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.ids.len() * size_of::<(u16, Entry)>()
+    }
+}

@@ -1,0 +1,473 @@
+//! Wires the parts of a listener that serves: how sessions begin, take their turns, and end.
+
+use std::ops::ControlFlow;
+
+use embassy_time::{Duration, Instant};
+use ring::digest::{SHA256, digest};
+use smol_str::SmolStr;
+
+use super::client::{Allowance, Client, SESSION_BYTES, Step, granted_expiry_s};
+use super::clients::Clients;
+use super::config::PACKET_BYTES_MAX;
+use super::cursor::{Refusal, code};
+use super::exchange::{Exchange, is_heard};
+use super::greetings::{BRAKE, CONNECT_TIME_MAX, Greetings};
+use super::io::Input;
+use super::link::{Arrival, SMALL_BYTES_MAX};
+use super::outlet::turn_away;
+use super::record::{Occasion, Record};
+use super::remains::Remains;
+use super::retained;
+use super::stored::{EXCHANGE, StoredClient, client_key, incarnation_of, number_of};
+use super::takers::Takers;
+use super::turn::{Turn, advance, quoted};
+use crate::connector::io::{Notice, SessionIndex};
+use crate::state::epoch::Epoch;
+use crate::state::key::{Kind, PREFIX_BYTES, listener_key};
+
+#[derive(Default)]
+pub(super) struct Hub {
+    pub(super) clients: Clients,
+    pub(super) exchange: Exchange,
+    greetings: Greetings,
+    remains: Remains,
+    /// The highest incarnation in use.
+    incarnation: u64,
+    /// The secret from which assigned client ids derive.
+    seed: u64,
+    /// The epoch in which a stored session has last ended.
+    ended_in: Epoch,
+    /// No timeout of a connection or session is due before this time.
+    sweep_at: Option<Instant>,
+    /// The topics for whose subscribers egresses wait.
+    awaited: Vec<Record>,
+    is_stopping: bool,
+}
+
+impl Hub {
+    pub(super) fn new(takers: Takers, seed: u64) -> Self {
+        Self { exchange: Exchange::new(takers), seed, ..Self::default() }
+    }
+
+    /// Reads the stored sessions, and measures their queues. If storage has lost epochs, all sessions end,
+    /// since their old packet ids would swallow new records.
+    pub(super) fn recover(&mut self, is_outdated: bool, turn: &mut Turn<'_>) -> Option<()> {
+        *self = Self::new(std::mem::take(&mut self.exchange.takers), self.seed);
+        let (now, mut ended, mut restarted) = (turn.now, Vec::new(), Vec::new());
+        let expiry_s_max = granted_expiry_s(u32::MAX, turn);
+        turn.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
+            let stored = minicbor::decode::<StoredClient<'_>>(value).ok().filter(|_| !is_outdated);
+            if let (Ok(id), Some(mut stored)) = (str::from_utf8(&key[PREFIX_BYTES..]), stored) {
+                stored.expiry_s = stored.expiry_s.min(expiry_s_max);
+                self.incarnation = self.incarnation.max(stored.incarnation);
+                self.clients.insert(Client::new(id.into(), &stored, true, now));
+                restarted.extend(stored.absent_since_ms.is_none().then_some(stored.incarnation));
+            } else {
+                ended.push(key.to_vec());
+            }
+            ControlFlow::Continue(())
+        })?;
+        let mut lost = 0;
+        for kind in SESSION_KINDS {
+            turn.scan(&listener_key(kind, &[]), &[], &mut |key, value| {
+                let has_session = self.recover_key(kind, key, value);
+                lost += u64::from(kind == Kind::Queued && !has_session);
+                ControlFlow::Continue(())
+            })?;
+        }
+        retained::measure(turn)?;
+        self.exchange.takers.recover(turn)?;
+        restarted.into_iter().filter_map(|it| self.clients.get(it)).for_each(|client| client.store(turn));
+        if !ended.is_empty() {
+            let (sessions, why) = (ended.len(), "storage was restored or has lost data");
+            let text = format!("{sessions} kept sessions have ended with {lost} queued records: {why}");
+            turn.common.status.dropped += lost;
+            turn.event("client-sessions-ended", &text);
+            ended.into_iter().for_each(|key| turn.write(key, None));
+            self.ended_in = turn.awaited();
+        }
+        for incarnation in self.clients.iter().map(|client| client.incarnation).collect::<Vec<_>>() {
+            self.clients.touch(incarnation);
+        }
+        Some(())
+    }
+
+    /// Returns false if the key's session has ended.
+    fn recover_key(&mut self, kind: Kind, key: &[u8], value: &[u8]) -> bool {
+        let incarnation = incarnation_of(key);
+        self.incarnation = self.incarnation.max(incarnation);
+        match (kind, self.clients.get_mut(incarnation)) {
+            (Kind::Queued, _) if incarnation == EXCHANGE => self.exchange.recover(number_of(key), value),
+            _ if incarnation == EXCHANGE => {}
+            (_, None) => {
+                self.remains.add(kind, incarnation);
+                return false;
+            }
+            (Kind::Queued, Some(client)) => client.queue.recover(number_of(key), value),
+            (Kind::Held, Some(client)) => {
+                client
+                    .held
+                    .recover(key.last_chunk().map_or(0, |id| u16::from_be_bytes(*id)), number_of(value));
+            }
+            (_, Some(client)) => {
+                if let Ok(stored) = minicbor::decode(value) {
+                    client.filters.recover(&stored, &mut self.exchange.tree);
+                }
+            }
+        }
+        true
+    }
+
+    pub(super) fn handle_input(&mut self, input: Input, turn: &mut Turn<'_>) {
+        match input {
+            Input::OlderBoards(_) => {}
+            Input::UsersUnread(text) => turn.event("users-unread", &text),
+            Input::UsersRead => turn.common.status.troubles.retain(|it| it.kind != "users-unread"),
+            Input::Opened { connection, peer } => {
+                self.greetings.on_opened(turn.now, connection, peer);
+                advance(&mut self.sweep_at, turn.now + CONNECT_TIME_MAX);
+            }
+            Input::TurnedAway { peer, connections_max } => {
+                let text =
+                    format!("a client at {} is turned away: {connections_max} are connected", peer.ip());
+                turn.event("listener-full", &text);
+            }
+            Input::Received { connection, bytes } => {
+                match self.clients.touch_connected(connection).and_then(|client| client.link.as_mut()) {
+                    Some(link) => link.on_received(turn.now, &bytes),
+                    None => self.greetings.on_received(connection, &bytes, turn),
+                }
+            }
+            Input::Admitted { connection, is_login_right } => {
+                if let Some(arrival) = self.greetings.on_admitted(connection, is_login_right, turn) {
+                    self.on_arrival(arrival, turn);
+                }
+            }
+            Input::Drained { connection } => {
+                let link = self.clients.touch_connected(connection).and_then(|client| client.link.as_mut());
+                link.into_iter().for_each(|link| link.outlet.on_drained());
+            }
+            Input::Closed { connection } => {
+                match self.clients.touch_connected(connection).and_then(|client| client.link.as_mut()) {
+                    Some(link) => link.on_closed(),
+                    None => self.greetings.on_closed(connection, turn),
+                }
+            }
+        }
+    }
+
+    /// Lets what has waited go on, ahead of new input.
+    pub(super) fn resume(&mut self, turn: &mut Turn<'_>) {
+        let is_retry = turn.common.retry_at.take_if(|due| *due <= turn.now).is_some();
+        if self.exchange.is_congested() && turn.port.uncommitted().is_none() {
+            self.exchange.on_committed();
+        }
+        if !self.is_stopping {
+            self.exchange.resume(&mut self.clients, turn);
+        }
+        if self.clients.has_blocked() && (is_retry || self.exchange.is_open() && turn.port.is_intake_open()) {
+            self.clients.touch_blocked();
+        }
+    }
+
+    /// Handles the timeouts, and gives each session that has changed its turn.
+    pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
+        self.greetings.enforce_bound(self.clients.connections(), turn);
+        if let Some(due) = self.sweep_at.take_if(|due| *due <= turn.now) {
+            self.sweep(due, turn);
+        }
+        while let Some(incarnation) = self.clients.pop_touched() {
+            turn.common.status.turns += 1;
+            if let Err(refusal) = self.serve_client(incarnation, turn) {
+                self.expel(incarnation, refusal, turn);
+            }
+            self.clients.get_mut(incarnation).into_iter().for_each(|client| client.reserve_numbers(turn));
+            self.clients.end_turn(incarnation, turn);
+            if let Some(due) = self.clients.get(incarnation).and_then(Client::poll_timeout) {
+                advance(&mut self.sweep_at, due);
+            }
+        }
+        if self.exchange.is_congested() && turn.port.uncommitted().is_none() {
+            turn.resume_soon();
+        }
+        if !self.is_stopping {
+            self.remains.delete_slice(turn);
+        }
+        self.release_egresses(turn);
+    }
+
+    /// Takes what an egress has posted.
+    pub(super) fn take_result(&mut self, record: Record, occasion: Occasion, turn: &mut Turn<'_>) {
+        if occasion == Occasion::Awaited {
+            self.awaited.push(record);
+            return self.release_egresses(turn);
+        }
+        let unheard = turn.common.status.unheard;
+        self.publish(record, turn);
+        if occasion == Occasion::Moved && unheard < turn.common.status.unheard {
+            turn.common.status.dropped += 1;
+            let topic = quoted(&turn.common.status.unheard_topic);
+            let text = format!(
+                "a result on {topic} found no subscriber with QoS 1 or 2, just after the move from a broker"
+            );
+            turn.event("results-unheard", &text);
+        }
+    }
+
+    /// Tells each waiting egress whose topic has a subscriber.
+    fn release_egresses(&mut self, turn: &mut Turn<'_>) {
+        self.awaited.retain(|record| {
+            let (parts, mut found) = (record.parts(), Vec::new());
+            self.exchange.tree.find(Some(parts.topic), &mut found);
+            let is_heard = is_heard(parts.qos(), &found);
+            if let Some(of) = parts.origin.and_then(|it| it.try_into().ok()).filter(|_| is_heard) {
+                turn.port.notify(Notice::Intake { of: SessionIndex(of), is_closed: false });
+            }
+            !is_heard
+        });
+    }
+
+    pub(super) fn publish(&mut self, record: Record, turn: &mut Turn<'_>) -> u8 {
+        self.exchange.publish(record, &mut self.clients, turn)
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.sweep_at
+    }
+
+    /// Takes no more records from clients, and publishes no wills.
+    pub(super) fn begin_stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    pub(super) fn close_all(&mut self, turn: &mut Turn<'_>) {
+        self.greetings.close_all(turn);
+        let connected = self.clients.iter().filter(|client| client.link.is_some());
+        for incarnation in connected.map(|client| client.incarnation).collect::<Vec<_>>() {
+            self.disconnect(incarnation, Some(code::SHUTTING_DOWN), turn);
+        }
+    }
+
+    fn serve_client(&mut self, incarnation: u64, turn: &mut Turn<'_>) -> Result<(), Refusal> {
+        let Some(link) = self.clients.get_mut(incarnation).and_then(|client| client.link.as_mut()) else {
+            return Ok(());
+        };
+        link.release(turn);
+        loop {
+            let allowance = self.allowance(turn);
+            let Some(client) = self.clients.get_mut(incarnation) else { return Ok(()) };
+            let filter_bytes = client.filters.memory_bytes();
+            match client.step(allowance, &mut self.exchange.tree, turn)? {
+                Step::Again if filter_bytes == client.filters.memory_bytes() => {}
+                Step::Again => self.clients.recount(incarnation),
+                Step::Publish(publish) => {
+                    turn.common.status.received += 1;
+                    let reason = self.publish(publish.record.clone(), turn);
+                    self.clients
+                        .get_mut(incarnation)
+                        .into_iter()
+                        .for_each(|it| it.acknowledge(&publish, reason, turn));
+                }
+                Step::Left => {
+                    self.disconnect(incarnation, None, turn);
+                    return Ok(());
+                }
+                Step::Done => {
+                    client.finish(allowance, turn);
+                    let has_large = client.link.as_ref().is_some_and(|link| 0 < link.large_bytes());
+                    return if has_large { self.check_large(incarnation, turn) } else { Ok(()) };
+                }
+            }
+        }
+    }
+
+    fn check_large(&mut self, incarnation: u64, turn: &Turn<'_>) -> Result<(), Refusal> {
+        self.clients.recount(incarnation);
+        let bytes_max = (turn.common.config.memory_bytes / 2).clamp(PACKET_BYTES_MAX, LARGE_BYTES_MAX);
+        let text = "a large packet while those of other clients fill the memory";
+        if self.clients.usage().large <= bytes_max {
+            Ok(())
+        } else {
+            Err(Refusal { code: code::QUOTA_EXCEEDED, text })
+        }
+    }
+
+    /// Sessions may take three quarters of the memory. From one half on, little may wait in a connection.
+    fn allowance(&self, turn: &Turn<'_>) -> Allowance {
+        let (used, bytes_max) = (self.clients.usage().sessions, turn.common.config.memory_bytes);
+        Allowance {
+            may_publish: self.exchange.is_open() && !self.is_stopping,
+            waiting_bytes_max: if used < bytes_max / 2 { SMALL_BYTES_MAX } else { SMALL_BYTES_MAX / 64 },
+            room: (bytes_max / 4 * 3).saturating_sub(used),
+        }
+    }
+
+    /// Admits a connection, or brakes it if its client id is taken over again and again.
+    fn on_arrival(&mut self, arrival: Arrival, turn: &mut Turn<'_>) {
+        let rival = self.clients.with_id(&arrival.connect.client_id).filter(|rival| {
+            let (since, count) = rival.takeovers;
+            TAKEOVERS_MAX <= count && turn.now < since + TAKEOVERS_WITHIN && is_live(rival)
+        });
+        let Some(rival) = rival else { return self.admit(arrival, turn) };
+        let text = format!(
+            "{} and one at {} keep taking over each other's session",
+            rival.name(),
+            arrival.peer.ip()
+        );
+        turn.event("client-id-shared", &text);
+        self.greetings.brake(turn.now, arrival);
+        advance(&mut self.sweep_at, turn.now + BRAKE);
+    }
+
+    /// Gives a connection its session: the one that the client has, or a new one [3.1.4-3, 3.1.2-4 to -6].
+    fn admit(&mut self, arrival: Arrival, turn: &mut Turn<'_>) {
+        let (connect, connection) = (&arrival.connect, arrival.connection);
+        let (user, mut takeovers) = (connect.login.as_ref().map(|login| login.user.as_str()), (turn.now, 0));
+        let mut resumed = None;
+        if let Some(old) = self.clients.with_id(&connect.client_id) {
+            let (since, count) =
+                Some(old.takeovers).filter(|it| turn.now < it.0 + TAKEOVERS_WITHIN).unwrap_or(takeovers);
+            takeovers = (since, count + u32::from(is_live(old)));
+            let (incarnation, is_same_user) = (old.incarnation, old.user.as_deref() == user);
+            self.disconnect(incarnation, Some(code::TAKEN_OVER), turn);
+            let is_left = self.clients.get(incarnation).is_some_and(|old| !old.is_expired(turn.now));
+            resumed = (is_left && is_same_user && !connect.is_clean_start).then_some(incarnation);
+            if resumed.is_none() {
+                let how = if is_same_user { "with a new session" } else { "as another user" };
+                self.report_replaced(incarnation, how, turn);
+                self.end(incarnation, turn);
+            }
+        } else if self.allowance(turn).room < SESSION_BYTES {
+            let text = format!("the client {} gets no session: memory is full", quoted(&connect.client_id));
+            turn.event("listener-memory", &text);
+            return turn_away(connection, connect.version, code::QUOTA_EXCEEDED, &mut turn.common.wire);
+        }
+        if resumed.is_none() {
+            self.incarnation += 1;
+            let id =
+                if connect.client_id.is_empty() { self.assigned_id() } else { connect.client_id.clone() };
+            let stored = StoredClient { incarnation: self.incarnation, user, ..StoredClient::default() };
+            self.clients.insert(Client::new(id, &stored, 0 < connect.expiry_s, turn.now));
+        }
+        let incarnation = resumed.unwrap_or(self.incarnation);
+        self.clients.assign(connection, Some(incarnation));
+        if let Some(client) = self.clients.touch(incarnation) {
+            client.takeovers = takeovers;
+            client.attach(arrival, resumed.is_none().then_some(self.ended_in), turn);
+        }
+    }
+
+    fn report_replaced(&self, incarnation: u64, how: &str, turn: &mut Turn<'_>) {
+        if let Some(old) = self.clients.get(incarnation).filter(|old| 0 < old.queue.records()) {
+            let text = format!(
+                "{} has connected {how}, and lost {} queued records",
+                old.name(),
+                old.queue.records()
+            );
+            turn.event("client-session-replaced", &text);
+        }
+    }
+
+    /// Returns 128 bits that no client can guess, as text.
+    fn assigned_id(&self) -> SmolStr {
+        let hash = digest(&SHA256, [self.seed, self.incarnation].map(u64::to_be_bytes).as_flattened());
+        format!("auto-{}", hex::encode(&hash.as_ref()[..16])).into()
+    }
+
+    fn expel(&mut self, incarnation: u64, Refusal { code, text }: Refusal, turn: &mut Turn<'_>) {
+        let text = format!(
+            "{} has sent {text}",
+            self.clients.get(incarnation).map(Client::name).unwrap_or_default()
+        );
+        match code {
+            code::KEEP_ALIVE_TIMEOUT => turn.event("client-silent", &text),
+            code::TOO_LARGE | code::QUOTA_EXCEEDED => turn.event("packet-too-large", &text),
+            _ => turn.event("client-refused", &text),
+        }
+        self.disconnect(incarnation, Some(code), turn);
+    }
+
+    /// Closes a session's connection, if it has one. A clean session ends with it.
+    fn disconnect(&mut self, incarnation: u64, reason: Option<u8>, turn: &mut Turn<'_>) {
+        let Some(client) = self.clients.touch(incarnation) else { return };
+        let Some(connection) = client.link.as_ref().map(|link| link.outlet.connection) else { return };
+        let (will, is_over) = (client.detach(reason, turn), client.is_expired(turn.now));
+        self.clients.assign(connection, None);
+        if is_over {
+            self.end(incarnation, turn);
+        }
+        self.publish_will(will, turn);
+    }
+
+    /// Ends a session that has no connection.
+    fn end(&mut self, incarnation: u64, turn: &mut Turn<'_>) {
+        let Some(mut client) = self.clients.remove(incarnation) else { return };
+        client.filters.remove_all(&mut self.exchange.tree);
+        turn.common.status.dropped += client.queue.records();
+        if client.is_kept {
+            turn.write(client_key(&client.id), None);
+            self.ended_in = turn.awaited();
+            SESSION_KINDS.into_iter().for_each(|kind| self.remains.add(kind, incarnation));
+        }
+        self.publish_will(client.take_will(turn.now), turn);
+    }
+
+    fn publish_will(&mut self, will: Option<Record>, turn: &mut Turn<'_>) {
+        if let Some(will) = will.filter(|_| !self.is_stopping) {
+            self.publish(will, turn);
+        }
+    }
+
+    /// Visits all sessions for their timeouts, at most ten times a second.
+    fn sweep(&mut self, due: Instant, turn: &mut Turn<'_>) {
+        let (now, mut next, mut due_now) = (turn.now, None, Vec::new());
+        let was_suspended = due + SUSPENSION_MIN <= now;
+        if was_suspended {
+            self.greetings.excuse(now);
+        }
+        while let Some(arrival) = self.greetings.handle_timeout(turn) {
+            self.admit(arrival, turn);
+        }
+        for client in self.clients.iter() {
+            match client.poll_timeout() {
+                Some(at) if at <= now || was_suspended => due_now.push(client.incarnation),
+                at => at.into_iter().for_each(|at| advance(&mut next, at)),
+            }
+        }
+        self.sweep_at =
+            next.into_iter().chain(self.greetings.poll_timeout()).min().map(|at| at.max(now + SWEEP_PAUSE));
+        for incarnation in due_now {
+            let Some(client) = self.clients.touch(incarnation) else { continue };
+            client.link.iter_mut().filter(|_| was_suspended).for_each(|link| link.excuse(now));
+            if let Err(refusal) = client.handle_timeout(turn) {
+                self.expel(incarnation, refusal, turn);
+            } else if client.is_expired(now) {
+                let text = format!(
+                    "the session of {} has expired, with {} records",
+                    client.name(),
+                    client.queue.records()
+                );
+                turn.event("client-expired", &text);
+                self.end(incarnation, turn);
+            } else {
+                let will = client.take_will_if_due(now);
+                self.publish_will(will, turn);
+            }
+        }
+    }
+}
+
+fn is_live(client: &Client) -> bool {
+    client.link.as_ref().is_some_and(|link| !link.is_ended())
+}
+
+/// The kinds of keys that begin with an incarnation.
+const SESSION_KINDS: [Kind; 3] = [Kind::Filter, Kind::Held, Kind::Queued];
+/// The bytes of all large packets that are incomplete.
+const LARGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// After this many takeovers of a client id within this time, each further one is braked.
+const TAKEOVERS_MAX: u32 = 5;
+const TAKEOVERS_WITHIN: Duration = Duration::from_secs(60);
+/// A timeout that is this late shows that the node did not run.
+const SUSPENSION_MIN: Duration = Duration::from_secs(1);
+const SWEEP_PAUSE: Duration = Duration::from_millis(100);

@@ -1,0 +1,82 @@
+//! What the listener and its sockets exchange: parcels with a `Vec` of inputs, or a `Vec` of outputs.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+
+use crate::connector::io::ConnectionNumber;
+use crate::value::credentials::Secret;
+
+#[derive(Debug, Clone)]
+pub enum Input {
+    /// The members of the cluster that are not known to read the listener's keys. A listener that has never
+    /// stored any begins to serve once there are none.
+    OlderBoards(Vec<String>),
+    /// The changed users file cannot be read, for this reason.
+    UsersUnread(String),
+    /// The users file can be read again.
+    UsersRead,
+    /// A client has connected. Numbers ascend. If a follower has passed the connection on, this input comes
+    /// again before the first bytes, with the client's own address.
+    Opened {
+        connection: ConnectionNumber,
+        peer: SocketAddr,
+    },
+    /// The shell has closed a new connection, because it has `connections_max` others.
+    TurnedAway {
+        peer: SocketAddr,
+        connections_max: usize,
+    },
+    Received {
+        connection: ConnectionNumber,
+        bytes: Bytes,
+    },
+    /// Answers [`Output::Admit`], once this board is confirmed as the leader.
+    Admitted {
+        connection: ConnectionNumber,
+        is_login_right: bool,
+    },
+    /// Answers [`Output::Drain`].
+    Drained {
+        connection: ConnectionNumber,
+    },
+    /// The client has closed the connection, or it has broken.
+    Closed {
+        connection: ConnectionNumber,
+    },
+}
+
+/// An output for a connection that is closed has no effect, except for `Admit` without a login.
+#[derive(Debug, Clone)]
+pub enum Output {
+    /// The listener has read its sessions. Accept connections from now on.
+    Ready,
+    /// Check the login, if there is one, and then this board's leadership.
+    Admit {
+        connection: ConnectionNumber,
+        login: Option<Login>,
+    },
+    Transmit {
+        connection: ConnectionNumber,
+        bytes: Bytes,
+    },
+    /// Report when the socket has taken all transmitted bytes.
+    Drain {
+        connection: ConnectionNumber,
+    },
+    /// Resume or pause reading the socket.
+    Read {
+        connection: ConnectionNumber,
+        is_wanted: bool,
+    },
+    /// Close the socket behind the transmitted bytes. No input answers this.
+    Close {
+        connection: ConnectionNumber,
+    },
+}
+
+#[derive(Debug, Clone)]
+pub struct Login {
+    pub user: String,
+    pub password: Secret,
+}

@@ -1,0 +1,259 @@
+//! The connection of a client that the listener has accepted: what waits in it, and whether it is alive.
+//!
+//! A PUBLISH waits here while the intake is closed, and the packets behind it go on. Only when too many wait
+//! is this one socket not read. Time in which the listener does not read is no silence of the client.
+//!
+//! A client that is not read gets no PINGRESP, and may give up its connection although it is alive. So after
+//! such a *stall* it has one and a half times its keep-alive to return, before its will is published.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use embassy_time::{Duration, Instant};
+
+use super::connect::Connect;
+use super::cursor::{Refusal, code, kind};
+use super::io::Output;
+use super::outlet::Outlet;
+use super::reader::{Packet, Publish, Reader};
+use super::turn::Turn;
+use crate::connector::io::ConnectionNumber;
+use crate::state::epoch::Epoch;
+
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) peer: SocketAddr,
+    pub(super) outlet: Outlet,
+    pub(super) is_bridge: bool,
+    pub(super) is_resumed: bool,
+    /// The CONNACK, until its epoch is committed. All packets wait for it.
+    connack: Option<(Epoch, Vec<u8>)>,
+    reader: Reader,
+    waiting: VecDeque<Publish>,
+    waiting_bytes: usize,
+    reading: Reading,
+    /// Whether the socket is closed. What it has brought is still handled.
+    is_ended: bool,
+    /// One and a half times the keep-alive [3.1.2-22].
+    silence_max: Option<Duration>,
+    heard_at: Instant,
+    /// The end of the last chance of a client that seems silent. The shell reads its socket meanwhile.
+    doubted_until: Option<Instant>,
+    /// Since when the socket is not read because PUBLISHes wait.
+    held_since: Option<Instant>,
+    /// The end of the client's time to return after a stall.
+    grace_until: Instant,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reading {
+    On,
+    /// The listener cannot take more packets.
+    Paused,
+    /// The client does not read its answers.
+    Choked,
+}
+
+/// What a connection brings to its session.
+pub(super) struct Arrival {
+    pub(super) connection: ConnectionNumber,
+    pub(super) peer: SocketAddr,
+    pub(super) connect: Connect,
+    /// The bytes behind the CONNECT.
+    pub(super) bytes: Vec<u8>,
+    pub(super) is_paused: bool,
+    pub(super) is_ended: bool,
+}
+
+impl Link {
+    /// `origin` is the hash of the client id.
+    pub(super) fn new(now: Instant, arrival: Arrival, origin: u64, connack: (Epoch, Vec<u8>)) -> Self {
+        let Arrival { connection, peer, connect, bytes, is_paused, is_ended } = arrival;
+        let keep_alive_s = u64::from(connect.keep_alive_s);
+        Self {
+            peer,
+            outlet: Outlet::new(connection, &connect),
+            is_bridge: connect.is_bridge,
+            is_resumed: false,
+            connack: Some(connack),
+            reader: Reader::new(connect.version, origin, bytes),
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            reading: if is_paused { Reading::Paused } else { Reading::On },
+            is_ended,
+            silence_max: (0 < keep_alive_s).then(|| Duration::from_millis(1_500 * keep_alive_s)),
+            heard_at: now,
+            doubted_until: None,
+            held_since: None,
+            grace_until: Instant::MIN,
+        }
+    }
+
+    pub(super) fn on_received(&mut self, now: Instant, bytes: &[u8]) {
+        self.reader.push(bytes);
+        self.excuse(now);
+    }
+
+    pub(super) fn on_closed(&mut self) {
+        self.is_ended = true;
+        self.outlet.on_drained();
+    }
+
+    /// Counts the client's silence from now.
+    pub(super) fn excuse(&mut self, now: Instant) {
+        (self.heard_at, self.doubted_until) = (now, None);
+    }
+
+    /// Sends the CONNACK and the answers that are committed.
+    pub(super) fn release(&mut self, turn: &mut Turn<'_>) {
+        if let Some((_, connack)) = self.connack.take_if(|(awaited, _)| turn.is_committed(*awaited)) {
+            turn.common.wire.to(self.outlet.connection).extend_from_slice(&connack);
+            self.excuse(turn.now);
+        }
+        self.outlet.release(turn);
+    }
+
+    /// Returns the next packet that may be handled. `bytes_max` bounds the PUBLISHes that wait.
+    pub(super) fn next(&mut self, now: Instant, bytes_max: usize) -> Result<Option<Packet>, Refusal> {
+        if self.wanted_reading(bytes_max) == Reading::On { self.reader.next(now) } else { Ok(None) }
+    }
+
+    pub(super) fn push_waiting(&mut self, publish: Publish) {
+        self.waiting_bytes += bytes_of(&publish);
+        self.waiting.push_back(publish);
+    }
+
+    pub(super) fn pop_waiting(&mut self) -> Option<Publish> {
+        self.waiting.pop_front().inspect(|publish| self.waiting_bytes -= bytes_of(publish))
+    }
+
+    /// Drops the repeats of a record that is released. They would count as new ones.
+    pub(super) fn forget_waiting(&mut self, id: u16) {
+        self.waiting.retain(|publish| publish.id != id);
+        self.waiting_bytes = self.waiting.iter().map(bytes_of).sum();
+    }
+
+    /// Ends the turn, and pauses or resumes the reading of the socket.
+    pub(super) fn finish(&mut self, bytes_max: usize, turn: &mut Turn<'_>) {
+        self.reader.compact();
+        if !self.is_ended {
+            self.outlet.finish(&mut turn.common.wire);
+        }
+        if self.waiting.is_empty() {
+            self.waiting.shrink_to(1);
+        }
+        let wanted = self.wanted_reading(bytes_max);
+        let before = std::mem::replace(&mut self.reading, wanted);
+        if (before == Reading::On) != (wanted == Reading::On) {
+            let (connection, is_wanted) = (self.outlet.connection, wanted == Reading::On);
+            turn.common.wire.push(Output::Read { connection, is_wanted });
+        }
+        if before == Reading::Paused {
+            self.excuse(turn.now);
+            self.grace_until = self.grace_end(turn.now);
+        }
+        let is_held = wanted == Reading::Paused && self.has_waiting();
+        self.held_since = is_held.then(|| self.held_since.unwrap_or(turn.now));
+    }
+
+    /// When the client will have been silent for too long.
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let of_packet = (0 < self.large_bytes()).then_some(PACKET_SILENCE_MAX);
+        let silence_max = self.silence_max.into_iter().chain(of_packet).min()?;
+        (self.reading != Reading::Paused).then(|| self.doubted_until.unwrap_or(self.heard_at + silence_max))
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Instant) -> Result<(), Refusal> {
+        if self.poll_timeout().is_none_or(|due| now < due)
+            || self.doubted_until.replace(now + DOUBT).is_none()
+        {
+            return Ok(());
+        }
+        Err(match self.large_bytes() {
+            0 => Refusal { code: code::KEEP_ALIVE_TIMEOUT, text: "nothing within its keep-alive" },
+            _ => Refusal { code: code::TOO_LARGE, text: "a part of a large packet, and then nothing" },
+        })
+    }
+
+    /// Whether the CONNACK has left.
+    pub(super) fn is_welcomed(&self) -> bool {
+        self.connack.is_none()
+    }
+
+    pub(super) fn is_ended(&self) -> bool {
+        self.is_ended
+    }
+
+    /// Whether the socket is closed, all that it has brought is handled, and no time to return is left.
+    pub(super) fn is_over(&self, now: Instant, bytes_max: usize) -> bool {
+        self.is_ended
+            && self.waiting.is_empty()
+            && self.wanted_reading(bytes_max) == Reading::On
+            && !self.was_stalled(now)
+    }
+
+    /// Whether a stall may be the reason if the client gives up this connection now.
+    pub(super) fn was_stalled(&self, now: Instant) -> bool {
+        now < self.grace_end(now)
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(super) fn awaits_commit(&self) -> bool {
+        self.connack.is_some() || self.outlet.has_answers()
+    }
+
+    /// The bytes of a large packet that is incomplete.
+    pub(super) fn large_bytes(&self) -> usize {
+        let bytes = self.reader.unread_bytes();
+        if SMALL_BYTES_MAX < bytes && self.reading == Reading::On { bytes } else { 0 }
+    }
+
+    /// The memory of large packets, whether they are incomplete or wait.
+    pub(super) fn large_memory_bytes(&self) -> usize {
+        self.large_bytes() + self.waiting_bytes.saturating_sub(2 * SMALL_BYTES_MAX)
+    }
+
+    /// The memory that the link takes, apart from large packets.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let packets = self.reader.unread_bytes() + self.waiting_bytes - self.large_memory_bytes();
+        size_of::<Self>() + packets + self.reader.alias_bytes() + self.outlet.answer_bytes()
+    }
+
+    fn grace_end(&self, now: Instant) -> Instant {
+        let is_stalled = self.held_since.is_some_and(|since| since + STALL_MIN <= now);
+        self.silence_max.filter(|_| is_stalled).map_or(self.grace_until, |silence_max| now + silence_max)
+    }
+
+    fn wanted_reading(&self, bytes_max: usize) -> Reading {
+        // A DISCONNECT must not overtake the records before it.
+        let is_full = bytes_max < self.waiting_bytes
+            || self.has_waiting() && self.reader.peek() == Some(kind::DISCONNECT);
+        if self.connack.is_some() || is_full {
+            Reading::Paused
+        } else if self.outlet.answer_bytes() <= ANSWERS_PER_WAITING * bytes_max {
+            Reading::On
+        } else if self.outlet.has_answers() {
+            Reading::Paused
+        } else {
+            Reading::Choked
+        }
+    }
+}
+
+fn bytes_of(publish: &Publish) -> usize {
+    size_of::<Publish>() + publish.record.bytes().len()
+}
+
+/// The bytes of PUBLISHes that may wait in one connection, and of a packet that needs no special care.
+pub(super) const SMALL_BYTES_MAX: usize = 16 * 1024;
+/// Answers may take this many times the memory of the PUBLISHes that wait: some 6,000 of them.
+const ANSWERS_PER_WAITING: usize = 16;
+/// The longest pause within a large packet.
+const PACKET_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// No client gives up its connection for a shorter pause: this is the shortest keep-alive.
+const STALL_MIN: Duration = Duration::from_secs(1);
+/// The last chance of a silent client (chosen: the shell reads a thousand sockets in less).
+const DOUBT: Duration = Duration::from_millis(200);

@@ -1,0 +1,334 @@
+//! The listener: an MQTT server inside the node, whose acknowledgement means "counted, and on disk".
+//!
+//! ```text
+//! PUBLISH ─▶ client ─▶ exchange ─▶ each ingress that takes the topic ─▶ functions ─▶ egress ─▶ exchange
+//!                         └─▶ queue of each subscriber ─▶ commit ─▶ PUBLISH
+//! ```
+//! It is one [`Connector`] for all clients, on worker 0, whose thread has the sockets. So one epoch and one
+//! sync serve all of them, and records have one order. The ingresses and egresses at the listener stay on
+//! the workers that own their names, and exchange records with it as messages.
+//!
+//! | files | have |
+//! |---|---|
+//! | `cursor`, `connect`, `reader`, `outlet` | the strict codec |
+//! | `greetings`, `link` | a connection before and after its CONNECT |
+//! | `client`, `filters`, `held`, `queue` | one session |
+//! | `exchange`, `tree`, `retained`, `takers` | the way of a record to all that take it |
+//! | `record`, `stored`, `remains` | what is stored |
+//! | `hub`, `clients`, `turn` | the wiring |
+//!
+//! Invariant: an answer or a record leaves only when what it claims is committed.
+//!
+//! It does not know sockets, passwords or the boards. docs/decisions/0022-the-listener.md gives the reasons.
+
+mod client;
+mod clients;
+mod config;
+mod connect;
+mod cursor;
+mod exchange;
+mod filters;
+mod greetings;
+mod held;
+mod hub;
+pub mod io;
+mod link;
+mod outlet;
+mod queue;
+mod reader;
+pub(super) mod record;
+mod remains;
+mod retained;
+mod stored;
+mod table;
+mod takers;
+mod tree;
+mod turn;
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use embassy_time::{Duration, Instant};
+
+use crate::admin::{ClientStatus, ListenerStatus, SessionStatus};
+use crate::connector::io::{Notice, Parcel, SessionInput, SessionStart};
+use crate::connector::{
+    Condition, Connector, ConnectorConfig, MemoryUse, Opening, Outgoing, Port, SendError,
+};
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::Direction;
+use crate::value::TypeName;
+use client::Client;
+pub use config::{HOME_ID, ListenerConfig, NAME, PACKET_BYTES_MAX};
+use hub::Hub;
+use io::{Input, Output};
+use record::Record;
+use takers::{Takers, mark_key};
+use turn::{Common, Turn, quoted};
+
+impl ConnectorConfig for ListenerConfig {
+    fn name(&self) -> &TypeName {
+        &NAME
+    }
+
+    fn home_id(&self) -> &str {
+        HOME_ID
+    }
+
+    fn direction(&self) -> Direction {
+        Direction::Out
+    }
+
+    fn is_addressable(&self) -> bool {
+        false
+    }
+
+    fn place(&self) -> String {
+        self.addresses()[0].to_string()
+    }
+
+    fn open(self: Arc<Self>, _: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+        let is_outdated =
+            matches!(opening.start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
+        Box::new(Listener {
+            hub: Hub::new(Takers::of(opening.module), opening.seed),
+            common: Common::new(self),
+            phase: Phase::Unread { is_outdated, older_boards: None },
+            inputs: Vec::new(),
+        })
+    }
+}
+
+struct Listener {
+    hub: Hub,
+    common: Common,
+    phase: Phase,
+    /// The inputs since the last flush.
+    inputs: Vec<Input>,
+}
+
+enum Phase {
+    /// The stored sessions are not read yet. `older_boards` is `None` until the shell has named them.
+    Unread {
+        is_outdated: bool,
+        older_boards: Option<Vec<String>>,
+    },
+    /// New filters of ingresses get the retained values.
+    Retained,
+    Serving,
+    /// Clients get their last answers until `deadline`, and subscribers their records until `patience`.
+    Stopping {
+        patience: Option<Instant>,
+        deadline: Instant,
+    },
+    /// The listener has no connections. If it has served before, it still queues records.
+    Stopped {
+        has_served: bool,
+    },
+}
+
+impl Connector for Listener {
+    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+        match input {
+            SessionInput::Committed { epoch } => {
+                self.common.committed = epoch;
+                self.hub.exchange.on_committed();
+                self.hub.clients.touch_awaiting();
+            }
+            SessionInput::Notice(Notice::Intake { of, is_closed }) => {
+                self.hub.exchange.takers.on_intake(of, is_closed)
+            }
+            SessionInput::Stop { deadline } => {
+                self.hub.begin_stop();
+                self.phase = match self.is_open() {
+                    true => Phase::Stopping { patience: Some(deadline.min(now + PATIENCE)), deadline },
+                    false => Phase::Stopped { has_served: false },
+                };
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn Port) {
+        let Some(inputs) = parcel.get::<Vec<Input>>() else { unreachable!("the server sends only this") };
+        for input in inputs {
+            match (input, &mut self.phase) {
+                (Input::OlderBoards(names), Phase::Unread { older_boards, .. }) => {
+                    *older_boards = Some(names.clone())
+                }
+                _ => self.inputs.push(input.clone()),
+            }
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        let due = match self.phase {
+            Phase::Unread { .. } | Phase::Retained => [self.common.retry_at, self.common.lazy_due, None],
+            Phase::Serving => [self.common.retry_at, self.common.lazy_due, self.hub.poll_timeout()],
+            Phase::Stopping { patience, deadline } => [patience, Some(deadline), None],
+            Phase::Stopped { .. } => return None,
+        };
+        due.into_iter().flatten().min()
+    }
+
+    fn flush(&mut self, now: Instant, port: &mut dyn Port) {
+        let Self { hub, common, phase, inputs } = self;
+        let mut turn = Turn { now, port, common };
+        if matches!(phase, Phase::Unread { .. } | Phase::Retained) {
+            phase.begin(hub, &mut turn);
+        }
+        if !matches!(phase, Phase::Unread { .. } | Phase::Retained) {
+            hub.resume(&mut turn);
+            inputs.drain(..).for_each(|input| hub.handle_input(input, &mut turn));
+            if matches!(phase, Phase::Stopped { .. }) {
+                hub.close_all(&mut turn);
+            }
+            hub.serve(&mut turn);
+            phase.end(hub, &mut turn);
+        }
+        let is_stopped = matches!(phase, Phase::Stopped { .. });
+        if turn.common.lazy_due.take_if(|due| *due <= now || is_stopped).is_some() {
+            turn.port.commit();
+        }
+        turn.finish();
+    }
+
+    fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+        let Some((record, occasion)) = Record::of_message(value.envelope) else {
+            return Err(SendError::Unfit("the listener takes records only from its egresses".to_owned()));
+        };
+        if !value.has_room {
+            return Err(SendError::NoRoom);
+        }
+        self.hub.take_result(record, occasion, &mut Turn { now, port, common: &mut self.common });
+        Ok(())
+    }
+
+    fn cut(&mut self, _: Epoch, _: &mut FrameBuilder) {
+        self.common.lazy_due = None;
+    }
+
+    fn condition(&self) -> Condition {
+        let waiting = self.hub.exchange.waiting_bytes();
+        Condition {
+            bytes: MemoryUse { all: waiting, held: 0, outbox: waiting },
+            is_dirty: false,
+            is_away: !self.is_open(),
+            is_closed: !self.is_open(),
+            delays_stop: !matches!(self.phase, Phase::Stopped { .. }),
+        }
+    }
+
+    fn unsent(&self) -> u64 {
+        self.hub.exchange.waiting() as u64
+    }
+
+    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+        let listener = Some(Box::new(self.listener_status()));
+        Some(SessionStatus {
+            connection: "connected".to_owned(),
+            away_since_ms: None,
+            published: 0,
+            listener,
+            ..general
+        })
+    }
+}
+
+impl Listener {
+    /// Whether the exchange knows all filters, so that it can take records.
+    fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Serving | Phase::Stopping { .. } | Phase::Stopped { has_served: true })
+    }
+
+    fn listener_status(&self) -> ListenerStatus {
+        let (clients, counted) = (&self.hub.clients, &self.common.status);
+        let mut status = ListenerStatus {
+            is_serving: matches!(self.phase, Phase::Serving),
+            connected: clients.connections() as u64,
+            absent: (clients.iter().count() - clients.connections()) as u64,
+            queued: clients.iter().map(|client| client.queue.records()).sum(),
+            queued_bytes: clients.usage().stored,
+            memory_bytes: clients.memory_bytes(self.common.shared_bytes()) as u64,
+            memory_bytes_max: self.common.config.memory_bytes as u64,
+            ..counted.clone()
+        };
+        if let Phase::Unread { older_boards: Some(names), .. } = &self.phase {
+            status.older_boards.clone_from(names);
+        }
+        if 0 < counted.unrouted {
+            status.nearest_topic =
+                self.hub.exchange.takers.nearest(&counted.unrouted_topic).map(str::to_owned);
+            status.unrouted_topic = quoted(&counted.unrouted_topic);
+        }
+        if 0 < counted.unheard {
+            status.unheard_topic = quoted(&counted.unheard_topic);
+        }
+        let rank = |it: &Client| {
+            [0 < it.dropped, it.uses_qos_2 && !it.is_kept, !it.queue.is_empty(), true]
+                .iter()
+                .position(|it| *it)
+        };
+        let ranked =
+            (0..4).flat_map(|wanted| clients.iter().filter(move |client| rank(client) == Some(wanted)));
+        status.clients = ranked.take(CLIENTS_LISTED_MAX).map(client_status).collect();
+        status
+    }
+}
+
+impl Phase {
+    /// Advances the start as far as possible.
+    fn begin(&mut self, hub: &mut Hub, turn: &mut Turn<'_>) {
+        turn.common.retry_at = None;
+        if let Self::Unread { is_outdated, older_boards } = self {
+            // An older board that is elected could not read the log. Once such keys exist, waiting is futile.
+            let mut may_store = older_boards.as_ref().is_some_and(Vec::is_empty);
+            turn.scan(&mark_key(), &[], &mut |_, _| {
+                may_store = true;
+                ControlFlow::Break(())
+            });
+            if may_store && hub.recover(*is_outdated, turn).is_some() {
+                *self = Self::Retained;
+            }
+        }
+        if matches!(self, Self::Retained) && hub.exchange.takers.read_retained(turn) {
+            *self = Self::Serving;
+            turn.common.wire.push(Output::Ready);
+        }
+    }
+
+    /// Closes all connections of a stopping listener, once they have got what they wait for.
+    fn end(&mut self, hub: &mut Hub, turn: &mut Turn<'_>) {
+        let Self::Stopping { patience, deadline } = self else { return };
+        patience.take_if(|due| *due <= turn.now);
+        let is_patient = patience.is_some();
+        let waits = |client: &Client| {
+            client
+                .link
+                .as_ref()
+                .is_some_and(|link| link.awaits_commit() || is_patient && !client.queue.is_empty())
+        };
+        if *deadline <= turn.now || !hub.clients.iter().any(waits) {
+            hub.close_all(turn);
+            *self = Self::Stopped { has_served: true };
+        }
+    }
+}
+
+fn client_status(client: &Client) -> ClientStatus {
+    ClientStatus {
+        id: client.id.to_string(),
+        user: client.user.clone(),
+        address: client.link.as_ref().map(|link| link.peer.to_string()),
+        is_kept: client.is_kept,
+        uses_qos_2: client.uses_qos_2,
+        queued: client.queue.records(),
+        dropped: client.dropped,
+    }
+}
+
+/// How long a stop waits for subscribers to take their records (chosen).
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The clients that `status` lists: first those that have lost records, or that have some waiting.
+const CLIENTS_LISTED_MAX: usize = 100;

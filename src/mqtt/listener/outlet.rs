@@ -1,0 +1,290 @@
+//! Writes the packets for one connection, and holds answers back until their commit.
+//!
+//! Invariants:
+//! - PUBACKs and PUBRECs leave in the order of their records [4.6.0-2, -3].
+//! - Answers end with their connection, since the next one may use their packet ids for other records.
+//! - The shell buffers at most [`UNWRITTEN_BYTES_MAX`] of records for the socket, and one more packet.
+
+use std::collections::VecDeque;
+
+use super::config::PACKET_BYTES_MAX;
+use super::connect::Connect;
+use super::cursor::{Version, code, kind, property, put_binary, put_variable, variable_bytes};
+use super::io::Output;
+use super::reader::ALIASES_MAX;
+use super::record::{Parts, Record, SHARED_BYTES_MIN};
+use super::turn::{Turn, Wire};
+use crate::connector::io::ConnectionNumber;
+use crate::state::epoch::Epoch;
+
+#[derive(Debug)]
+pub(super) struct Outlet {
+    pub(super) connection: ConnectionNumber,
+    pub(super) version: Version,
+    /// The records that the client takes at a time.
+    pub(super) window: usize,
+    packet_bytes_max: usize,
+    /// In the order of their epochs.
+    answers: VecDeque<(Epoch, Answer)>,
+    answer_bytes: usize,
+    /// The PUBACKs and PUBRECs among the answers.
+    unanswered: usize,
+    /// The bytes that were transmitted since the socket was last known to have taken all.
+    unwritten: usize,
+    /// While the shell owes `Drained`: the bytes of answers since it was asked.
+    draining: Option<usize>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Answer {
+    pub(super) kind: u8,
+    pub(super) id: u16,
+    pub(super) reason: u8,
+    /// For a PUBACK, the hash of its record.
+    pub(super) hash: u64,
+    /// For a SUBACK or UNSUBACK, the reason code of each filter.
+    pub(super) reasons: Box<[u8]>,
+}
+
+impl Answer {
+    pub(super) fn new(kind: u8, id: u16, reason: u8) -> Self {
+        Self { kind, id, reason, ..Self::default() }
+    }
+
+    fn is_of_record(&self) -> bool {
+        matches!(self.kind, kind::PUBACK | kind::PUBREC)
+    }
+
+    fn memory_bytes(&self) -> usize {
+        size_of::<(Epoch, Self)>() + self.reasons.len()
+    }
+}
+
+/// The parts of a PUBLISH that differ between subscribers.
+pub(super) struct Sending<'a> {
+    /// The flags in the first byte.
+    pub(super) flags: u8,
+    /// `None` with QoS 0.
+    pub(super) id: Option<u16>,
+    pub(super) identifiers: &'a [u8],
+}
+
+impl Outlet {
+    pub(super) fn new(connection: ConnectionNumber, connect: &Connect) -> Self {
+        Self {
+            connection,
+            version: connect.version,
+            window: usize::from(connect.receive_maximum).min(WINDOW_MAX),
+            packet_bytes_max: connect.packet_bytes_max as usize,
+            answers: VecDeque::new(),
+            answer_bytes: 0,
+            unanswered: 0,
+            unwritten: 0,
+            draining: None,
+        }
+    }
+
+    /// Sends an answer once `awaited` is committed. Only those for records wait for each other.
+    pub(super) fn answer(&mut self, awaited: Epoch, answer: Answer, turn: &mut Turn<'_>) {
+        if turn.is_committed(awaited) && (self.answers.is_empty() || !answer.is_of_record()) {
+            return self.write_answer(&answer, &mut turn.common.wire);
+        }
+        self.unanswered += usize::from(answer.is_of_record());
+        self.answer_bytes += answer.memory_bytes();
+        self.answers.push_back((awaited, answer));
+    }
+
+    /// Sends the answers whose epochs are committed.
+    pub(super) fn release(&mut self, turn: &mut Turn<'_>) {
+        while let Some((_, answer)) = self.answers.pop_front_if(|(awaited, _)| turn.is_committed(*awaited)) {
+            self.unanswered -= usize::from(answer.is_of_record());
+            self.answer_bytes -= answer.memory_bytes();
+            self.write_answer(&answer, &mut turn.common.wire);
+        }
+    }
+
+    /// Whether the PUBACK for this record is still to be sent.
+    pub(super) fn owes_puback(&self, id: u16, hash: u64) -> bool {
+        self.answers.iter().any(|(_, it)| (it.kind, it.id, it.hash) == (kind::PUBACK, id, hash))
+    }
+
+    pub(super) fn has_answers(&self) -> bool {
+        !self.answers.is_empty()
+    }
+
+    pub(super) fn unanswered(&self) -> usize {
+        self.unanswered
+    }
+
+    /// The bytes of the answers that wait: for a commit, or for the client to read.
+    pub(super) fn answer_bytes(&self) -> usize {
+        self.answer_bytes + self.draining.unwrap_or(0)
+    }
+
+    /// What the shell buffers for a client that reads slowly. Large payloads are shared.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.draining.map_or(0, |_| self.unwritten.min(2 * UNWRITTEN_BYTES_MAX))
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.unwritten < UNWRITTEN_BYTES_MAX
+    }
+
+    /// Ends the turn. If the socket may be full, asks the shell to report when it has room.
+    pub(super) fn finish(&mut self, wire: &mut Wire) {
+        if !self.has_room() && self.draining.is_none() {
+            self.draining = Some(0);
+            wire.push(Output::Drain { connection: self.connection });
+        }
+        if self.answers.is_empty() {
+            self.answers.shrink_to(4);
+        }
+    }
+
+    pub(super) fn on_drained(&mut self) {
+        (self.unwritten, self.draining) = (0, None);
+    }
+
+    /// Sends a PUBLISH. Returns false if it exceeds the client's Maximum Packet Size [3.1.2-24].
+    pub(super) fn publish(
+        &mut self,
+        record: &Record,
+        parts: &Parts<'_>,
+        sending: &Sending<'_>,
+        turn: &mut Turn<'_>,
+    ) -> bool {
+        let left_ms = parts.expires_at_ms.map(|at_ms| at_ms.saturating_sub(turn.now.as_millis()));
+        let expiry_s = left_ms.map(|left_ms| u32::try_from(left_ms.div_ceil(1_000)).unwrap_or(u32::MAX));
+        let properties = parts.properties.len() + sending.identifiers.len() + expiry_s.map_or(0, |_| 5);
+        let is_v5 = self.version == Version::V5;
+        let head = 2 + parts.topic.len() + sending.id.map_or(0, |_| 2);
+        let body =
+            head + if is_v5 { variable_bytes(properties) + properties } else { 0 } + parts.payload.len();
+        let bytes = 1 + variable_bytes(body) + body;
+        if self.packet_bytes_max < bytes {
+            return false;
+        }
+        self.unwritten += bytes;
+        let out = turn.common.wire.to(self.connection);
+        out.push(kind::PUBLISH | sending.flags);
+        put_variable(out, body);
+        put_binary(out, parts.topic.as_bytes());
+        if let Some(id) = sending.id {
+            out.extend_from_slice(&id.to_be_bytes());
+        }
+        if is_v5 {
+            put_variable(out, properties);
+            if let Some(seconds) = expiry_s {
+                put_number(out, property::MESSAGE_EXPIRY, seconds);
+            }
+            out.extend_from_slice(parts.properties);
+            out.extend_from_slice(sending.identifiers);
+        }
+        if parts.payload.len() < SHARED_BYTES_MIN {
+            out.extend_from_slice(parts.payload);
+        } else {
+            turn.common
+                .wire
+                .push(Output::Transmit { connection: self.connection, bytes: record.payload(parts) });
+        }
+        true
+    }
+
+    /// Closes the connection. An MQTT 5 client first hears the reason, if there is one.
+    pub(super) fn close(&self, reason: Option<u8>, wire: &mut Wire) {
+        if let Some(reason) = reason.filter(|_| self.version == Version::V5) {
+            wire.to(self.connection).extend_from_slice(&[kind::DISCONNECT, 2, reason, 0]);
+        }
+        wire.push(Output::Close { connection: self.connection });
+    }
+
+    fn write_answer(&mut self, answer: &Answer, wire: &mut Wire) {
+        let (out, is_v5) = (wire.to(self.connection), self.version == Version::V5);
+        let (before, [high, low]) = (out.len(), answer.id.to_be_bytes());
+        match answer.kind {
+            kind::PINGRESP => out.extend_from_slice(&[answer.kind, 0]),
+            kind::SUBACK | kind::UNSUBACK if is_v5 || answer.kind == kind::SUBACK => {
+                out.push(answer.kind);
+                put_variable(out, 2 + usize::from(is_v5) + answer.reasons.len());
+                out.extend_from_slice(&[high, low, 0][..2 + usize::from(is_v5)]);
+                out.extend(answer.reasons.iter().map(|&it| if is_v5 { it } else { it.min(code::FAILURE) }));
+            }
+            _ if is_v5 && answer.reason != code::SUCCESS => {
+                out.extend_from_slice(&[answer.kind, 3, high, low, answer.reason]);
+            }
+            _ => out.extend_from_slice(&[answer.kind, 2, high, low]),
+        }
+        // A SUBACK or UNSUBACK for many filters may exceed what the client takes [3.1.2-24, -25].
+        if self.packet_bytes_max < out.len() - before {
+            return out.truncate(before);
+        }
+        self.unwritten += out.len() - before;
+        self.draining.iter_mut().for_each(|bytes| *bytes += out.len() - before);
+    }
+}
+
+/// What the listener grants a client that it accepts.
+pub(super) struct Welcome<'a> {
+    pub(super) is_present: bool,
+    pub(super) client_id: &'a str,
+    pub(super) expiry_s: u32,
+    pub(super) receive_maximum: u16,
+}
+
+impl Welcome<'_> {
+    /// Encodes the CONNACK that answers `connect`.
+    pub(super) fn connack(&self, connect: &Connect) -> Vec<u8> {
+        // In MQTT 3.1 the flag is reserved.
+        let mut body = vec![u8::from(self.is_present && connect.version != Version::V31), code::SUCCESS];
+        if connect.version == Version::V5 {
+            let [high, low] = self.receive_maximum.to_be_bytes();
+            let mut properties = vec![property::RECEIVE_MAXIMUM, high, low, property::SHARED_AVAILABLE, 0];
+            properties.extend_from_slice(&[property::ALIAS_MAXIMUM, 0, ALIASES_MAX]);
+            put_number(
+                &mut properties,
+                property::PACKET_MAXIMUM,
+                u32::try_from(PACKET_BYTES_MAX).unwrap_or(0),
+            );
+            if self.expiry_s != connect.expiry_s {
+                put_number(&mut properties, property::SESSION_EXPIRY, self.expiry_s);
+            }
+            if connect.client_id.is_empty() {
+                properties.push(property::ASSIGNED_ID);
+                put_binary(&mut properties, self.client_id.as_bytes());
+            }
+            put_variable(&mut body, properties.len());
+            body.extend_from_slice(&properties);
+        }
+        let mut packet = vec![kind::CONNACK];
+        put_variable(&mut packet, body.len());
+        [packet, body].concat()
+    }
+}
+
+/// Refuses a CONNECT, with a CONNACK if the version has a code for the reason, and closes the connection.
+pub(super) fn turn_away(connection: ConnectionNumber, version: Version, reason: u8, wire: &mut Wire) {
+    let older = match reason {
+        code::UNSUPPORTED_VERSION => Some(1),
+        code::CLIENT_ID_INVALID => Some(2),
+        code::QUOTA_EXCEEDED => Some(3),
+        code::WRONG_LOGIN => Some(4),
+        code::NOT_AUTHORIZED => Some(5),
+        _ => None,
+    };
+    if version == Version::V5 {
+        wire.to(connection).extend_from_slice(&[kind::CONNACK, 3, 0, reason, 0]);
+    } else if let Some(older) = older {
+        wire.to(connection).extend_from_slice(&[kind::CONNACK, 2, 0, older]);
+    }
+    wire.push(Output::Close { connection });
+}
+
+fn put_number(out: &mut Vec<u8>, id: u8, number: u32) {
+    out.push(id);
+    out.extend_from_slice(&number.to_be_bytes());
+}
+
+/// The bytes after which the listener waits for the socket to take them (chosen: one read of a client).
+pub(super) const UNWRITTEN_BYTES_MAX: usize = 16 * 1024;
+/// The largest window, whatever a client announces. Each record in flight takes 16 bytes.
+const WINDOW_MAX: usize = 1_024;

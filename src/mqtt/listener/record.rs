@@ -1,0 +1,202 @@
+//! A record at the listener. It has one encoding in memory, between workers and on storage, so passing it on
+//! copies nothing.
+
+use bytes::Bytes;
+use embassy_time::Instant;
+use minicbor::{Decode, Encode};
+
+use super::cursor::{Cursor, property, put_binary};
+use crate::connector::io::SessionIndex;
+use crate::mqtt::codec::MESSAGE_ID_PROPERTY;
+use crate::mqtt::config::Qos;
+use crate::mqtt::io::{CORRELATION_DATA, MessageId, OutboxRecord, RESPONSE_TOPIC, ReceivedPublish};
+use crate::state::value::{Envelope, encode};
+use crate::value::TypedValue;
+use crate::value::payload::Payload;
+
+/// Encoded [`Parts`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::mqtt) struct Record(Payload);
+
+#[derive(Encode, Decode, Default, Clone, Copy)]
+pub(in crate::mqtt) struct Parts<'a> {
+    #[b(0)]
+    pub(in crate::mqtt) topic: &'a str,
+    #[cbor(b(1), with = "minicbor::bytes")]
+    pub(in crate::mqtt) payload: &'a [u8],
+    #[n(2)]
+    pub(super) qos: u8,
+    #[n(3)]
+    pub(super) retain: bool,
+    /// The MQTT 5 properties that are passed on unchanged, as on the wire.
+    #[cbor(b(4), with = "minicbor::bytes")]
+    pub(super) properties: &'a [u8],
+    /// The hash of the publisher's client id; `None` for an egress.
+    #[n(5)]
+    pub(in crate::mqtt) origin: Option<u64>,
+    /// In milliseconds of runtime time.
+    #[n(6)]
+    pub(super) expires_at_ms: Option<u64>,
+    /// The size of the packet, if it was too large and its payload was skipped.
+    #[n(7)]
+    pub(super) skipped_bytes: Option<u32>,
+}
+
+/// Why a record is sent to another connector.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::mqtt) enum Occasion {
+    Published,
+    /// The record is a retained value, for a filter that is new.
+    Retained,
+    /// The record is a result of an egress that has just moved from a broker.
+    Moved,
+    /// An egress holds the results that waited for the broker, until this topic has a subscriber with at
+    /// least this QoS. The origin is the index of the egress.
+    Awaited,
+}
+
+impl Record {
+    pub(super) fn new(parts: &Parts<'_>) -> Self {
+        let mut bytes = Vec::with_capacity(encoded_bytes_max(parts));
+        encode(parts, &mut bytes);
+        Self(bytes.into())
+    }
+
+    pub(in crate::mqtt) fn of_egress(record: &OutboxRecord) -> Self {
+        let mut properties = Vec::new();
+        let mut add = |id, texts: &[&[u8]]| {
+            properties.reserve(64);
+            properties.push(id);
+            texts.iter().for_each(|text| put_binary(&mut properties, text));
+        };
+        if record.message_id != MessageId::NONE {
+            add(property::USER, &[MESSAGE_ID_PROPERTY.as_bytes(), record.message_id.as_bytes()]);
+        }
+        for (at, (name, value)) in record.properties.iter().enumerate() {
+            let is_first = || record.properties[..at].iter().all(|(earlier, _)| earlier != name);
+            match name.as_str() {
+                RESPONSE_TOPIC | CORRELATION_DATA if !is_first() => {}
+                RESPONSE_TOPIC => add(property::RESPONSE_TOPIC, &[value.as_bytes()]),
+                CORRELATION_DATA => add(property::CORRELATION_DATA, &[value.as_bytes()]),
+                _ => add(property::USER, &[name.as_bytes(), value.as_bytes()]),
+            }
+        }
+        let OutboxRecord { topic, payload, qos, retain, .. } = record;
+        let (qos, retain, properties) = (*qos as u8, *retain, &properties[..]);
+        Self::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() })
+    }
+
+    /// A subscriber with QoS 0 may only be watching, so it does not do for a result that it would use up.
+    pub(in crate::mqtt) fn awaiting(result: &OutboxRecord, egress: SessionIndex) -> Self {
+        let qos = u8::from(result.qos != Qos::AtMostOnce && !result.retain);
+        Self::new(&Parts { topic: &result.topic, qos, origin: Some(egress.0 as u64), ..Parts::default() })
+    }
+
+    /// Returns `None` if the stored bytes are no record.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        Parts::decode(bytes).map(|_| Self(Payload::copy_from(bytes)))
+    }
+
+    /// Returns the record that another connector has posted. A function's value is none.
+    pub(in crate::mqtt) fn of_message(envelope: &Envelope) -> Option<(Self, Occasion)> {
+        let occasion = match envelope.argument.typename.as_str() {
+            _ if envelope.caller.is_some() => return None,
+            PUBLISHED => Occasion::Published,
+            RETAINED => Occasion::Retained,
+            MOVED => Occasion::Moved,
+            AWAITED => Occasion::Awaited,
+            _ => return None,
+        };
+        Some((Self(envelope.argument.value.clone()?), occasion))
+    }
+
+    pub(in crate::mqtt) fn into_message(self, occasion: Occasion) -> TypedValue {
+        let name = match occasion {
+            Occasion::Published => PUBLISHED,
+            Occasion::Retained => RETAINED,
+            Occasion::Moved => MOVED,
+            Occasion::Awaited => AWAITED,
+        };
+        TypedValue::new(smol_str::SmolStr::new_static(name), self.0)
+    }
+
+    /// A damaged message has the empty topic, which the exchange and each ingress refuse.
+    pub(in crate::mqtt) fn parts(&self) -> Parts<'_> {
+        Parts::decode(&self.0).unwrap_or_default()
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Returns the payload of these parts of this record. A large one is shared instead of copied.
+    pub(super) fn payload(&self, parts: &Parts<'_>) -> Bytes {
+        if parts.payload.len() < SHARED_BYTES_MIN {
+            Bytes::copy_from_slice(parts.payload)
+        } else {
+            self.0.to_bytes().slice_ref(parts.payload)
+        }
+    }
+
+    /// Returns these parts of this record as an ingress receives them.
+    pub(in crate::mqtt) fn received(&self, parts: &Parts<'_>, occasion: Occasion) -> ReceivedPublish {
+        let mut publish = ReceivedPublish {
+            topic: parts.topic.into(),
+            payload: self.payload(parts),
+            qos: parts.qos(),
+            retain: occasion == Occasion::Retained,
+            user_properties: Vec::new(),
+            response_topic: None,
+            correlation_data: None,
+        };
+        let mut properties = Cursor(parts.properties);
+        while let Ok(one) = properties.property() {
+            match one.id {
+                property::USER => publish.user_properties.push((one.name.to_owned(), one.text.to_owned())),
+                property::RESPONSE_TOPIC => publish.response_topic = Some(one.text.to_owned()),
+                property::CORRELATION_DATA => {
+                    publish.correlation_data = Some(Bytes::copy_from_slice(one.bytes))
+                }
+                _ => {}
+            }
+        }
+        publish
+    }
+}
+
+impl<'a> Parts<'a> {
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        minicbor::decode(bytes).ok()
+    }
+
+    pub(super) fn qos(&self) -> Qos {
+        Qos::from_number(self.qos).unwrap_or(Qos::ExactlyOnce)
+    }
+
+    pub(super) fn is_expired(&self, now: Instant) -> bool {
+        self.expires_at_ms.is_some_and(|at_ms| at_ms <= now.as_millis())
+    }
+
+    /// About the size of the PUBLISH that brought the record.
+    pub(in crate::mqtt) fn packet_bytes(&self) -> usize {
+        let kept = 6 + self.topic.len() + self.properties.len() + self.payload.len();
+        self.skipped_bytes.map_or(kept, |bytes| bytes as usize)
+    }
+}
+
+/// When a record with this Message Expiry Interval expires. An interval of 0 must outlast the commit.
+pub(super) fn expiry_ms(now: Instant, seconds: u32) -> u64 {
+    now.as_millis() + 1_000 * u64::from(seconds.max(1))
+}
+
+fn encoded_bytes_max(parts: &Parts<'_>) -> usize {
+    40 + parts.topic.len() + parts.payload.len() + parts.properties.len()
+}
+
+/// The type names of records between connectors.
+const PUBLISHED: &str = "fogfun.types/published";
+const RETAINED: &str = "fogfun.types/retained";
+const MOVED: &str = "fogfun.types/moved";
+const AWAITED: &str = "fogfun.types/awaited";
+/// A shorter payload is cheaper to copy than to share (chosen).
+pub(super) const SHARED_BYTES_MIN: usize = 4 * 1024;

@@ -1,0 +1,49 @@
+//! Deletes the keys of sessions that have ended, a slice at a time.
+//!
+//! A session ends with the delete of its Client key. A start finds the other keys again if they are left.
+
+use std::ops::ControlFlow;
+
+use super::stored::session_prefix;
+use super::turn::{LAZILY, Turn};
+use crate::state::key::Kind;
+
+#[derive(Default)]
+pub(super) struct Remains {
+    /// Each prefix whose keys must go, with the last key that is deleted.
+    prefixes: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Remains {
+    pub(super) fn add(&mut self, kind: Kind, incarnation: u64) {
+        let prefix = session_prefix(kind, incarnation);
+        if self.prefixes.last().is_none_or(|(last, _)| *last != prefix) {
+            self.prefixes.push((prefix, Vec::new()));
+        }
+    }
+
+    pub(super) fn delete_slice(&mut self, turn: &mut Turn<'_>) {
+        let mut left = SLICE_KEYS;
+        while let Some((prefix, after)) = self.prefixes.last_mut().filter(|_| turn.has_room()) {
+            let mut keys = Vec::new();
+            let read = turn.scan(prefix, after, &mut |key, _| {
+                keys.push(key.to_vec());
+                if keys.len() < left { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+            left = left.saturating_sub(keys.len().max(1));
+            after.clone_from(keys.last().unwrap_or(&Vec::new()));
+            keys.into_iter().for_each(|key| turn.write_lazily(key, None, LAZILY));
+            if read.is_none() {
+                return;
+            } else if left == 0 {
+                // A fold frees the memory of deletes only after their commit.
+                turn.port.commit();
+                return turn.resume_soon();
+            }
+            self.prefixes.pop();
+        }
+    }
+}
+
+/// The keys that one call deletes (chosen: about a millisecond).
+const SLICE_KEYS: usize = if cfg!(test) { 4 } else { 512 };

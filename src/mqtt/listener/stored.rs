@@ -1,0 +1,112 @@
+//! The listener's keys and values (docs/formats/keys.md). All lie in key group 0.
+//!
+//! | kind | rest of the key | value |
+//! |---|---|---|
+//! | Client | client id | [`StoredClient`] |
+//! | Filter | incarnation · XXH3-128 of the filter | [`StoredFilter`] |
+//! | Held | incarnation · packet id | the hash of topic and payload, u64 BE |
+//! | Queued | incarnation · number | [`StoredDelivery`] |
+//! | Retained | topic; beyond 480 bytes: those, and its XXH3-128 | a [record](super::record) |
+//!
+//! A session's *incarnation* is a number from 1 on that no other stored session has. Incarnation 0 has the
+//! filters of ingresses, and the records that wait for the exchange.
+
+use minicbor::bytes::ByteSlice;
+use minicbor::{Decode, Encode};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::state::key::{Kind, PREFIX_BYTES, listener_key};
+
+#[derive(Encode, Decode, Default)]
+pub(super) struct StoredClient<'a> {
+    #[n(0)]
+    pub(super) incarnation: u64,
+    #[b(1)]
+    pub(super) user: Option<&'a str>,
+    #[n(2)]
+    pub(super) expiry_s: u32,
+    /// In milliseconds of runtime time; `None` while the client is connected.
+    #[n(3)]
+    pub(super) absent_since_ms: Option<u64>,
+    /// No record of the queue has had this number or a higher one; `None` if there was no record.
+    #[n(4)]
+    pub(super) unused_number: Option<u64>,
+}
+
+#[derive(Encode, Decode, Default)]
+pub(super) struct StoredFilter<'a> {
+    #[b(0)]
+    pub(super) filter: &'a str,
+    #[n(1)]
+    pub(super) options: u8,
+    #[n(2)]
+    pub(super) identifier: u32,
+    /// The key behind which retained values are still to be read; `None` if all are.
+    #[b(3)]
+    pub(super) retained_after: Option<&'a ByteSlice>,
+}
+
+#[derive(Encode, Decode, Default)]
+pub(super) struct StoredDelivery<'a> {
+    /// `None` if only PUBREL is left to send.
+    #[b(0)]
+    pub(super) record: Option<&'a ByteSlice>,
+    #[n(1)]
+    pub(super) qos: u8,
+    #[n(2)]
+    pub(super) retain: bool,
+    /// The subscription identifiers, as properties on the wire.
+    #[cbor(b(3), with = "minicbor::bytes")]
+    pub(super) identifiers: &'a [u8],
+    /// In incarnation 0: the last session that has its copy, once all others than kept sessions are served.
+    #[n(4)]
+    pub(super) served: Option<u64>,
+}
+
+pub(super) const EXCHANGE: u64 = 0;
+
+pub(super) fn client_key(id: &str) -> Vec<u8> {
+    listener_key(Kind::Client, &[id.as_bytes()])
+}
+
+pub(super) fn filter_key(incarnation: u64, filter: &str) -> Vec<u8> {
+    listener_key(Kind::Filter, &[&incarnation.to_be_bytes(), &xxh3_128(filter.as_bytes()).to_be_bytes()])
+}
+
+pub(super) fn held_key(incarnation: u64, id: u16) -> Vec<u8> {
+    listener_key(Kind::Held, &[&incarnation.to_be_bytes(), &id.to_be_bytes()])
+}
+
+pub(super) fn queued_key(incarnation: u64, number: u64) -> Vec<u8> {
+    listener_key(Kind::Queued, &[&incarnation.to_be_bytes(), &number.to_be_bytes()])
+}
+
+pub(super) fn retained_key(topic: &str) -> Vec<u8> {
+    let mut key = retained_prefix(topic);
+    if TOPIC_BYTES_IN_KEY < topic.len() {
+        key.extend_from_slice(&xxh3_128(topic.as_bytes()).to_be_bytes());
+    }
+    key
+}
+
+/// The common prefix of the keys of all topics that begin with `start`.
+pub(super) fn retained_prefix(start: &str) -> Vec<u8> {
+    listener_key(Kind::Retained, &[&start.as_bytes()[..start.len().min(TOPIC_BYTES_IN_KEY)]])
+}
+
+pub(super) fn session_prefix(kind: Kind, incarnation: u64) -> Vec<u8> {
+    listener_key(kind, &[&incarnation.to_be_bytes()])
+}
+
+/// The incarnation in a key of kind Filter, Held or Queued.
+pub(super) fn incarnation_of(key: &[u8]) -> u64 {
+    key.get(PREFIX_BYTES..).and_then(<[u8]>::first_chunk).map_or(EXCHANGE, |it| u64::from_be_bytes(*it))
+}
+
+/// The number at the end of a key of kind Queued, or the value of one of kind Held.
+pub(super) fn number_of(bytes: &[u8]) -> u64 {
+    bytes.last_chunk().map_or(0, |number| u64::from_be_bytes(*number))
+}
+
+const TOPIC_BYTES_IN_KEY: usize = 480;
+const _: () = assert!(PREFIX_BYTES + TOPIC_BYTES_IN_KEY + 16 <= crate::limits::BASE_KEY_BYTES_MAX);

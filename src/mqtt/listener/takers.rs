@@ -1,0 +1,154 @@
+//! The connectors that take records from the exchange: ingresses, and egresses that wait for Home Assistant.
+//!
+//! A topic that is new to an ingress first gets the retained values, as from a broker. A key of kind Filter
+//! says how far it has read them, so they count once. The exchange takes no record meanwhile.
+
+use std::any::Any;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use super::record::{Occasion, Parts, Record};
+use super::retained;
+use super::stored::{EXCHANGE, StoredFilter, filter_key, session_prefix};
+use super::turn::Turn;
+use crate::connector::ConnectorConfig;
+use crate::connector::io::SessionIndex;
+use crate::mqtt::config::{Retained, Role, SessionConfig, Subscription};
+use crate::mqtt::home_assistant::{BIRTH, birth_topics};
+use crate::state::key::Kind;
+use crate::state::value::to_cbor;
+
+#[derive(Default)]
+pub(super) struct Takers {
+    ingresses: Vec<(SessionIndex, Arc<SessionConfig>)>,
+    /// The topics of Home Assistant's birth message, each with an egress that has entities.
+    births: Vec<(String, SessionIndex)>,
+    /// The ingresses on whose workers the intake is closed.
+    closed: Vec<SessionIndex>,
+    readings: Vec<Reading>,
+}
+
+/// A filter of an ingress that still gets retained values.
+struct Reading {
+    ingress: SessionIndex,
+    key: Vec<u8>,
+    filter: String,
+    after: Vec<u8>,
+}
+
+impl Takers {
+    pub(super) fn of(module: &[Arc<dyn ConnectorConfig>]) -> Self {
+        let mut takers = Self::default();
+        for (index, config) in module.iter().enumerate() {
+            let config = (Arc::clone(config) as Arc<dyn Any + Send + Sync>).downcast::<SessionConfig>();
+            let Some(config) = config.ok().filter(|config| config.broker.is_listener()) else { continue };
+            match &config.role {
+                Role::Ingress { .. } => takers.ingresses.push((SessionIndex(index), config)),
+                Role::Egress(egress) => {
+                    takers
+                        .births
+                        .extend(birth_topics(egress).into_iter().map(|it| (it, SessionIndex(index))));
+                }
+            }
+        }
+        takers
+    }
+
+    /// Finds the filters that are new, and deletes those that the module no longer has. These writes go with
+    /// the first frame, so a node without records writes nothing.
+    pub(super) fn recover(&mut self, turn: &mut Turn<'_>) -> Option<()> {
+        let mut stored = Vec::new();
+        turn.scan(&session_prefix(Kind::Filter, EXCHANGE), &[], &mut |key, value| {
+            let value: StoredFilter<'_> = minicbor::decode(value).unwrap_or_default();
+            stored.push((key.to_vec(), value.retained_after.map(|after| after.to_vec())));
+            ControlFlow::Continue(())
+        })?;
+        self.readings.clear();
+        for (ingress, config) in &self.ingresses {
+            for subscription in subscriptions(config).iter().filter(|it| it.retained == Retained::Taken) {
+                let filter = subscription.pattern.filter.clone();
+                let key = filter_key(EXCHANGE, &format!("{}\0{filter}", config.name));
+                let known =
+                    stored.iter().position(|(other, _)| *other == key).map(|at| stored.swap_remove(at));
+                if let Some(after) = known.map_or(Some(Vec::new()), |(_, after)| after) {
+                    self.readings.push(Reading { ingress: *ingress, key, filter, after });
+                }
+            }
+        }
+        if !stored.iter().any(|(key, _)| *key == mark_key()) {
+            turn.port.write(mark_key(), Some(to_cbor(&StoredFilter::default())));
+        }
+        stored
+            .into_iter()
+            .filter(|(key, _)| *key != mark_key())
+            .for_each(|(key, _)| turn.port.write(key, None));
+        Some(())
+    }
+
+    /// Passes retained values to new filters while the intake is open. Returns whether all have theirs.
+    pub(super) fn read_retained(&mut self, turn: &mut Turn<'_>) -> bool {
+        while let Some(reading) = self.readings.last_mut() {
+            let is_open = self.closed.is_empty() && turn.port.is_intake_open();
+            let page = retained::read_page(&reading.filter, &reading.after, turn);
+            let Some(page) = page.filter(|page| is_open || page.records.is_empty()) else { return false };
+            for record in page.records {
+                turn.port.post(reading.ingress, record.into_message(Occasion::Retained));
+            }
+            let retained_after = page.after.as_deref().map(Into::into);
+            let value =
+                to_cbor(&StoredFilter { filter: &reading.filter, retained_after, ..StoredFilter::default() });
+            turn.port.write(reading.key.clone(), Some(value));
+            if let Some(after) = page.after {
+                reading.after = after;
+                turn.resume_soon();
+                return false;
+            }
+            self.readings.pop();
+        }
+        true
+    }
+
+    /// Passes a record to each connector that takes it. Returns whether there is one.
+    pub(super) fn pass(&self, record: &Record, parts: &Parts<'_>, turn: &mut Turn<'_>) -> bool {
+        let takes = |it: &Subscription| it.pattern.captures(parts.topic).is_some();
+        let ingresses = self.ingresses.iter().filter(|(_, config)| subscriptions(config).iter().any(takes));
+        let births = self.births.iter().filter(|(topic, _)| parts.payload == BIRTH && topic == parts.topic);
+        let mut is_taken = false;
+        for to in ingresses.map(|(index, _)| *index).chain(births.map(|(_, index)| *index)) {
+            turn.port.post(to, record.clone().into_message(Occasion::Published));
+            is_taken = true;
+        }
+        is_taken
+    }
+
+    pub(super) fn on_intake(&mut self, ingress: SessionIndex, is_closed: bool) {
+        self.closed.retain(|other| *other != ingress);
+        self.closed.extend(is_closed.then_some(ingress));
+    }
+
+    pub(super) fn are_open(&self) -> bool {
+        self.closed.is_empty()
+    }
+
+    /// The topic of an ingress that differs from this one in the fewest levels.
+    pub(super) fn nearest(&self, topic: &str) -> Option<&str> {
+        let distance = |it: &&Subscription| {
+            let (own, other) = (it.pattern.filter.split('/'), topic.split('/'));
+            let equal =
+                own.clone().zip(other.clone()).filter(|(own, other)| own == other || *own == "+").count();
+            own.count().max(other.count()) - equal
+        };
+        let all = self.ingresses.iter().flat_map(|(_, config)| subscriptions(config));
+        all.min_by_key(distance).map(|subscription| subscription.pattern.text.as_str())
+    }
+}
+
+fn subscriptions(config: &SessionConfig) -> &[Subscription] {
+    if let Role::Ingress { subscriptions } = &config.role { subscriptions } else { &[] }
+}
+
+/// The key that the listener writes with its first frame. So its presence shows that all boards read such
+/// keys.
+pub(super) fn mark_key() -> Vec<u8> {
+    filter_key(EXCHANGE, "")
+}

@@ -1,0 +1,120 @@
+//! The filters of all client sessions, as a tree of topic levels.
+//!
+//! A topic visits only the branches that match it. Filters have at most 201 levels, which bounds recursion.
+
+use smol_str::SmolStr;
+
+use super::table::Table;
+use crate::limits::TOPIC_SLASHES_MAX;
+use crate::mqtt::config::Qos;
+use crate::mqtt::topic::refused_character;
+
+#[derive(Default, Debug)]
+pub(super) struct Tree {
+    /// By level. The wildcards are the children `+` and `#`.
+    children: Table<SmolStr, Tree>,
+    /// The sessions whose filter ends here, by incarnation.
+    subscribers: Table<u64, Options>,
+}
+
+/// The options of one subscription.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(super) struct Options {
+    /// As in an MQTT 5 SUBSCRIBE.
+    pub(super) bits: u8,
+    /// The subscription identifier, or 0.
+    pub(super) identifier: u32,
+}
+
+impl Options {
+    /// No Local and Retain As Published.
+    pub(super) const OF_BRIDGE: u8 = 0x0C;
+
+    pub(super) fn qos(self) -> Qos {
+        Qos::from_number(self.bits & 3).unwrap_or(Qos::ExactlyOnce)
+    }
+
+    pub(super) fn is_no_local(self) -> bool {
+        self.bits & 4 != 0
+    }
+
+    pub(super) fn keeps_retain(self) -> bool {
+        self.bits & 8 != 0
+    }
+
+    /// Whether a SUBSCRIBE with these options asks for the retained values [3.3.1-9 to -11].
+    pub(super) fn wants_retained(self, is_new: bool) -> bool {
+        self.bits >> 4 == 0 || self.bits >> 4 == 1 && is_new
+    }
+}
+
+impl Tree {
+    pub(super) fn insert(&mut self, filter: &str, incarnation: u64, options: Options) {
+        let mut node = self;
+        for level in filter.split('/') {
+            if node.children.get(level).is_none() {
+                node.children.insert(level.into(), Self::default());
+            }
+            let Some(child) = node.children.get_mut(level) else { unreachable!("it was just inserted") };
+            node = child;
+        }
+        node.subscribers.insert(incarnation, options);
+    }
+
+    pub(super) fn remove(&mut self, filter: &str, incarnation: u64) {
+        let (level, rest) = split(filter);
+        let Some(child) = self.children.get_mut(level) else { return };
+        match rest {
+            Some(rest) => child.remove(rest, incarnation),
+            None => _ = child.subscribers.remove(&incarnation),
+        }
+        if child.children.is_empty() && child.subscribers.is_empty() {
+            self.children.remove(level);
+        }
+    }
+
+    /// Appends the subscriptions that match the levels of a topic, which does not begin with `$`.
+    pub(super) fn find(&self, levels: Option<&str>, found: &mut Vec<(u64, Options)>) {
+        if let Some(all) = self.children.get("#") {
+            found.extend_from_slice(all.subscribers.entries());
+        }
+        let Some((level, rest)) = levels.map(split) else {
+            return found.extend_from_slice(self.subscribers.entries());
+        };
+        for child in [level, "+"].into_iter().filter_map(|name| self.children.get(name)) {
+            child.find(rest, found);
+        }
+    }
+}
+
+/// Whether a filter matches a topic that does not begin with `$`.
+pub(super) fn matches(filter: &str, topic: &str) -> bool {
+    let mut levels = topic.split('/');
+    for wanted in filter.split('/') {
+        match (wanted, levels.next()) {
+            ("#", _) => return true,
+            (_, Some(level)) if wanted == "+" || wanted == level => {}
+            _ => return false,
+        }
+    }
+    levels.next().is_none()
+}
+
+/// Whether the listener takes this filter [4.7.1-1, -2].
+pub(super) fn is_filter(filter: &str) -> bool {
+    let slashes = filter.bytes().filter(|byte| *byte == b'/').count();
+    let is_valid = |(at, level): (usize, &str)| {
+        level == "+" || level == "#" && at == slashes || !level.contains(['+', '#'])
+    };
+    let is_plain = !filter.is_empty() && slashes <= TOPIC_SLASHES_MAX && refused_character(filter).is_none();
+    is_plain && filter.split('/').enumerate().all(is_valid)
+}
+
+/// About the memory that a filter takes, in the tree and in its session, if it shares no level.
+pub(super) fn filter_bytes(filter: &str) -> usize {
+    64 + 2 * filter.len() + filter.split('/').count() * size_of::<(SmolStr, Tree)>()
+}
+
+fn split(levels: &str) -> (&str, Option<&str>) {
+    levels.split_once('/').map_or((levels, None), |(level, rest)| (level, Some(rest)))
+}

@@ -1,0 +1,203 @@
+//! What all parts of the listener use during one call: time, storage, the wire, and the list of troubles.
+
+use std::cell::Cell;
+use std::ops::{ControlFlow, Deref};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use embassy_time::{Duration, Instant};
+
+use super::config::ListenerConfig;
+use super::io::Output;
+use super::record::Record;
+use crate::admin::{ListenerStatus, ListenerTrouble};
+use crate::connector::Port;
+use crate::connector::io::{ConnectionNumber, Parcel};
+use crate::state::epoch::Epoch;
+
+pub(super) struct Turn<'a> {
+    pub(super) now: Instant,
+    pub(super) port: &'a mut dyn Port,
+    pub(super) common: &'a mut Common,
+}
+
+/// The part of a [`Turn`] that outlasts it.
+#[derive(Default)]
+pub(super) struct Common {
+    pub(super) config: Arc<ListenerConfig>,
+    pub(super) wire: Wire,
+    pub(super) committed: Epoch,
+    /// When the lazy writes need a commit of their own.
+    pub(super) lazy_due: Option<Instant>,
+    /// When to try again what has found no room, or could not be read.
+    pub(super) retry_at: Option<Instant>,
+    /// The counters and troubles. The other fields are set on request.
+    pub(super) status: ListenerStatus,
+    /// The bytes of all [`Shared`] records.
+    shared_bytes: Rc<Cell<usize>>,
+}
+
+impl Common {
+    pub(super) fn new(config: Arc<ListenerConfig>) -> Self {
+        Self { config, ..Self::default() }
+    }
+
+    pub(super) fn shared_bytes(&self) -> usize {
+        self.shared_bytes.get()
+    }
+}
+
+impl Turn<'_> {
+    /// The epoch whose commit makes all that has happened so far durable.
+    pub(super) fn awaited(&self) -> Epoch {
+        self.port.uncommitted().unwrap_or_default()
+    }
+
+    pub(super) fn is_committed(&self, epoch: Epoch) -> bool {
+        epoch <= self.common.committed
+    }
+
+    /// Writes or deletes a key, and asks for a commit.
+    pub(super) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.port.write(key, value);
+        self.port.commit();
+    }
+
+    /// Writes or deletes a key with the next frame, or after `delay` at the latest.
+    pub(super) fn write_lazily(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, delay: Duration) {
+        self.port.write(key, value);
+        advance(&mut self.common.lazy_due, self.now + delay);
+    }
+
+    /// Visits the keys with `prefix` behind `after`. On a failure it arranges a retry, and returns `None`.
+    pub(super) fn scan(
+        &mut self,
+        prefix: &[u8],
+        after: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> Option<()> {
+        let Err(error) = self.port.scan(prefix, after, visit) else { return Some(()) };
+        self.event("listener-unread", &format!("cannot read sessions, queues or retained values: {error}"));
+        self.retry_in(UNREAD_RETRY);
+        None
+    }
+
+    /// Whether writes that can wait may go on. If not, it arranges a retry.
+    pub(super) fn has_room(&mut self) -> bool {
+        let has_room = self.port.has_room();
+        if !has_room {
+            self.retry_in(ROOM_RETRY);
+        }
+        has_room
+    }
+
+    /// Arranges another call soon, for long work that lets other work go first.
+    pub(super) fn resume_soon(&mut self) {
+        self.retry_in(Duration::from_millis(1));
+    }
+
+    fn retry_in(&mut self, delay: Duration) {
+        advance(&mut self.common.retry_at, self.now + delay);
+    }
+
+    pub(super) fn share(&self, record: Record) -> Rc<Shared> {
+        let shared = Shared { record, all_bytes: Rc::clone(&self.common.shared_bytes) };
+        shared.all_bytes.update(|all| all + shared.memory_bytes());
+        Rc::new(shared)
+    }
+
+    /// Counts and logs an event, and keeps the latest of each kind for `status`.
+    pub(super) fn event(&mut self, kind: &'static str, text: &str) {
+        self.port.event(kind, text);
+        let troubles = &mut self.common.status.troubles;
+        let before = troubles.iter().position(|trouble| trouble.kind == kind).map(|at| troubles.remove(at));
+        let (count, last_ms) = (before.map_or(1, |before| before.count + 1), self.now.as_millis());
+        troubles.push(ListenerTrouble { kind: kind.to_owned(), text: text.to_owned(), count, last_ms });
+    }
+
+    /// Passes the outputs of this turn to the sockets.
+    pub(super) fn finish(self) {
+        self.common.wire.seal();
+        if !self.common.wire.outputs.is_empty() {
+            self.port.tell(Parcel::new(std::mem::take(&mut self.common.wire.outputs)));
+        }
+    }
+}
+
+/// Moves a deadline forward to `at`, unless it is earlier.
+pub(super) fn advance(due: &mut Option<Instant>, at: Instant) {
+    *due = Some(due.map_or(at, |due| due.min(at)));
+}
+
+/// Quotes a client's text for the log and for `status`.
+pub(super) fn quoted(text: &str) -> String {
+    format!("`{}`", text.escape_debug().take(QUOTED_CHARS_MAX).collect::<String>())
+}
+
+/// A record in the queues of any number of sessions. Its memory counts once.
+#[derive(Debug)]
+pub(super) struct Shared {
+    record: Record,
+    all_bytes: Rc<Cell<usize>>,
+}
+
+impl Shared {
+    fn memory_bytes(&self) -> usize {
+        2 * size_of::<Self>() + self.record.bytes().len()
+    }
+}
+
+impl Deref for Shared {
+    type Target = Record;
+
+    fn deref(&self) -> &Record {
+        &self.record
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.all_bytes.update(|all| all - self.memory_bytes());
+    }
+}
+
+/// The outputs of a turn. Consecutive packets for one connection become one `Transmit`.
+#[derive(Default)]
+pub(super) struct Wire {
+    outputs: Vec<Output>,
+    connection: ConnectionNumber,
+    bytes: Vec<u8>,
+}
+
+impl Wire {
+    /// The buffer to which packets for this connection are appended.
+    pub(super) fn to(&mut self, connection: ConnectionNumber) -> &mut Vec<u8> {
+        if self.connection != connection {
+            self.seal();
+            self.connection = connection;
+        }
+        &mut self.bytes
+    }
+
+    pub(super) fn push(&mut self, output: Output) {
+        self.seal();
+        self.outputs.push(output);
+    }
+
+    fn seal(&mut self) {
+        if !self.bytes.is_empty() {
+            let bytes = bytes::Bytes::copy_from_slice(&self.bytes);
+            self.outputs.push(Output::Transmit { connection: self.connection, bytes });
+            self.bytes.clear();
+        }
+    }
+}
+
+/// The longest wait of a write whose loss only repeats a record after a crash.
+pub(super) const SOON: Duration = Duration::from_secs(1);
+/// The longest wait of a write whose loss no client notices.
+pub(super) const LAZILY: Duration = Duration::from_secs(10);
+/// The waits before another look at memory and log, and before a failed read is repeated (chosen).
+const ROOM_RETRY: Duration = Duration::from_millis(50);
+const UNREAD_RETRY: Duration = Duration::from_secs(1);
+const QUOTED_CHARS_MAX: usize = 80;

@@ -1,0 +1,231 @@
+//! A worker's part in [a move](crate::connector::moving): its phase, and the queries of the gateway.
+//!
+//! Invariants:
+//! - A worker counts only after its ingresses know the phase.
+//! - The gateway's worker counts last, so it has all messages that the others sent before they counted.
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use embassy_time::Instant;
+
+use crate::connector::io::SessionIndex;
+use crate::connector::moving::{
+    Census, FAILED, GATEWAY, OPERATION, PHASE_KEY, Phase, Query, RELAYED, Report, TIMER, is_phase_key,
+};
+use crate::function::effects::OperationEffect;
+use crate::state::key::{Kind, SESSION_TYPE, group_of, kind_prefix};
+use crate::state::value::{
+    DeadLetter, Envelope, decode_dead_letter, decode_operation, encode_delayed, encode_unsent,
+};
+use crate::store::BaseRead;
+use crate::value::key_group::{KeyGroup, Placement, WorkerIndex};
+use crate::value::message::Message;
+use crate::value::{Address, TypedValue};
+use crate::worker::admin::Search;
+use crate::worker::channels::{Channels, split};
+use crate::worker::damage::Peek;
+use crate::worker::delayed::{Delayed, TimerKey};
+use crate::worker::instances::{Instances, Status};
+use crate::worker::io::{ChannelItem, MoveItem};
+use crate::worker::storage::Storage;
+
+#[derive(Default)]
+pub(in crate::worker) struct Moving {
+    gateway: Option<SessionIndex>,
+    phase: Phase,
+    /// Whether the log has the phase, so that the base's is outdated.
+    is_replayed: bool,
+    /// Whether the ingresses know that the phase closes them.
+    is_closed: bool,
+    /// What the next step handles, each item with the worker that has sent it.
+    inbox: VecDeque<(WorkerIndex, MoveItem)>,
+    due: Option<Instant>,
+    /// The number of workers that a census still awaits, and what the others have reported.
+    gathering: Option<(usize, Report)>,
+}
+
+impl Moving {
+    pub(super) fn new(gateway: Option<SessionIndex>) -> Self {
+        Self { gateway, ..Self::default() }
+    }
+
+    pub(in crate::worker) fn gateway(&self) -> Option<SessionIndex> {
+        self.gateway
+    }
+
+    #[inline]
+    pub(in crate::worker) fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Looks for the phase in a record of the log, whichever worker owns the key.
+    pub(in crate::worker) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if is_phase_key(key) {
+            (self.phase, self.is_replayed) = (Phase::decode(value.unwrap_or_default()), true);
+        }
+    }
+
+    /// Reads the phase from the base, unless the log had it. If damage hides it, no record may come in.
+    pub(in crate::worker) fn recover(&mut self, base: &impl BaseRead) {
+        if self.is_replayed {
+            return;
+        }
+        let (key, mut value) = (PHASE_KEY.to_vec(), Vec::new());
+        let read = if self.gateway.is_some() {
+            base.get(&key, &mut value)
+        } else {
+            Peek(base).get(&key, &mut value)
+        };
+        self.phase = match read {
+            Ok(true) => Phase::decode(&value),
+            Err(_) if self.gateway.is_some() => Phase::Resting,
+            _ => Phase::Here,
+        };
+    }
+
+    /// Returns whether the ingresses must hear that the phase has closed or opened them.
+    pub(in crate::worker) fn take_change(&mut self) -> bool {
+        let is_closed = self.phase.closes_ingresses();
+        std::mem::replace(&mut self.is_closed, is_closed) != is_closed
+    }
+
+    /// Passes a query of the gateway, which runs on this worker, to the workers that answer it.
+    pub(super) fn ask(
+        &mut self,
+        now: Instant,
+        query: Query,
+        (own, placement): (WorkerIndex, Placement),
+        channels: &mut Channels,
+    ) {
+        let mut asked: Vec<_> = placement.workers().filter(|worker| *worker != own).collect();
+        match &query {
+            Query::Census(phase) => {
+                self.phase = *phase;
+                self.gathering = Some((placement.worker_count(), Report::Census(Census::default())));
+            }
+            Query::States(after) => {
+                let owner = group_of(after).map_or(WorkerIndex(0), |group| placement.owner(group));
+                asked.retain(|worker| *worker == owner);
+            }
+        }
+        for worker in &asked {
+            channels.pass(*worker, ChannelItem::Move(Box::new(MoveItem::Query(query.clone()))));
+        }
+        if asked.is_empty() {
+            self.receive(now, own, MoveItem::Query(query));
+        }
+    }
+
+    /// Takes an item for the next step. A phase applies at once, since messages may follow that need it.
+    pub(in crate::worker) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MoveItem) {
+        if let MoveItem::Query(Query::Census(phase)) = item {
+            self.phase = phase;
+        }
+        self.inbox.push_back((from, item));
+        self.due = Some(now);
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub(super) fn pop(&mut self) -> Option<(WorkerIndex, MoveItem)> {
+        self.due.take_if(|_| self.inbox.len() <= 1);
+        self.inbox.pop_front()
+    }
+
+    /// Takes one worker's report. Returns the answer for the gateway, once that is complete.
+    pub(super) fn gather(&mut self, now: Instant, own: WorkerIndex, report: Report) -> Option<Report> {
+        let Some((awaited, all)) = &mut self.gathering else { return Some(report) };
+        match (all, report) {
+            (Report::Census(sum), Report::Census(one)) => {
+                sum.waiting += one.waiting;
+                sum.undelivered += one.undelivered;
+                sum.sent += one.sent;
+                sum.received += one.received;
+            }
+            (_, Report::Census(_)) => {}
+            (all, obstacle) => *all = obstacle,
+        }
+        *awaited -= 1;
+        if *awaited == 1 {
+            self.receive(now, own, MoveItem::Query(Query::Census(self.phase)));
+        }
+        self.gathering.take_if(|(awaited, _)| *awaited == 0).map(|(_, all)| all)
+    }
+}
+
+/// Reads the page behind `after`, which lies in one of this worker's key groups.
+pub(super) fn read_page(
+    now: Instant,
+    storage: &Storage<impl BaseRead>,
+    instances: &Instances,
+    after: &[u8],
+    mut room: usize,
+) -> Report {
+    let mut entries = Vec::new();
+    let end = Search::new(now, storage, instances).visit_some(after, &mut |key, value| {
+        room = room.saturating_sub(key.len() + value.value.len());
+        entries.push((key.to_vec(), value));
+        if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    let following = storage.groups(after).last().and_then(|last| KeyGroup::from_number(last.number() + 1));
+    match (damage(storage), end) {
+        (Some(text), _) | (_, Err(text)) => Report::Obstacle(text),
+        (None, Ok(end)) => {
+            Report::States(entries, end.or_else(|| Some(kind_prefix(following?, Kind::State).to_vec())))
+        }
+    }
+}
+
+pub(super) fn damage(storage: &Storage<impl BaseRead>) -> Option<String> {
+    let is_damaged = storage.groups(&[]).any(|group| storage.is_damaged(group));
+    is_damaged.then(|| "storage is damaged: run `fogfun doctor`".to_owned())
+}
+
+/// Messages for a function that the module lacks would keep the node from coming to rest.
+pub(super) fn unbound(instances: &Instances) -> Option<String> {
+    let (_, instance) = instances.iter().find(|(_, instance)| instance.status() == Status::Unbound)?;
+    let name = instance.address.function_type();
+    Some(format!("messages wait for {name}, which the module lacks: run `fogfun messages drop {name}`"))
+}
+
+/// Wraps a message for a function into one for the gateway.
+pub(in crate::worker) fn relayed(message: Message) -> Message {
+    let ((target, envelope), mut bytes) = (split(message), Vec::new());
+    encode_unsent(&target, &envelope, &mut bytes);
+    for_gateway(Some(target), TypedValue::new(RELAYED, bytes))
+}
+
+pub(in crate::worker) fn relayed_timer(timer: &TimerKey, delayed: &Delayed) -> Message {
+    let mut bytes = timer.due_ms().to_be_bytes().to_vec();
+    encode_delayed(&delayed.target, &delayed.envelope, delayed.token.as_deref(), &mut bytes);
+    for_gateway(timer.sender(), TypedValue::new(TIMER, bytes))
+}
+
+fn for_gateway(caller: Option<Address>, argument: TypedValue) -> Message {
+    let Ok(target) = Address::new(SESSION_TYPE, GATEWAY.as_str()) else { unreachable!("the name is short") };
+    Message { target, caller, argument, headers: None }
+}
+
+/// What the node does with a message whose function has left.
+pub(in crate::worker) enum Errand {
+    Operation(OperationEffect),
+    Failed(DeadLetter),
+    /// Passes the message on, such as the outcome of an operation or a dead letter that is retried.
+    Relay,
+}
+
+impl Errand {
+    pub(in crate::worker) fn of(target: &Address, Envelope { caller, argument, .. }: &Envelope) -> Self {
+        let errand = match &*argument.typename {
+            _ if caller.as_ref() != Some(target) => None,
+            OPERATION => decode_operation(argument.bytes())
+                .map(|(operation, request)| Self::Operation(OperationEffect { operation, request })),
+            FAILED => decode_dead_letter(argument.bytes()).map(Self::Failed),
+            _ => None,
+        };
+        errand.unwrap_or(Self::Relay)
+    }
+}

@@ -1,0 +1,147 @@
+//! The listener's bounds: each has an event, and costs only the client that reaches it.
+
+use super::*;
+
+#[test]
+fn connections_without_a_connect_are_few_and_short() {
+    let mut rig = Rig::new();
+    let silent = rig.open();
+    for _ in 0..65 {
+        let client = rig.open();
+        rig.send(client, [0x10]);
+    }
+    assert_eq!(rig.sockets.iter().position(|socket| socket.is_closed), Some(1));
+    assert_eq!(rig.sockets.iter().filter(|socket| socket.is_closed).count(), 1);
+    rig.wait(5_100);
+    assert!(rig.sockets[silent].is_closed && rig.trouble("connect-late").contains("10.0.0."));
+    rig.input(Input::TurnedAway { peer: ([10, 0, 0, 9], 1).into(), connections_max: 7 });
+    assert!(rig.trouble("listener-full").contains("7 are connected"));
+}
+
+#[test]
+fn large_packets_that_are_incomplete_share_a_bound() {
+    let mut rig = Rig::with(|config| config.memory_bytes = 4 << 20);
+    let part = &publish_5(0, 0, "t", &[], &"x".repeat(1_000_000))[..900_000];
+    let heard = ["a", "b", "c"].map(|id| {
+        let client = rig.connect(clean(id).v5());
+        rig.send(client, part);
+        rig.heard(client)
+    });
+    assert_eq!(heard, [vec![], vec![], vec!["DISCONNECT 0x97", "closed"]]);
+}
+
+#[test]
+fn a_slow_subscriber_costs_only_itself() {
+    for memory_bytes in [16 << 20, 1 << 20] {
+        let mut rig = Rig::with(|config| config.memory_bytes = memory_bytes);
+        let [slow, quick] = ["slow", "quick"].map(|id| rig.subscriber(clean(id), "t", 0));
+        rig.sockets[slow].is_stalled = true;
+        let publisher = rig.connect(clean("a"));
+        for id in 1..=100 {
+            rig.send(publisher, publish(QOS_1, id, "t", &format!("{id:050000}")));
+            assert!(rig.status().memory_bytes <= memory_bytes.min(2_200_000) as u64);
+        }
+        assert_eq!([rig.hears(publisher).len(), rig.heard(quick).len()], [100, 100]);
+        let status = rig.status();
+        assert_eq!((&*status.clients[0].id, status.clients[0].dropped), ("slow", status.dropped));
+        rig.sockets[slow].is_stalled = false;
+        let payloads = rig.drain(slow);
+        assert!(payloads.len() as u64 + status.dropped == 100 && payloads.last().unwrap().ends_with("100"));
+        assert!(rig.status().memory_bytes < 10_000);
+    }
+}
+
+#[test]
+fn a_client_that_never_reads_its_answers_is_not_read() {
+    let mut rig = Rig::new();
+    let client = rig.connect(Hello { keep_alive: 10, ..clean("a") });
+    rig.sockets[client].is_stalled = true;
+    while !rig.sockets[client].is_paused {
+        rig.send(client, PINGREQ.repeat(8_000));
+        assert!(rig.sockets[client].bytes.len() < 400_000);
+    }
+    rig.wait(16_000);
+    assert!(rig.sockets[client].is_closed);
+}
+
+#[test]
+fn a_shared_record_counts_once() {
+    let mut rig = Rig::with(|config| config.memory_bytes = 2 << 20);
+    let clients: Vec<_> = (0..20).map(|it| rig.subscriber(clean(&it.to_string()), "t", 0)).collect();
+    clients.iter().for_each(|client| rig.sockets[*client].is_stalled = true);
+    (0..2).for_each(|_| rig.publish("t", &"x".repeat(500_000), 0));
+    assert_eq!((rig.status().dropped, rig.status().queued), (0, 20));
+}
+
+#[test]
+fn full_storage_costs_the_longest_queue_and_new_retained_topics() {
+    let mut rig = Rig::with(|config| config.stored_bytes_max = 10_000);
+    for (id, filter) in [("long", "t/#"), ("short", "t/0")] {
+        let client = rig.subscriber(kept(id), filter, 1);
+        rig.hang_up(client);
+    }
+    (0..20).for_each(|number| rig.publish(&format!("t/{number}"), &"x".repeat(1_000), RETAIN));
+    let status = rig.status();
+    assert!(status.queued_bytes <= 10_000 && status.retained == 9, "{status:?}");
+    assert_eq!(status.clients.iter().map(|it| 0 < it.dropped).collect::<Vec<_>>(), [true, false]);
+    assert!(rig.trouble("retained-full").contains("`t/19`"));
+}
+
+#[test]
+fn full_memory_takes_no_new_session_or_filter() {
+    let mut rig = Rig::with(|config| config.memory_bytes = 8_000);
+    let client = rig.connect(kept("a").v5());
+    rig.send(client, (0..40).flat_map(|it| subscribe_5(&[], &[(&it.to_string(), 0)])).collect::<Vec<_>>());
+    let heard = rig.hears(client);
+    assert!(heard[0] == "SUBACK [0]" && heard[39] == "SUBACK [97]", "{heard:?}");
+    // What is too little for a filter may suffice for a session.
+    rig.begin(clean("last"));
+    let other = rig.begin(clean("b").v5());
+    assert_eq!(rig.hears(other), ["CONNACK 0x97", "closed"]);
+    assert!(rig.trouble("listener-memory").contains("`b`"));
+    rig.connect(kept("a"));
+}
+
+#[test]
+fn an_idle_connection_with_a_filter_and_a_will_takes_under_four_kilobytes() {
+    let mut rig = Rig::new();
+    rig.subscriber(Hello { will: Some(("tele/lamp/LWT", &[])), ..clean("lamp") }, "cmnd/lamp/#", 1);
+    assert!((500..4_000).contains(&rig.status().memory_bytes));
+}
+
+#[test]
+fn one_client_cannot_push_out_the_dead_letters_of_others() {
+    let mut rig = Rig::new();
+    let [noisy, other] = ["noisy", "other"].map(|id| rig.connect(clean(id)));
+    rig.send(noisy, publish(0, 0, "number/a", "no number").repeat(150));
+    rig.send(other, publish(0, 0, "number/a", "no number"));
+    rig.live();
+    assert_eq!((rig.bench.status(0).dead_letters, rig.bench.counter(0, "client-letters-dropped")), (101, 50));
+}
+
+#[test]
+fn visits_every_session() {
+    let mut rig = Rig::new();
+    (0..200).for_each(|it| _ = rig.subscriber(clean(&it.to_string()), &format!("idle/{it}"), 0));
+    let (busy, _) = (rig.connect(clean("busy")), rig.subscriber(clean("reader"), "out/#", 0));
+    let before = rig.status().turns;
+    rig.send(busy, publish(QOS_1, 1, "in/a", "x"));
+    rig.live();
+    assert_eq!(
+        rig.status().turns - before,
+        4,
+        "each of the two has a turn before the commit, and one after it"
+    );
+}
+
+#[test]
+fn stored_queues_count_with_their_copy_in_the_store() {
+    let mut rig = Rig::of(1, WorkerLimits { memory_bytes: 1_000_000, ..limits() }, MODULE, |_| ());
+    let (absent, publisher) = (rig.subscriber(kept("s"), "t", 1), rig.connect(clean("a")));
+    rig.hang_up(absent);
+    (1..=50).for_each(|id| rig.send(publisher, publish(QOS_1, id, "t", &"x".repeat(10_000))));
+    let queued = rig.status().queued;
+    assert!((30..=33).contains(&queued), "the intake closes at 65 %, but {queued} records are in");
+    rig.wait(100);
+    assert_eq!(rig.status().queued, 50);
+}

@@ -1,0 +1,273 @@
+//! Promise: three boards need no broker. Each takes connections, and a takeover costs clients a reconnect and
+//! no record.
+//!
+//! The boards share this machine, so each has a port of its own. A test with the name of a mistake, such as
+//! `keeps_dead_leader`, fails if a board makes that mistake.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use crate::support::boards::{self, logs, serving, wait_for_equal_copies};
+use crate::support::connection::{Connection, Gone};
+use crate::support::mosquitto::free_port;
+use crate::support::node::{Node, PATIENCE};
+use crate::support::publisher::{Pace, ToPublish, publish};
+use crate::support::subscriber::Subscriber;
+use crate::support::wire::{self, Acknowledge, Publish, Qos, Received, Version};
+use crate::support::{books, wait_until};
+
+const MODULE: &str = "kind: fogfun.mqtt.v1/listener
+spec: {address: 127.0.0.1, port: '${PORT}', anonymous: true, usersFile: users}
+---
+kind: fogfun.mqtt.v1/ingress
+spec:
+  id: counting/in
+  address: listener
+  topics: [{topic: 'in/{id}', qos: 2, format: text, targets: [counting/count]}]
+---
+kind: fogfun.mqtt.v1/egress
+spec: {id: counting/out, address: listener, topic: 'out/{caller.id}', qos: 2, format: text}
+";
+
+#[test]
+fn books_balance_with_clients_on_every_board_though_each_board_is_killed() {
+    const ROUND: usize = 100;
+    let mut cluster = Cluster::start();
+    let versions = [Version::Mqtt5, Version::Mqtt311, Version::Mqtt5];
+    let allowance = Arc::new(AtomicUsize::new(0));
+    let (mut subscribers, mut publishers) = (Vec::new(), Vec::new());
+    for (port, version) in cluster.ports.into_iter().zip(versions) {
+        subscribers.push(Subscriber::start(
+            port,
+            version,
+            &format!("hears-{port}"),
+            "out/#",
+            Qos::ExactlyOnce,
+        ));
+        let (client_id, allowance) = (format!("says-{port}"), Some(Arc::clone(&allowance)));
+        let pace = Pace { version, client_id, allowance, window: 5, ..Pace::new(port, 1_000) };
+        let record = |number: usize| ToPublish {
+            topic: format!("in/{port}"),
+            payload: number.to_string().into(),
+            properties: Vec::new(),
+        };
+        publishers.push(publish(pace, (1..=6 * ROUND).map(record).collect()));
+    }
+    let wait_for_rounds = |rounds: usize| {
+        wait_until("all clients are served", PATIENCE, || {
+            subscribers.iter().all(|subscriber| 3 * rounds * ROUND <= subscriber.count())
+        });
+    };
+    allowance.fetch_add(ROUND, Ordering::Relaxed);
+    wait_for_rounds(1);
+    // Each board in turn, and then the leader, which may have been spared so far.
+    for (round, victim) in (1..).zip([Some(0), Some(1), Some(2), None]) {
+        let victim = victim.unwrap_or_else(|| serving(&cluster.boards, None));
+        let other = &subscribers[(victim + 1) % 3];
+        allowance.fetch_add(ROUND, Ordering::Relaxed);
+        wait_until("records are under way", PATIENCE, || 3 * round * ROUND + 10 < other.count());
+        cluster.boards[victim].kill();
+        wait_until("the living boards' clients are served", PATIENCE, || {
+            let all_of = |port: &&u16| {
+                let topic = format!("out/{port}");
+                other.records().iter().filter(|record| record.topic == topic).count() == (round + 1) * ROUND
+            };
+            2 <= cluster.ports.iter().filter(all_of).count()
+        });
+        cluster.boards[victim].start();
+        wait_for_rounds(round + 1);
+        wait_for_equal_copies(&cluster.boards);
+    }
+    allowance.fetch_add(ROUND, Ordering::Relaxed);
+    let expected = BTreeMap::from(cluster.ports.map(|port| (format!("out/{port}"), 6 * ROUND as u64)));
+    for subscriber in &subscribers {
+        let records = subscriber.wait_for(18 * ROUND, PATIENCE, Duration::from_millis(200));
+        books::check(&records, &expected).unwrap_or_else(|why| panic!("{why}\n{}", logs(&cluster.boards)));
+    }
+    assert!(publishers.into_iter().all(|publisher| 0 < publisher.join().unwrap().reconnects));
+}
+
+#[test]
+fn status_names_a_passed_client_by_its_own_address_and_a_board_with_other_users() {
+    let cluster = Cluster::start();
+    wait_until("the leader names the client, and a follower counts it", PATIENCE, || {
+        let (leader, follower) = cluster.roles();
+        let Ok((client, _)) = cluster.connect(follower) else { return false };
+        let (address, passed) = (format!("\"127.0.0.1:{}\"", client.port()), "Passes on  1 client");
+        cluster.says(leader, &["status", "--json"], &address) && cluster.says(follower, &["status"], passed)
+    });
+    let differs = || cluster.says(0, &["status", "--all"], "another `usersFile`");
+    assert!(!differs());
+    cluster.boards[1].write_file("users", "\n");
+    wait_until("status names the board with other users", PATIENCE, differs);
+    cluster.boards[1].write_file("users", "");
+    wait_until("the files are equal again", PATIENCE, || !differs());
+}
+
+#[test]
+fn a_spare_passes_its_clients_on() {
+    let mut cluster = Cluster::start();
+    wait_for_equal_copies(&cluster.boards);
+    let (_, spare) = cluster.roles();
+    // The listener first serves when it has heard of all boards.
+    cluster.client_at(|(leader, _)| leader);
+    cluster.boards[spare].kill();
+    std::fs::remove_dir_all(cluster.boards[spare].data()).unwrap();
+    cluster.boards[spare].start();
+    wait_until("the board is a spare", PATIENCE, || cluster.says(spare, &["status"], "is a spare"));
+    wait_until("the session is served through it", PATIENCE, || {
+        cluster.connect(spare).is_ok_and(|(_, is_present)| is_present)
+    });
+    wait_until("its status counts them", PATIENCE, || cluster.says(spare, &["status"], "Passes on"));
+}
+
+#[test]
+fn keeps_dead_leader() {
+    let cluster = Cluster::start();
+    let (leader, mut client) = cluster.client_at(|(_, follower)| follower);
+    // Like a board without power, a suspended process closes nothing.
+    cluster.boards[leader].freeze();
+    wait_until("the follower closes the connection", PATIENCE, || client.pump(TICK).is_err());
+    wait_until("the session is at the next leader", PATIENCE, || {
+        cluster.connect((leader + 1) % 3).is_ok_and(|(_, is_present)| is_present)
+    });
+}
+
+#[test]
+fn serves_without_majority() {
+    let cluster = Cluster::start();
+    let (leader, mut client) = cluster.client_at(|(leader, _)| leader);
+    cluster.freeze_all_but(leader);
+    wait_until("the leader closes the connection", PATIENCE, || client.pump(TICK).is_err());
+}
+
+#[test]
+fn answers_from_old_session() {
+    let cluster = Cluster::start();
+    let (leader, mut witness) = cluster.client_at(|(leader, _)| leader);
+    cluster.freeze_all_but(leader);
+    // If the board has given up already, its port is closed for a moment.
+    let Ok(mut client) = Connection::open(cluster.ports[leader], Version::Mqtt5) else { return };
+    wire::connect(Version::Mqtt5, "late", false, 10, &mut client.out);
+    wait_until("the leader gives up", PATIENCE, || {
+        let _ended = client.pump(TICK);
+        witness.pump(TICK).is_err()
+    });
+    let _ended = client.pump(TICK);
+    assert_eq!(client.packet(), None);
+}
+
+#[test]
+fn forgets_handshake() {
+    let mut cluster = Cluster::start();
+    let mut record = Publish { pkid: 7, ..Publish::new("in/a", Qos::ExactlyOnce, "once", None) };
+    let (leader, follower) = cluster.roles();
+    let out = Subscriber::start(cluster.ports[follower], Version::Mqtt5, "out", "out/#", Qos::ExactlyOnce);
+    let taken = Received::PubRec { id: 7, failed: None };
+    cluster.exchange(leader, &|out| wire::publish(Version::Mqtt5, &record, out), &taken);
+    cluster.boards[leader].kill();
+    record.dup = true;
+    cluster.exchange(follower, &|out| wire::publish(Version::Mqtt5, &record, out), &taken);
+    cluster.exchange(
+        follower,
+        &|out| wire::acknowledge(Acknowledge::Rel, 7, out),
+        &Received::PubComp { id: 7 },
+    );
+    // The id is free again.
+    record.dup = false;
+    cluster.exchange(follower, &|out| wire::publish(Version::Mqtt5, &record, out), &taken);
+    let records = out.wait_for(2, PATIENCE, Duration::from_millis(200));
+    assert_eq!(records.iter().map(|record| record.text()).collect::<Vec<_>>(), ["1 once", "2 once"]);
+}
+
+const TICK: Duration = Duration::from_millis(10);
+
+struct Cluster {
+    boards: Vec<Node>,
+    ports: [u16; 3],
+}
+
+impl Cluster {
+    fn start() -> Self {
+        let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        let (mut boards, ports) = (boards::new("counting", MODULE, &places), [(); 3].map(|()| free_port()));
+        for (board, port) in boards.iter_mut().zip(ports) {
+            board.write_file("users", "");
+            board.start_through(&["env", &format!("PORT={port}")]);
+            board.start();
+        }
+        serving(&boards, None);
+        Self { boards, ports }
+    }
+
+    /// The leader and one follower.
+    fn roles(&self) -> (usize, usize) {
+        let leader = serving(&self.boards, None);
+        (leader, (leader + 1) % 3)
+    }
+
+    /// Connects a client with a kept session to the chosen board, and returns the leader that serves it.
+    fn client_at(&self, choose: fn((usize, usize)) -> usize) -> (usize, Connection) {
+        let mut found = None;
+        // On a busy machine the leadership may move at any time.
+        wait_until("a client is served", PATIENCE, || {
+            let roles = self.roles();
+            let Ok((mut client, _)) = self.connect(choose(roles)) else { return false };
+            // The answer waits until the session is stored.
+            wire::subscribe(Version::Mqtt5, "news", Qos::AtLeastOnce, &mut client.out);
+            if answer(&mut client).is_ok() && self.roles() == roles {
+                found = Some((roles.0, client));
+            }
+            found.is_some()
+        });
+        found.unwrap()
+    }
+
+    /// Also returns whether the session was present.
+    fn connect(&self, board: usize) -> Result<(Connection, bool), Gone> {
+        let mut client = Connection::open(self.ports[board], Version::Mqtt5)?;
+        wire::connect(Version::Mqtt5, "client", false, 10, &mut client.out);
+        match answer(&mut client)? {
+            Received::Connected { session_present, .. } => Ok((client, session_present)),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Sends one packet on a new connection, again if that breaks, and checks the answer.
+    fn exchange(&self, board: usize, write: &dyn Fn(&mut bytes::BytesMut), expected: &Received) {
+        wait_until("the packet is answered", PATIENCE, || {
+            let Ok((mut client, _)) = self.connect(board) else { return false };
+            write(&mut client.out);
+            answer(&mut client).inspect(|answer| assert_eq!(answer, expected)).is_ok()
+        });
+    }
+
+    /// Returns when all threads of the other boards have stopped.
+    fn freeze_all_but(&self, spared: usize) {
+        for (_, board) in self.boards.iter().enumerate().filter(|(index, _)| *index != spared) {
+            board.freeze();
+            wait_until("the board is suspended", PATIENCE, || {
+                let threads = std::fs::read_dir(format!("/proc/{}/task", board.pid().unwrap())).unwrap();
+                let mut states =
+                    threads.flatten().flat_map(|it| std::fs::read_to_string(it.path().join("stat")));
+                states.all(|state| state.contains(") T "))
+            });
+        }
+    }
+
+    fn says(&self, board: usize, command: &[&str], text: &str) -> bool {
+        String::from_utf8_lossy(&self.boards[board].command(command).stdout).contains(text)
+    }
+}
+
+fn answer(client: &mut Connection) -> Result<Received, Gone> {
+    let mut answer = None;
+    wait_until("the client is answered or closed", PATIENCE, || {
+        let pumped = client.pump(TICK);
+        answer = client.packet().map(Ok).or(pumped.err().map(Err));
+        answer.is_some()
+    });
+    answer.unwrap()
+}

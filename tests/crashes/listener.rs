@@ -1,0 +1,48 @@
+//! Promise: what the listener has acknowledged counts once and reaches kept sessions, whenever it is killed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::support::module_yaml::at_listener;
+use crate::support::mosquitto::free_port;
+use crate::support::node::{self, Node, PATIENCE};
+use crate::support::publisher::{Pace, ToPublish, publish};
+use crate::support::subscriber::Subscriber;
+use crate::support::wire::{Qos, Version};
+use crate::support::{books, wait_until};
+
+const IDS: usize = 10;
+const RECORDS: usize = 3_000;
+
+#[test]
+fn each_record_counts_once_through_kills() {
+    let port = free_port();
+    let mut node = Node::new(&node::example("counting"), &at_listener(port), &[]);
+    node.start();
+    node.wait_ready();
+    let present = Subscriber::start(port, Version::Mqtt5, "present", "out/#", Qos::ExactlyOnce);
+    let absent = || Subscriber::start(port, Version::Mqtt311, "absent", "out/#", Qos::ExactlyOnce);
+    drop(absent());
+    let record = |index: usize| ToPublish {
+        topic: format!("in/{}", index % IDS),
+        payload: (1 + index / IDS).to_string().into(),
+        properties: Vec::new(),
+    };
+    let publishing = publish(Pace::new(port, 1_000), (0..RECORDS).map(record).collect());
+    for (kill, workers) in [(1, "3"), (2, "1"), (3, "2")] {
+        wait_until("results come", PATIENCE, || kill * RECORDS / 5 <= present.count());
+        node.kill();
+        node.set_arguments(&["--workers", workers]);
+        node.start();
+        node.wait_ready();
+    }
+    publishing.join().unwrap();
+    node.kill();
+    node.start();
+    node.wait_ready();
+    let expected: BTreeMap<_, _> = (0..IDS).map(|id| (format!("out/{id}"), (RECORDS / IDS) as u64)).collect();
+    for subscriber in [present, absent()] {
+        let records = subscriber.wait_for(RECORDS, PATIENCE, Duration::from_millis(200));
+        assert_eq!(books::check(&records, &expected), Ok(()), "{}", node.log_tail());
+    }
+}

@@ -1,0 +1,191 @@
+//! Promise: `serve` and `flink` do what docs/scaling-out.md says, as far as that needs no Flink.
+//!
+//! `examples/flink/run` has the rest.
+
+use std::io::{BufRead, BufReader, Lines, Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, ChildStderr, Command, Stdio};
+
+use fogfun::remote::request::encode_request;
+use fogfun::state::value::Envelope;
+use fogfun::{Address, TypeName};
+
+use super::stage::python;
+use crate::support::mosquitto::free_port;
+use crate::support::node::{Node, PATIENCE, example};
+use crate::support::wait_until;
+
+/// A node that has not been started, and whose Kafka is a port without a server.
+fn node(has_document: bool) -> Node {
+    let kafka = format!("address: '127.0.0.1:{}'", free_port());
+    let mut module = format!(
+        "kind: io.statefun.kafka.v1/ingress\nspec:\n  id: counting/in\n  {kafka}\n  \
+         topics: [{{topic: in, format: text, targets: [counting/count]}}]\n---\n\
+         kind: io.statefun.kafka.v1/egress\nspec: {{id: counting/out, {kafka}, topic: out, format: text}}\n"
+    );
+    if has_document {
+        module += &format!(
+            "---\nkind: fogfun.flink.v1/cluster\nspec: {{name: home, {kafka}, functions: 'http://f:1'}}"
+        );
+    }
+    Node::new(&example("counting"), &module, &["--page", "off"])
+}
+
+fn started(has_document: bool) -> Node {
+    let mut node = node(has_document);
+    node.start();
+    wait_until("the node serves", PATIENCE, || node.command(&["status", "--serves"]).status.success());
+    node
+}
+
+/// Returns the exit code, and all that the command has printed.
+fn says(node: &Node, arguments: &[&str]) -> (i32, String) {
+    let output = node.command(arguments);
+    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// A running `serve`, and the lines of its log that are unread.
+struct Serve {
+    _process: Running,
+    address: String,
+    log: Lines<BufReader<ChildStderr>>,
+}
+
+impl Serve {
+    fn start(mut command: Command, module: &Path, options: &[&str]) -> Self {
+        command.arg("serve").arg(module).args(["--listen", &free_port().to_string()]).args(options);
+        let child = command.env("TMPDIR", module.with_file_name("")).stderr(Stdio::piped()).spawn();
+        let mut process = Running(child.unwrap());
+        let mut log = BufReader::new(process.0.stderr.take().unwrap()).lines();
+        let address = log.find_map(|line| Some(line.unwrap().split_once("http://")?.1.to_owned())).unwrap();
+        Self { _process: process, address, log }
+    }
+
+    fn ask(&self, head: &str, length: usize, body: &[u8]) -> String {
+        let Self { address, .. } = self;
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(6 * PATIENCE)).unwrap();
+        let head =
+            format!("{head}\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
+        stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
+        let mut answer = Vec::new();
+        stream.read_to_end(&mut answer).unwrap();
+        String::from_utf8_lossy(&answer).into_owned()
+    }
+
+    /// Sends these texts to one address of `counting/count`, as Flink would.
+    fn call(&self, texts: &[&str]) -> String {
+        let target = Address::new(TypeName::from_static("counting/count"), "a").unwrap();
+        let message =
+            |text: &&str| Envelope { caller: None, argument: (*text).to_owned().into(), headers: None };
+        let messages: Vec<_> = texts.iter().map(message).collect();
+        let body = encode_request(&target, [("fogfun_state", None)].into_iter(), messages.iter());
+        self.ask("POST /0 HTTP/1.1", body.len(), &body)
+    }
+}
+
+#[test]
+fn serve_listens_on_loopback_and_bounds_what_it_takes() {
+    let node = node(false);
+    let mut serve =
+        Serve::start(Command::new(example("counting")), &node.module_path(), &["--request-mib", "5"]);
+    assert!(serve.address.starts_with("127.0.0.1:"), "{}", serve.address);
+    let answer = serve.call(&["hello", "hello"]);
+    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("2 hello"), "{answer}");
+    assert!(serve.ask("POST / HTTP/1.1", 4, b"junk").starts_with("HTTP/1.1 400"));
+    assert!(serve.ask("POST / HTTP/1.1", 5 << 20, &vec![0; 5 << 20]).starts_with("HTTP/1.1 400"));
+    let answer = serve.ask("POST / HTTP/1.1", (5 << 20) + 1, b"");
+    assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("--request-mib"), "{answer}");
+    assert!(serve.log.any(|line| line.unwrap().contains("--request-mib")));
+    assert!(serve.ask("GET / HTTP/1.1", 0, b"").starts_with("HTTP/1.1 405"));
+    assert!(serve.ask("POST / HTTP/1.1\r\norigin: http://example.org", 0, b"").starts_with("HTTP/1.1 403"));
+    assert!(!node.data().exists());
+}
+
+/// With a node's pauses before a restart, the answer would take five minutes.
+#[test]
+fn serve_gives_up_several_messages_that_end_its_program() {
+    let Some(python) = python() else { return };
+    let (node, sources) = (node(false), Path::new(env!("CARGO_MANIFEST_DIR")));
+    node.write_file("functions.py", include_str!("../../examples/flink/functions.py"));
+    let module = std::fs::read_to_string(node.module_path()).unwrap();
+    node.set_module(&format!(
+        "{module}---\nkind: io.statefun.endpoints.v2/http\n\
+         spec: {{functions: counting/*, program: {} functions.py}}\n",
+        python.display()
+    ));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_fogfun"));
+    command.env("PYTHONPATH", sources.join("src/python"));
+    let serve = Serve::start(command, &node.module_path(), &[]);
+    let answer = serve.call(&["exit", "exit", "exit", "exit", "exit", "hello"]);
+    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("1 hello"), "{answer}");
+    assert_eq!(answer.matches("\"reason\"").count(), 5, "{answer}");
+}
+
+#[test]
+fn the_files_are_written_and_the_users_changes_are_kept() {
+    let node = started(true);
+    let (module, directory) = (node.module_path(), node.module_path().with_file_name("flink"));
+    let files = ["flink", "files", directory.to_str().unwrap(), module.to_str().unwrap()];
+    let (code, text) = says(&node, &files);
+    assert!(code == 0 && text.contains("home.in, home.out"), "{text}");
+    std::fs::write(directory.join("flink-conf.yaml"), "mine").unwrap();
+    let (code, text) = says(&node, &files);
+    assert!(code == 0 && text.contains("flink-conf.yaml, which differs"), "{text}");
+    assert!(text.contains("compose.yaml\n") && text.contains("to reach 127.0.0.1"), "{text}");
+    assert!(says(&node, &["flink", "files", files[3]]).1.contains("name a directory"));
+    let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
+    assert!(read("flink-conf.yaml") == "mine" && read("flink-module.yaml").contains("http://f:1/"));
+    std::fs::write(directory.join("flink-module.yaml"), "id: \"fogfun/other.out\"").unwrap();
+    assert!(says(&node, &files).1.contains("choose a new directory"));
+}
+
+#[test]
+fn a_move_waits_for_flink_until_it_is_cancelled() {
+    let node = started(true);
+    assert_eq!(says(&node, &["flink", "move", "--cancel"]).0, 3);
+    let mut command = Command::new(example("counting"));
+    command.args(["flink", "move", "--data"]).arg(node.data()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut moving = Running(command.spawn().unwrap());
+    let mut progress = BufReader::new(moving.0.stdout.take().unwrap()).lines();
+    assert!(progress.next().unwrap().unwrap().contains("--cancel"));
+    assert!(progress.next().unwrap().unwrap().starts_with("step 1 of 4"));
+    assert!(says(&node, &["status"]).1.contains("step 1 of 4"));
+    let (module, directory) = (node.module_path(), node.module_path().with_file_name("flink"));
+    let (code, text) =
+        says(&node, &["flink", "files", directory.to_str().unwrap(), module.to_str().unwrap()]);
+    assert!(code == 0 && text.contains("the move waits for them"), "{text}");
+    assert_eq!(says(&node, &["flink", "move", "--cancel"]).0, 0);
+    assert_eq!(moving.0.wait().unwrap().code(), Some(1));
+    assert!(says(&node, &["status"]).1.contains("not moved"));
+}
+
+#[test]
+fn doctor_names_what_flink_cannot_run() {
+    for has_document in [true, false] {
+        let node = node(has_document);
+        let (path, endpoint) =
+            (node.module_path(), "urlPathTemplate: 'http://127.0.0.1:1', onFailure: block");
+        let module = std::fs::read_to_string(&path).unwrap();
+        node.set_module(&format!(
+            "kind: io.statefun.endpoints.v2/http\nspec: {{functions: far/*, {endpoint}}}\n---\n{module}"
+        ));
+        let (_, text) = says(&node, &["doctor", path.to_str().unwrap()]);
+        assert!(text.contains("is valid") && text.contains("`onFailure: block`") == has_document, "{text}");
+    }
+}
+
+#[test]
+fn a_node_without_the_document_says_what_a_move_needs() {
+    let (code, text) = says(&started(false), &["flink", "move"]);
+    assert!(code == 1 && text.contains("fogfun.flink.v1/cluster"), "{text}");
+}

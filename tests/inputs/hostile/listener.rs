@@ -1,0 +1,144 @@
+//! The target `mqtt_listener`: four clients say anything to a listener whose commits take no time.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use embassy_time::{Duration, Instant};
+use fogfun::TypedValue;
+use fogfun::connector::io::{
+    ConnectionNumber, IdQuery, Notice, Parcel, SessionIndex, SessionStart, SocketRequest,
+};
+use fogfun::connector::{
+    Connector, ConnectorConfig as _, Decoded, Opening, Port, Reason, Taken, Undecodable,
+};
+use fogfun::mqtt::listener::ListenerConfig;
+use fogfun::mqtt::listener::io::{Input, Output};
+use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
+
+/// The input has parts between `FE FF`. The first byte of each has the client in its two lowest bits, then a
+/// bit to reconnect, a bit to restart the listener, and the seconds to wait. The client sends the rest.
+pub fn run(data: &[u8]) {
+    let (mut worker, mut now) = (Worker::default(), Instant::from_secs(1));
+    let mut listener = worker.start(now);
+    let (mut clients, mut opened, mut rest) = ([None; 4], 0, data);
+    while !rest.is_empty() {
+        let end = rest.windows(2).position(|pair| pair == b"\xfe\xff").unwrap_or(rest.len());
+        let (&action, bytes) = rest[..end].split_first().unwrap_or((&0, &[]));
+        rest = rest.get(end + 2..).unwrap_or_default();
+        now += Duration::from_secs((action >> 4).into());
+        if action & 8 != 0 {
+            (listener, clients) = (worker.start(now), [None; 4]);
+        }
+        let client = &mut clients[usize::from(action & 3)];
+        worker
+            .inputs
+            .extend(client.take_if(|_| action & 4 != 0).map(|connection| Input::Closed { connection }));
+        let connection = *client.get_or_insert_with(|| {
+            opened += 1;
+            let connection = ConnectionNumber(opened);
+            worker.inputs.push(Input::Opened { connection, peer: ([10, 0, 0, 1], 1).into() });
+            connection
+        });
+        worker.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
+        worker.serve(now, &mut *listener);
+    }
+}
+
+#[derive(Default)]
+struct Worker {
+    stored: BTreeMap<Vec<u8>, Vec<u8>>,
+    inputs: Vec<Input>,
+}
+
+impl Worker {
+    fn start(&mut self, now: Instant) -> Box<dyn Connector> {
+        let (stored, start) = (Vec::new(), SessionStart::Resume);
+        let opening = Opening { stored, start, identity: 1, memory_bytes: 1 << 20, seed: 1, module: &[] };
+        let config =
+            ListenerConfig { memory_bytes: 1 << 20, stored_bytes_max: 1 << 16, ..Default::default() };
+        let mut listener = Arc::new(config).open(now, opening);
+        self.inputs.push(Input::OlderBoards(Vec::new()));
+        self.serve(now, &mut *listener);
+        listener
+    }
+
+    fn serve(&mut self, now: Instant, listener: &mut dyn Connector) {
+        while !self.inputs.is_empty() {
+            listener.handle_parcel(&Parcel::new(std::mem::take(&mut self.inputs)), self);
+            listener.flush(now, self);
+        }
+    }
+}
+
+impl Port for Worker {
+    fn tell(&mut self, parcel: Parcel) {
+        for output in parcel.get::<Vec<Output>>().unwrap() {
+            self.inputs.extend(match *output {
+                Output::Admit { connection, .. } => {
+                    Some(Input::Admitted { connection, is_login_right: true })
+                }
+                Output::Drain { connection } => Some(Input::Drained { connection }),
+                _ => None,
+            });
+        }
+    }
+
+    fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        assert!(Key::decode(&key).is_some() && key.len() <= 511, "the base takes no key {key:?}");
+        match value {
+            Some(value) => self.stored.insert(key, value),
+            None => self.stored.remove(&key),
+        };
+    }
+
+    fn scan(
+        &self,
+        prefix: &[u8],
+        after: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> Result<(), String> {
+        let all = self.stored.range(prefix.max(after).to_vec()..).filter(|(key, _)| after < &key[..]);
+        let _ =
+            all.take_while(|(key, _)| key.starts_with(prefix)).try_for_each(|(key, value)| visit(key, value));
+        Ok(())
+    }
+
+    fn uncommitted(&self) -> Option<Epoch> {
+        None
+    }
+
+    fn is_intake_open(&self) -> bool {
+        true
+    }
+
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    fn offer(&mut self, _: Decoded<'_>) -> Taken {
+        Taken::Accepted
+    }
+
+    fn remember(&mut self, _: &Key<'_>, _: &[u8]) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn recall(&self, _: &[u8], _: &[u8], _: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
+        Vec::new()
+    }
+
+    fn accept(&mut self, _: Result<Decoded<'_>, Undecodable>, _: &dyn Fn() -> Envelope) {}
+    fn list_ids(&mut self, _: IdQuery) {}
+    fn bury(&mut self, _: Envelope, _: Reason) {}
+    fn promise(&mut self, _: Parcel) {}
+    fn request(&mut self, _: SocketRequest) {}
+    fn append(&mut self, _: u64, _: Instant, _: Vec<u8>, _: Vec<u8>) {}
+    fn give_way(&mut self, _: Instant) {}
+    fn leave(&mut self, _: Parcel) {}
+    fn event(&mut self, _: &'static str, _: &str) {}
+    fn post(&mut self, _: SessionIndex, _: TypedValue) {}
+    fn notify(&mut self, _: Notice) {}
+    fn commit(&mut self) {}
+}
