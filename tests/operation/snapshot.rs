@@ -303,8 +303,10 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
             String::from_utf8_lossy(&output.stdout).contains(&format!("a/f: {}", round + 1))
         };
         wait_until("it is in a snapshot", PATIENCE, || snapshots(&directory).last().is_some_and(is_there));
+        // The node removes the oldest snapshot only after the new one is durable.
+        wait_until("the oldest is removed", PATIENCE, || snapshots(&directory).len() <= 2);
+        assert!(snapshots(&directory).last().is_some_and(is_there), "the newest is kept");
         all.extend(snapshots(&directory));
-        assert!(snapshots(&directory).len() <= 2);
     }
     assert!(4 <= all.len(), "{all:?}");
     assert!(!needs(&node).contains("snapshot"));
