@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::Duration;
 
 use crate::support::fetched::{Server, is_there, with_packages};
@@ -31,6 +32,20 @@ fn records(texts: impl Iterator<Item = String>) -> Vec<ToPublish> {
         })
     };
     texts.flat_map(to_all).collect()
+}
+
+/// Publishes rounds of records until the channel closes, and then some more. Returns the number of rounds.
+fn keep_busy(port: u16, until: &Receiver<()>) -> u64 {
+    let mut rounds: u64 = 0;
+    loop {
+        let is_last = until.try_recv() == Err(TryRecvError::Disconnected);
+        let texts = (rounds + 1..=rounds + 40).map(|round| round.to_string());
+        publish(Pace::new(port, 2_000), records(texts)).join().unwrap();
+        rounds += 40;
+        if is_last {
+            return rounds;
+        }
+    }
 }
 
 /// Splits a result into its count and its text.
@@ -82,14 +97,16 @@ fn a_node_goes_on_from_a_snapshot_made_under_load() {
     let mut first = Node::new(&example("counting"), &module.text(), &arguments);
     start(&mut first);
     let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
-    let publishing = publish(Pace::new(broker.port, 2_000), records((1..=120).map(|n| n.to_string())));
+    let (port, (load, until)) = (broker.port, mpsc::channel());
+    let publishing = std::thread::spawn(move || keep_busy(port, &until));
     wait_until("records come out", PATIENCE, || 2_000 < subscriber.count());
     let before = subscriber.records();
     let snapshot = create(&first, directory.path());
     assert!(!publishing.is_finished(), "the snapshot was to be made under load");
+    drop(load);
     assert_eq!(complaint(&snapshot), None);
-    publishing.join().unwrap();
-    let total = usize::try_from(2 * 120 * IDS).unwrap();
+    let rounds = publishing.join().unwrap();
+    let total = usize::try_from(2 * rounds * IDS).unwrap();
     assert_eq!(subscriber.wait_for(total, PATIENCE, Duration::ZERO).len(), total);
     first.kill();
 
@@ -108,7 +125,7 @@ fn a_node_goes_on_from_a_snapshot_made_under_load() {
     for (topic, count) in &queued {
         assert_eq!(last[topic], count + 1, "{topic}");
         assert_eq!(queued.get(&format!("{topic}-passed-on")).unwrap_or(count), count, "{topic}");
-        assert!(*count <= 121, "{topic}: {count}");
+        assert!(*count <= rounds + 1, "{topic}: {count}");
     }
     for record in &before {
         let (count, _) = parts(record);
