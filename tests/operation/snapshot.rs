@@ -269,8 +269,9 @@ fn no_node_starts_on_half_a_restored_state() {
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
-        // On a busy machine the start of the process alone takes longer than the restore.
-        while !half.data().exists() && restoring.try_wait().unwrap().is_none() {
+        // On a busy machine the start of the process alone takes longer than the restore, and on a slow disk
+        // so do the syncs before the base is created.
+        while !half.data().join("base").exists() && restoring.try_wait().unwrap().is_none() {
             std::thread::sleep(Duration::from_micros(200));
         }
         std::thread::sleep(Duration::from_micros(seeded.within(0, 30_000)));
@@ -280,7 +281,11 @@ fn no_node_starts_on_half_a_restored_state() {
         } else if half.data().join("base").exists() {
             halves += 1;
             half.start_with(&[]);
-            let ended = half.wait_end(Duration::from_secs(2));
+            let mut ended = None;
+            wait_until("the node ends or listens", PATIENCE, || {
+                ended = half.wait_end(Duration::ZERO);
+                ended.is_some() || half.data().join("admin.sock").exists()
+            });
             let is_whole = || half.ask(&["state", "list"]) == state;
             assert!(ended.is_some_and(|status| !status.success()) || is_whole(), "{}", half.log_tail());
         }
