@@ -382,7 +382,13 @@ fn an_s3_store_keeps_snapshots() {
         if has_data {
             command.arg("--data").arg(node.data());
         }
-        let output = command.output().unwrap();
+        // The node refuses a snapshot while a slow upload of the timer's is under way.
+        let mut last = None;
+        wait_until("the timer's snapshot is over", PATIENCE, || {
+            let output = last.insert(command.output().unwrap());
+            !String::from_utf8_lossy(&output.stderr).contains("another snapshot is being made")
+        });
+        let output = last.unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     };
