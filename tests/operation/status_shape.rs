@@ -101,16 +101,27 @@ fn a_node_alone() {
     let snapshots = rig.node.data().with_file_name("snapshots");
     std::fs::create_dir_all(&snapshots).unwrap();
     rig.node.set_arguments(&["--snapshots", snapshots.to_str().unwrap()]);
-    rig.node.start_with(&[("TROUBLE_LATER", "1")]);
-    rig.node.wait_ready();
-    rig.send(&[("a", "1"), ("b", "fail"), ("c", "later")]);
-    rig.wait_status("a timer", |status| status["workers"][0]["next_timers"][0].is_object());
+    let start_with_later = |node: &mut Node| {
+        node.start_with(&[("TROUBLE_LATER", "1")]);
+        node.wait_ready();
+    };
+    start_with_later(&mut rig.node);
+    rig.send(&[("a", "1"), ("b", "fail")]);
     rig.wait_status("a call", |status| status["workers"][0]["endpoints"][0]["unanswered_since_ms"].is_u64());
     let mut shape = Shape::default();
-    shape.add("", &rig.node.status().0);
+    shape.add("", &status_with_timer(&rig));
     drop(endpoint);
-    // The next version has no such function, and the broker goes away.
     rig.node.stop();
+    wait_until("the node stops before a timer is due", PATIENCE, || {
+        let has_timer = rig.node.ask(&["timers"])["timers"][0].is_object();
+        if !has_timer {
+            start_with_later(&mut rig.node);
+            status_with_timer(&rig);
+            rig.node.stop();
+        }
+        has_timer
+    });
+    // The next version has no such function, and the broker goes away.
     rig.node.start();
     rig.wait_status("it is connected", is_connected);
     rig.broker.stop();
@@ -140,6 +151,18 @@ fn boards_of_a_cluster() {
     boards[(leader + 1) % 3].kill();
     Shape::default().becomes("leader", &boards[leader]);
     Shape::default().becomes("follower", &boards[(leader + 2) % 3]);
+}
+
+/// Sets timers until the status shows one. It shows a timer only between its commit and its due time.
+fn status_with_timer(rig: &Rig) -> Value {
+    let mut status = Value::Null;
+    wait_until("a timer", PATIENCE, || {
+        rig.send(&[("c", "later")]);
+        std::thread::sleep(Duration::from_millis(200));
+        status = rig.node.status().0;
+        status["workers"][0]["next_timers"][0].is_object()
+    });
+    status
 }
 
 fn is_connected(status: &Value) -> bool {
