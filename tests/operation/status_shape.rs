@@ -144,10 +144,11 @@ fn boards_of_a_cluster() {
     boards[1..].iter_mut().for_each(Node::start);
     serving(&boards, None);
     wait_for_equal_copies(&boards);
-    let leader = serving(&boards, None);
-    wait_until("it is connected", PATIENCE, || is_connected(&boards[leader].status().0));
     let is_compared = |board: &Node| board.status().0["node"]["cluster"]["compared"].is_object();
     wait_until("the copies are compared", PATIENCE, || boards.iter().all(is_compared));
+    // The leader may change while the boards wait for the comparison.
+    let leader = serving(&boards, None);
+    wait_until("it is connected", PATIENCE, || is_connected(&boards[leader].status().0));
     boards[(leader + 1) % 3].kill();
     Shape::default().becomes("leader", &boards[leader]);
     Shape::default().becomes("follower", &boards[(leader + 2) % 3]);
