@@ -61,6 +61,10 @@ fn a_node_without_a_broker_is_ready_lives_reloads_and_stops() {
     assert!(get(&metrics, "/").starts_with("HTTP/1.1 404"));
 
     node.set_module("kind: [");
+    // The socket holds only a few notifications, and the node drops those that do not fit.
+    socket.set_nonblocking(true).unwrap();
+    while socket.recv(&mut [0; 1024]).is_ok() {}
+    socket.set_nonblocking(false).unwrap();
     hang_up(&node);
     let words: Vec<String> =
         std::iter::repeat_with(|| heard(&socket)).take_while(|word| word != "READY=1").collect();
@@ -85,6 +89,8 @@ fn a_node_that_is_frozen_says_nothing() {
     while heard(&socket) != "READY=1" {}
     while heard(&socket) != "WATCHDOG=1" {}
     node.freeze();
+    // Each thread runs on until it gets to handle the signal.
+    wait_until("all threads stand still", PATIENCE, || is_frozen(&node));
     socket.set_nonblocking(true).unwrap();
     while socket.recv(&mut [0; 1024]).is_ok() {}
     std::thread::sleep(Duration::from_millis(600));
@@ -176,6 +182,12 @@ fn a_start_waits_a_little_for_a_reader_of_its_directory() {
     let log = node.log();
     // The process id in the lock file is that of the stopped node.
     assert!(log.trim_end().lines().last().unwrap().contains("is in use by another process"), "{log}");
+}
+
+fn is_frozen(node: &Node) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid().unwrap())).unwrap();
+    let mut statuses = threads.flatten().map(|thread| std::fs::read_to_string(thread.path().join("status")));
+    statuses.all(|status| status.is_ok_and(|status| status.contains("State:\tT")))
 }
 
 fn hang_up(node: &Node) {
