@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
+use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, PATIENCE};
 use crate::support::wait_until;
 use serde_json::{Value, json};
@@ -22,8 +23,7 @@ struct Visitors {
 
 impl Visitors {
     fn start(arguments: &[&str]) -> Self {
-        let listeners = [0; 3].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [port, playground_in, playground_out] = listeners.map(|free| free.local_addr().unwrap().port());
+        let [port, playground_in, playground_out] = [0; 3].map(|_| free_port());
         let text = include_str!("../../examples/visitors/module.yaml")
             .replace("${PORT:-8090}", &port.to_string())
             .replace("${PLAYGROUND_IN:-8091}", &playground_in.to_string())
