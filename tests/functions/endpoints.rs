@@ -23,6 +23,10 @@ use fogfun::{Context, FunctionError, MqttRecord, PersistedValue, StatefulFunctio
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");
 const OUT: TypeName = TypeName::from_static("bad/out");
+/// Timeouts for a server that hangs.
+const IMPATIENT: &str = "call: 300ms, connect: 200ms";
+/// Timeouts that no pause of a process reaches. A call that times out marks its endpoint as down.
+const PATIENT: &str = "call: 30s, connect: 30s";
 
 /// Counts, and publishes the count with the message's text.
 fn function(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
@@ -182,10 +186,10 @@ struct Rig {
 }
 
 impl Rig {
-    fn start(on_failure: &str) -> Option<Self> {
+    fn start(on_failure: &str, timeouts: &str) -> Option<Self> {
         let broker = Mosquitto::start(Tuning::Tuned)?;
         let (good, bad) = (Server::start(Manner::AsAnSdk), Server::start(Manner::AsAnSdk));
-        let module = module(broker.port, good.port, bad.port, on_failure);
+        let module = module(broker.port, good.port, bad.port, on_failure, timeouts);
         let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &[]);
         node.start();
         wait_until("the ingress is subscribed", node::PATIENCE, || {
@@ -209,14 +213,14 @@ fn record(id: u64, name: &str, text: &str) -> ToPublish {
     ToPublish { topic: format!("in/{id}/{name}"), payload: text.to_owned().into(), properties: Vec::new() }
 }
 
-fn module(broker: u16, good: u16, bad: u16, on_failure: &str) -> String {
+fn module(broker: u16, good: u16, bad: u16, on_failure: &str, timeouts: &str) -> String {
     let endpoint = |name: &str, port: u16| {
         format!(
             "kind: io.statefun.endpoints.v2/http
 spec:
   functions: bad/{name}
   urlPathTemplate: http://127.0.0.1:{port}/functions
-  transport: {{type: io.statefun.transports.v1/async, call: 300ms, connect: 200ms, pool_size: 4}}
+  transport: {{type: io.statefun.transports.v1/async, {timeouts}, pool_size: 4}}
   retry: {{attempts: 3, backoff: 10ms, backoffMax: 50ms}}
   onFailure: {on_failure}
 ---
@@ -258,7 +262,7 @@ fn anonymous_kib(pid: u32) -> u64 {
 
 #[test]
 fn a_server_that_misbehaves_in_every_way_stops_only_its_own_and_loses_nothing() {
-    let Some(mut rig) = Rig::start("block") else { return };
+    let Some(mut rig) = Rig::start("block", IMPATIENT) else { return };
     const IDS: u64 = 4;
     let mut numbers = 0;
     let mut send = |rig: &Rig| {
@@ -316,7 +320,7 @@ fn a_server_that_misbehaves_in_every_way_stops_only_its_own_and_loses_nothing() 
 
 #[test]
 fn what_fails_for_good_is_a_dead_letter_that_says_why_and_can_be_retried_in_order() {
-    let Some(mut rig) = Rig::start("dead-letter") else { return };
+    let Some(mut rig) = Rig::start("dead-letter", PATIENT) else { return };
     rig.publish(vec![record(1, "bad", "1"), record(1, "bad", "never"), record(1, "bad", "2")]);
     wait_until("the others go on", node::PATIENCE, || rig.counted("out/bad/1") == 2);
     wait_until("it is a dead letter", node::PATIENCE, || rig.node.dead_letters().len() == 1);
@@ -340,7 +344,7 @@ fn what_fails_for_good_is_a_dead_letter_that_says_why_and_can_be_retried_in_orde
 
 #[test]
 fn a_record_that_closes_its_connection_costs_itself_and_a_broken_deployment_costs_none() {
-    let Some(rig) = Rig::start("dead-letter") else { return };
+    let Some(rig) = Rig::start("dead-letter", PATIENT) else { return };
     const IDS: u64 = 5;
     rig.publish(["1", "closes", "2"].map(|text| record(0, "bad", text)).into());
     wait_until("the others go on", node::PATIENCE, || rig.counted("out/bad/0") == 2);
