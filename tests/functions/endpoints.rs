@@ -279,7 +279,7 @@ fn a_server_that_misbehaves_in_every_way_stops_only_its_own_and_loses_nothing() 
     for manner in BAD {
         rig.bad.be(manner);
         let number = send(&rig);
-        wait_until("the good function goes on", Duration::from_secs(10), || {
+        wait_until("the good function goes on", node::PATIENCE, || {
             (0..IDS).all(|id| rig.counted(&format!("out/good/{id}")) == number)
         });
         // The wait below is long enough for several attempts, and for a leak to show.
@@ -292,7 +292,7 @@ fn a_server_that_misbehaves_in_every_way_stops_only_its_own_and_loses_nothing() 
             bad.and_then(|bad| bad["last_error"].as_str().map(str::to_owned)).unwrap_or_default()
         };
         let before = Instant::now();
-        wait_until("its trouble is named", Duration::from_secs(10), || {
+        wait_until("its trouble is named", node::PATIENCE, || {
             let text = named();
             let says_who =
                 text.starts_with("bad/bad/") && text.contains(&format!("http://127.0.0.1:{}", rig.bad.port));

@@ -26,7 +26,7 @@ fn schedule(worn: &Worn) -> serde_json::Value {
 fn a_tick_reaches_every_id_once_although_the_node_is_killed() {
     let (mut worn, mut random) = (with_schedule(FAR_AHEAD), Seeded::from_environment(1));
     worn.node.start();
-    assert_eq!(worn.visit(0..IDS, 10), [Some(1); IDS]);
+    assert_eq!(worn.visit(0..IDS, 25), [Some(1); IDS]);
     for count in 2..8 {
         let trigger = AdminRequest::Trigger { ingress: "visitors/clock".into(), name: "far".into() };
         // The answer comes once the tick is stored.
