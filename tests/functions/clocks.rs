@@ -21,6 +21,17 @@ fn runtime_ms(node: &Node) -> u64 {
     node.status().0["node"]["runtime_ms"].as_u64().unwrap()
 }
 
+/// The active board and its time. A pause may depose a board at any moment, and a standby tells no time.
+fn active_with_time(boards: &[Node]) -> (usize, u64) {
+    let mut found = None;
+    wait_until("the active board tells its time", PATIENCE, || {
+        let index = boards::serving(boards, None);
+        found = boards[index].status().0["node"]["runtime_ms"].as_u64().map(|time_ms| (index, time_ms));
+        found.is_some()
+    });
+    found.unwrap()
+}
+
 fn idle_node() -> Node {
     Node::new(&node::example("counting"), &module_yaml::quiet(free_port()), &[])
 }
@@ -48,15 +59,15 @@ fn time_does_not_go_back_when_all_idle_boards_restart_and_a_standby_leads() {
     let places = [0; 3].map(|_| format!("127.0.0.1:{}", free_port()));
     let mut boards = boards::new("counting", &module_yaml::quiet(free_port()), &places);
     boards.iter_mut().for_each(Node::start);
-    let first = boards::serving(&boards, None);
     wait_until("time passes, and each board has saved it", PATIENCE, || {
-        IDLE_MS < runtime_ms(&boards[first]) && boards.iter().all(|board| board.data().join("clock").exists())
+        let has_saved = |board: &Node| board.data().join("clock").metadata().is_ok_and(|file| 0 < file.len());
+        IDLE_MS < active_with_time(&boards).1 && boards.iter().all(has_saved)
     });
-    let before_ms = runtime_ms(&boards[first]);
+    let (first, before_ms) = active_with_time(&boards);
     boards.iter_mut().for_each(Node::kill);
     boards.remove(first);
     boards.iter_mut().for_each(Node::start);
-    let after_ms = runtime_ms(&boards[boards::serving(&boards, None)]);
+    let (_, after_ms) = active_with_time(&boards);
     assert!(before_ms <= after_ms, "{before_ms} ms, then {after_ms} ms");
 }
 
