@@ -6,11 +6,11 @@ mod rust_template;
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use fogfun::host::operator::admin;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support;
@@ -61,6 +61,11 @@ fn follow_commands(user: &mut User, block: &str) {
     for line in block.lines() {
         match line.strip_prefix("$ ") {
             Some("fogfun dev") => user.start_serving(),
+            // The headline names a broker that is a second late, as it is during a slow sync.
+            Some(command @ "fogfun status") => wait_until("no answer is late", PATIENCE, || {
+                output = user.run(command).unwrap();
+                !output.contains("Running, and waiting for an answer")
+            }),
             Some(command) if command.starts_with("cd ") => user.directory.push(&command[3..]),
             Some(command) => output = user.run(command).unwrap(),
             None => assert!(output.contains(line.trim_end_matches('…')), "{output}"),
@@ -285,8 +290,8 @@ fn a_running_broker_is_used_and_state_survives_a_killed_dev() {
         user.expect(&format!("out  app/a/report reading {count}:"));
         assert!(!user.output().contains("No broker runs"));
         user.kill();
-        let socket = user.directory.join("data/admin.sock");
-        wait_until("the node stops", PATIENCE, || UnixStream::connect(&socket).is_err());
+        // The node holds the lock until its last sync, which comes after it has removed its socket.
+        wait_until("the node stops", PATIENCE, || !admin::is_locked(&user.directory.join("data")));
     }
 }
 
