@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
 use crate::support;
@@ -311,8 +312,17 @@ fn a_board_that_follows_writes_a_snapshot() {
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
     let (mut boards, subscriber) = begin(&broker);
     let (follower, directory) = ((serving(&boards, None) + 1) % 3, support::scratch("snapshots"));
-    let (script, _) = trouble::script(1_000, 1);
-    let publishing = publish(Pace::new(broker.port, MESSAGES_PER_SECOND), script);
+    // The load lasts until `loading` is dropped, however long the snapshot takes.
+    let (loading, end) = mpsc::channel::<()>();
+    let port = broker.port;
+    let publishing = std::thread::spawn(move || {
+        let mut sent = 0_usize;
+        while end.try_recv() == Err(TryRecvError::Empty) {
+            publish(Pace::new(port, MESSAGES_PER_SECOND), trouble::script(500, 1).0).join().unwrap();
+            sent += 500;
+        }
+        sent
+    });
     wait_until("records come out", node::PATIENCE, || 200 < subscriber.count());
     let create = |board: &Node| {
         let output = board.command(&["snapshot", "create", directory.path().to_str().unwrap()]);
@@ -321,7 +331,9 @@ fn a_board_that_follows_writes_a_snapshot() {
     };
     create(&boards[follower]);
     assert!(!publishing.is_finished(), "under load");
-    publishing.join().unwrap();
+    drop(loading);
+    let sent = publishing.join().unwrap();
+    assert_eq!(subscriber.wait_for(sent, node::PATIENCE, Duration::ZERO).len(), sent);
     wait_for_equal_copies(&boards);
     let leader = serving(&boards, None);
     let state = boards[leader].ask(&["state", "list"]);

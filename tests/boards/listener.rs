@@ -194,6 +194,11 @@ impl Cluster {
         let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
         let (mut boards, ports) = (boards::new("counting", MODULE, &places), [(); 3].map(|()| free_port()));
         for (board, port) in boards.iter_mut().zip(ports) {
+            // A spare stays one only until it replaces the lost board.
+            let mut arguments = board.set_arguments::<&str>(&[]);
+            let time = arguments.iter().position(|argument| argument == "--replace-after").unwrap() + 1;
+            arguments[time] = "600".to_owned();
+            board.set_arguments(&arguments);
             board.write_file("users", "");
             board.start_through(&["env", &format!("PORT={port}")]);
             board.start();

@@ -1,6 +1,8 @@
 //! Promise: the clients and checkers of `tests/support` work. They are tested here against a broker alone.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support;
@@ -42,12 +44,18 @@ fn relay(
     let mut broker = Mosquitto::start(tuning)?;
     let subscriber = Subscriber::start(broker.port, version, "subscriber", "out/#", qos);
     let (script, expected) = script(2_000, 10);
-    let publisher = publish(pace(broker.port, version, qos, 1_000 * (1 + 2 / (1 + restarts))), script);
-    for _ in 0..restarts {
-        std::thread::sleep(Duration::from_millis(500));
+    // The last message waits, so that the publisher outlasts the restarts.
+    let allowance = Arc::new(AtomicUsize::new(1_999));
+    let pace = pace(broker.port, version, qos, 1_000 * (1 + 2 / (1 + restarts)));
+    let publisher = publish(Pace { allowance: Some(Arc::clone(&allowance)), ..pace }, script);
+    for restart in 1..=usize::try_from(restarts).unwrap() {
+        support::wait_until("records arrive", support::node::PATIENCE, || {
+            500 * restart <= subscriber.count()
+        });
         broker.stop();
         broker.start_again();
     }
+    allowance.store(2_000, Ordering::Relaxed);
     let published = publisher.join().unwrap();
     assert_eq!(published.reconnects > 0, restarts > 0);
     let records = subscriber.wait_for(2_000, Duration::from_secs(20), Duration::from_millis(300));
