@@ -24,7 +24,6 @@ fn a_leader_without_a_broker_hands_over() {
     let Some(mut rack) = Rack::build() else { return };
     rack.start();
     wait_for_equal_copies(&rack.boards);
-    let old = serving(&rack.boards, None);
     let port = rack.broker.port;
     let subscriber = Subscriber::start(port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
     let (script, expected) = trouble::script(u64::from(MESSAGES_PER_SECOND) * 45, 1);
@@ -32,14 +31,17 @@ fn a_leader_without_a_broker_hands_over() {
     let publishing = publish(Pace::new(port, MESSAGES_PER_SECOND), script);
     support::wait_until("records come out", PAUSE_MAX, || 50 < subscriber.count());
 
+    let old = serving(&rack.boards, None);
     let begin = Instant::now();
     rack.network.cut(old + 1, HERE);
     rack.network.cut(HERE, old + 1);
     std::thread::sleep(Duration::from_secs(1));
     let before = subscriber.count();
-    support::wait_until("another board's records come out", PAUSE_MAX, || before + 100 < subscriber.count());
+    support::wait_until("another board's records come out", PAUSE_MAX, || {
+        // The old leader's last records may arrive late.
+        before + 100 < subscriber.count() && serving(&rack.boards, None) != old
+    });
     support::say(&format!("nothing came out for about {:?}", begin.elapsed()));
-    assert_ne!(serving(&rack.boards, None), old);
 
     // The restored route must not cause another handoff.
     rack.network.mend(old + 1, HERE);

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::support::ingress::{module, send, wait_received};
+use crate::support::ingress::{module, send, session, wait_received};
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{Node, PATIENCE};
 use crate::support::wait_until;
@@ -91,6 +91,8 @@ fn retained_records_count_once_though_the_node_subscribes_again_and_again() {
         node.start();
         wait_subscribed(&broker, "in/+", 3);
         wait_received(&node, 1);
+        // A record counts as received before its commit, and comes again if the node dies in between.
+        wait_until("the record is committed", PATIENCE, || session(&node)["accepted_unfinished"] == 0);
         node.kill();
         node.start();
         wait_subscribed(&broker, "in/+", 4);

@@ -4,7 +4,6 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use crate::support;
 use crate::support::ingress::{module, send, session, wait_received};
@@ -13,24 +12,24 @@ use crate::support::node::{Node, PATIENCE};
 use crate::support::wait_until;
 use crate::support::wire::Version;
 
-fn node(module_yaml: &str) -> Node {
+fn node(broker: &Mosquitto, module_yaml: &str) -> Node {
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), module_yaml, &["--page", "off"]);
-    node.start();
-    wait_connected(&node);
+    start_subscribed(&mut node, broker);
     node
 }
 
-fn start(node: &mut Node, module_yaml: &str) {
+fn start(node: &mut Node, broker: &Mosquitto, module_yaml: &str) {
     node.stop();
     node.set_module(module_yaml);
-    node.start();
-    wait_connected(node);
+    start_subscribed(node, broker);
 }
 
-fn wait_connected(node: &Node) {
-    wait_until("the ingress is connected", PATIENCE, || session(node)["connection"] == "connected");
-    // SUBSCRIBE is on its way.
-    std::thread::sleep(Duration::from_millis(200));
+/// Starts the node, and waits for the subscription that its ingress makes on each connection.
+fn start_subscribed(node: &mut Node, broker: &Mosquitto) {
+    let subscriptions = || broker.log().lines().filter(|line| line.ends_with(" in/+")).count();
+    let before = subscriptions();
+    node.start();
+    wait_until("the ingress is subscribed", PATIENCE, || before < subscriptions());
 }
 
 /// How many connections to the broker had Clean Start set.
@@ -48,18 +47,18 @@ fn an_ingress_that_gets_its_old_name_back_counts_nothing_twice() {
         let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
         let port = broker.port;
         let named = |name: &str| module(port, version, name, &["in/{id}"]);
-        let mut node = node(&named("a/old"));
+        let mut node = node(&broker, &named("a/old"));
         send(port, "in/x", "1", false);
         wait_received(&node, 1);
         let before = clean_starts(&broker);
-        start(&mut node, &named("a/new"));
+        start(&mut node, &broker, &named("a/new"));
         wait_until("the old session is ended", PATIENCE, || {
             node.log().contains("its MQTT session there is ended")
         });
         assert!(before < clean_starts(&broker), "{}", broker.log());
         send(port, "in/x", "2", false);
         wait_received(&node, 1);
-        start(&mut node, &named("a/old"));
+        start(&mut node, &broker, &named("a/old"));
         wait_received(&node, 0);
         send(port, "in/x", "3", false);
         wait_received(&node, 1);
@@ -72,17 +71,16 @@ fn an_ingress_that_comes_back_to_a_broker_that_was_away_counts_nothing_twice() {
         let Some(mut one) = Mosquitto::start(Tuning::Tuned) else { return };
         let Some(two) = Mosquitto::start(Tuning::Tuned) else { return };
         let at = |broker: &Mosquitto| module(broker.port, version, "a/in", &["in/{id}"]);
-        let mut node = node(&at(&one));
+        let mut node = node(&one, &at(&one));
         send(one.port, "in/x", "1", false);
         wait_received(&node, 1);
         one.stop();
-        start(&mut node, &at(&two));
+        start(&mut node, &two, &at(&two));
         node.stop();
         one.start_again();
         send(one.port, "in/x", "2", false);
         node.set_module(&at(&one));
-        node.start();
-        wait_connected(&node);
+        start_subscribed(&mut node, &one);
         wait_received(&node, 0);
         send(one.port, "in/x", "3", false);
         wait_received(&node, 1);
@@ -95,9 +93,9 @@ fn a_session_is_ended_at_the_broker_that_the_ingress_has_left() {
     let Some(one) = Mosquitto::start(Tuning::Tuned) else { return };
     let Some(two) = Mosquitto::start(Tuning::Tuned) else { return };
     let at = |broker: &Mosquitto| module(broker.port, Version::Mqtt311, "a/in", &["in/{id}"]);
-    let mut node = node(&at(&one));
+    let mut node = node(&one, &at(&one));
     let before = clean_starts(&one);
-    start(&mut node, &at(&two));
+    start(&mut node, &two, &at(&two));
     wait_until("the old session is ended", 2 * PATIENCE, || before < clean_starts(&one));
     assert_eq!(session(&node)["connection"], "connected");
 }

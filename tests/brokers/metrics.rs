@@ -48,7 +48,11 @@ fn listen(broker: &Mosquitto, client_id: &str) -> Subscriber {
 /// The broker's retained records, as a new subscriber receives them.
 fn retained(broker: &Mosquitto) -> BTreeMap<String, String> {
     let subscriber = listen(broker, "late");
-    let records = subscriber.wait_for(1, PATIENCE, Duration::from_millis(300));
+    // The marker arrives after all retained records.
+    let marker = ToPublish { topic: "$fogfun/end".to_owned(), payload: "x".into(), properties: Vec::new() };
+    publish(Pace::new(broker.port, 50), vec![marker]).join().unwrap();
+    wait_until("the marker arrives", PATIENCE, || last(&subscriber, "$fogfun/end").is_some());
+    let records = subscriber.records();
     let kept = records.iter().filter(|record| record.retain);
     kept.map(|record| (record.topic.clone(), record.text().to_owned())).collect()
 }

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant as Clock};
 
 use crate::support::mosquitto::{Mosquitto, Tuning};
+use crate::support::node::PATIENCE;
+use crate::support::wait_until;
 use bytes::{Bytes, BytesMut};
 use embassy_time::Instant;
 use fogfun::mqtt::codec::{self, Connect, Filter, Packet, Publish, RetainHandling};
@@ -304,11 +306,15 @@ fn relay(protocol: Protocol) {
         Filter { filter: "out/#".into(), qos: Qos::ExactlyOnce, retain_handling: RetainHandling::Always };
     subscriber.send(&Packet::Subscribe { id: 1, filters: vec![filter] });
     let mut publisher = Client::connect(mosquitto.port, "publisher");
-    for _ in 0..100 {
+    wait_until("the relay is connected, and all have subscribed", PATIENCE, || {
+        let is_ready = relay.sessions.iter().all(|session| session.status().connection == "connected")
+            && mosquitto.has_subscription("test-in", "in/+")
+            && mosquitto.has_subscription("subscriber", "out/#");
         relay.read_sockets();
         let epoch = relay.cut();
         relay.sync(epoch);
-    }
+        is_ready
+    });
     let mut seen: Vec<usize> = Vec::new();
     let (mut published, mut outstanding, mut turn, mut crashes) = (0, 0, 0_u64, 0);
     let deadline = Clock::now() + Duration::from_secs(60);
