@@ -184,7 +184,8 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
     boards[..2].iter_mut().rev().for_each(Node::kill);
     let (left, lost) = (2, 0..2);
     publish(Pace::new(broker.port, MESSAGES_PER_SECOND), last).join().unwrap();
-    assert_eq!(boards[left].command(&["cluster", "status"]).status.code(), Some(1), "no board is active");
+    let exit = |board: &Node| board.command(&["cluster", "status"]).status.code();
+    wait_until("no board to be active", node::PATIENCE, || exit(&boards[left]) == Some(1));
     // Without a majority the command fails at once instead of waiting.
     let snapshot = boards[left].command(&["snapshot", "create", "."]);
     assert!(String::from_utf8_lossy(&snapshot.stderr).contains("no board is active"), "{snapshot:?}");
@@ -221,7 +222,7 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
         board.start();
     }
     wait_for_equal_copies(&boards);
-    assert_eq!(boards[left].command(&["cluster", "status"]).status.code(), Some(0));
+    wait_until("all to be well", node::PATIENCE, || exit(&boards[left]) == Some(0));
 }
 
 #[test]
@@ -262,6 +263,8 @@ fn three_boards_become_five_and_three_again() {
     assert!(change(&boards, &["remove", away[0], away[1]]));
     let has_three = || cluster()["boards"].as_array().unwrap().len() == 3;
     wait_until("three to be left", node::PATIENCE, has_three);
+    // The leader lists the new members before the others have them.
+    wait_for_equal_copies(&boards);
     let old = serving(&boards, None);
     boards[old].kill();
     serving(&boards, Some(old));
@@ -337,6 +340,12 @@ fn a_board_that_follows_writes_a_snapshot() {
     wait_for_equal_copies(&boards);
     let leader = serving(&boards, None);
     let state = boards[leader].ask(&["state", "list"]);
+    // A follower's snapshot ends at the last commit that it has heard of.
+    let committed = |board: &Node| cluster(board)["committed"].as_u64();
+    let last = committed(&boards[leader]);
+    wait_until("all to know the last commit", node::PATIENCE, || {
+        boards.iter().all(|board| last <= committed(board))
+    });
     for board in (0..3).filter(|board| *board != leader) {
         let alone = Node::new(&node::example("counting"), &support::module_yaml::quiet(9), &[]);
         let file = create(&boards[board]);
@@ -404,7 +413,9 @@ fn a_restored_state_and_the_boards_that_had_it_never_serve_beside_each_other() {
     subscriber.wait_for(300, Duration::from_secs(20), Duration::ZERO);
     wait_for_equal_copies(&boards);
     let directory = support::scratch("snapshots");
-    let snapshot = boards[0].command(&["snapshot", "create", directory.path().to_str().unwrap()]);
+    // A follower may not have heard of the last commit yet.
+    let leader = serving(&boards, None);
+    let snapshot = boards[leader].command(&["snapshot", "create", directory.path().to_str().unwrap()]);
     let snapshot = String::from_utf8(snapshot.stdout).unwrap().trim().to_owned();
     let restore = |board: &Node| {
         let _not_there = std::fs::remove_dir_all(board.data());

@@ -119,7 +119,9 @@ fn a_restored_state_is_served_once_the_others_have_given_it_up() {
     subscriber.wait_for(200, Duration::from_secs(20), Duration::ZERO);
     wait_for_equal_copies(&rack.boards);
     let directory = support::scratch("snapshots");
-    let created = rack.boards[0].command(&["snapshot", "create", directory.path().to_str().unwrap()]);
+    // A follower may not have heard of the last commit yet.
+    let leader = serving(&rack.boards, None);
+    let created = rack.boards[leader].command(&["snapshot", "create", directory.path().to_str().unwrap()]);
     let file = String::from_utf8(created.stdout).unwrap().trim().to_owned();
     stop(&mut rack.boards);
     let state = rack.boards[0].ask(&["state", "list"]);
