@@ -100,9 +100,17 @@ fn a_board_that_was_away_for_too_long_gets_a_copy() {
     assert!(log.contains("has copied another board's state"), "{}", boards[away].log_tail());
 
     // With the copy, the board can take over like any other.
-    while serving(&boards, None) != away {
+    loop {
         let old = serving(&boards, None);
+        if old == away {
+            break;
+        }
+        // Of two equal logs the lower id stands first, so the third board must miss an entry.
+        let third = 3 - away - old;
+        boards[third].kill();
+        boards[old].command(&["state", "set", "counting/count", "a", "b", "1", "--type", "int"]);
         boards[old].kill();
+        boards[third].start();
         serving(&boards, Some(old));
         boards[old].start();
         wait_for_equal_copies(&boards);

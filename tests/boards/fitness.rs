@@ -37,8 +37,10 @@ fn a_board_whose_program_is_broken_is_reported_and_does_not_serve() {
     let mut boards = cluster(&(module(broker.port) + PROGRAM));
     boards.iter().for_each(|board| drop(board.write_file("f.py", LISTENS)));
     boards.iter_mut().for_each(Node::start);
-    let broken = serving(&boards, None);
     wait_until_well(&boards);
+    let broken = serving(&boards, None);
+    let takeovers = |board: &Node| board.log().matches("this board takes over").count();
+    let before = takeovers(&boards[broken]);
 
     let marker = boards[broken].write_file("broken", "");
     wait_until_told(&boards, "The functions in `python3 f.py` do not run");
@@ -46,7 +48,7 @@ fn a_board_whose_program_is_broken_is_reported_and_does_not_serve() {
     wait_until_told(&boards, "cannot serve. The functions in `python3 f.py` do not run");
     let third = outlive_with_the_longest_log(&mut boards, broken, second);
     assert_eq!(serving(&boards, None), third, "{}", boards::logs(&boards));
-    assert_eq!(boards[broken].log().matches("this board takes over").count(), 1);
+    assert_eq!(takeovers(&boards[broken]), before);
 
     std::fs::remove_file(marker).unwrap();
     boards[second].write_file("f.py", &format!("{LISTENS}# another\n"));
@@ -95,8 +97,6 @@ fn a_probe_keeps_the_leaders_session_if_the_broker_takes_the_user_name_as_the_cl
         .replace("  topic: out", "  user: out\n  topic: out");
     let mut boards = cluster(&module);
     boards.iter_mut().for_each(Node::start);
-    let leader = serving(&boards, None);
-    let standby = (leader + 1) % 3;
     let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
     // The incarnation of each session, once both are connected. A session that is lost begins a new one.
     let incarnations = |board: &Node| {
@@ -113,6 +113,8 @@ fn a_probe_keeps_the_leaders_session_if_the_broker_takes_the_user_name_as_the_cl
     };
     wait_until("the ingress is subscribed", PATIENCE, || broker.has_subscription("in", "in/+"));
     wait_until_well(&boards);
+    let leader = serving(&boards, None);
+    let standby = (leader + 1) % 3;
     boards[standby].kill();
     let before = incarnations(&boards[leader]);
 
