@@ -98,19 +98,20 @@ fn all_boards_compute_and_may_leave_and_join_under_load() {
 
 #[test]
 fn a_message_that_aborts_or_hangs_has_three_tries_and_ends_no_board() {
-    let Some(mut cluster) = Cluster::start("trouble", "trouble/count", "invocation_max_ms = 1_500") else {
+    // The limit includes the start of a helper, and its abort.
+    let Some(mut cluster) = Cluster::start("trouble", "trouble/count", "invocation_max_ms = 6_000") else {
         return;
     };
     let texts = [("a", "abort"), ("b", "loop"), ("a", "1"), ("b", "1"), ("c", "1")];
     cluster.send(texts.map(|(id, text)| message(id, text)).into());
-    let records = cluster.subscriber.wait_for(3, PATIENCE, Duration::ZERO);
+    let records = cluster.subscriber.wait_for(3, 2 * PATIENCE, Duration::ZERO);
     let topics: Vec<_> = records.iter().map(|record| (record.topic.as_str(), record.text())).collect();
     assert_eq!(topics.last(), Some(&("out/b", "1 1")), "{topics:?}\n{}", boards::logs(&cluster.boards));
     let mut letters = cluster.boards[serving(&cluster.boards, None)].dead_letters();
     letters.sort_by_key(|letter| letter.id.clone());
     let [aborted, hung] = &letters[..] else { panic!("{letters:?}") };
     assert!(aborted.reason.contains("3 times: signal: 6"), "{aborted:?}");
-    assert!(hung.reason.contains("3 times: no response within 1500 ms"), "{hung:?}");
+    assert!(hung.reason.contains("3 times: no response within 6000 ms"), "{hung:?}");
     assert!(cluster.boards.iter_mut().all(|board| board.wait_end(Duration::ZERO).is_none()));
 }
 

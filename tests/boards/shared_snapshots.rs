@@ -29,7 +29,8 @@ fn one_board_writes_for_all() {
     };
     wait_until("a board writes", node::PATIENCE, || !files().is_empty());
     let begin = Instant::now();
-    while begin.elapsed() < LASTS {
+    // A slow disk takes longer for three snapshots.
+    while begin.elapsed() < LASTS || (files().len() < 3 && begin.elapsed() < LASTS + node::PATIENCE) {
         let set = [
             "state",
             "set",

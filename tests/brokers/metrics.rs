@@ -84,8 +84,12 @@ fn told(protocol: &str) {
         properties: Vec::new(),
     };
     let pace = Pace { client_id: "device".to_owned(), window: 100, ..Pace::new(broker.port, 50) };
-    publish(pace, (0..200).map(of_script).collect()).join().unwrap();
-    wait_until("the broker hears of all", PATIENCE, || last(&subscriber, RECEIVED).as_deref() == Some("200"));
+    for total in ["70", "140", "210"] {
+        publish(pace.clone(), (0..70).map(of_script).collect()).join().unwrap();
+        wait_until("the broker hears of all", PATIENCE, || {
+            last(&subscriber, RECEIVED).as_deref() == Some(total)
+        });
+    }
     let (records, seconds) = (subscriber.records(), begin.elapsed().as_secs());
     let counts = of(&records, RECEIVED);
     assert!(3 <= counts.len(), "{counts:?}");
