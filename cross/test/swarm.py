@@ -131,19 +131,24 @@ class Stack:
     def container(self, engine, service="fogfun"):
         return engine.docker("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={STACK}_{service}").split()[0]
 
-    def status(self, engine):
-        """The status of the node on that engine; `None` if it does not run."""
+    def status(self, engine, part="node"):
+        """That part of the status of the node on that engine; `None` if it does not run."""
         try:
-            return json.loads(engine.docker("exec", self.container(engine), "/fogfun", "status", "--json", "--data", "/var/lib/fogfun"))["node"]
+            return json.loads(engine.docker("exec", self.container(engine), "/fogfun", "status", "--json", "--data", "/var/lib/fogfun")).get(part)
         except subprocess.CalledProcessError as error:
             # With exit code 4 the node runs, and says that it needs an operator.
-            return json.loads(error.stdout)["node"] if error.returncode == 4 else None
+            return json.loads(error.stdout).get(part) if error.returncode == 4 else None
         except IndexError:
             return None
 
     def serving(self):
         """The engine of the active board, if there is one."""
         return next((engine for engine in self.engines if (self.status(engine) or {}).get("serving")), None)
+
+    def is_connected(self):
+        """Whether the ingress has reached the broker, which drops the knocks that come before."""
+        workers = [worker for engine in self.engines for worker in self.status(engine, "workers") or []]
+        return any((session["name"], session["connection"]) == ("greeter/door", "connected") for worker in workers for session in worker["sessions"])
 
     def is_whole(self):
         """Whether every board is present and up to date, apart from frames in flight."""
@@ -363,6 +368,8 @@ def main(fogfun, *names):
         wait_until("a board serves", stack.serving, 180)
         claim("three engines are a Swarm, and the stack serves")
         guests = Guests(lan, stack.first.address, directory)
+        wait_until("all boards have everything", stack.is_whole, 120)
+        wait_until("the ingress is connected", stack.is_connected, 120)
         confined = stack.first.docker("inspect", "--format", CONFINED[0], stack.container(stack.first)).strip()
         assert confined == CONFINED[1], f"a container is not as the stack says: {confined}"
         assert guests.hears_that_a_board_serves(), "the broker hears no metrics"

@@ -55,7 +55,8 @@ async function until(what, holds) {
 test("a fridge is watched, broken, mended, and its message sent again", { timeout: 180 * SECONDS }, async () => {
     const broker = await freePort();
     fs.writeFileSync(path.join(directory, "mosquitto.conf"), `listener ${broker} 127.0.0.1\nallow_anonymous true\n`);
-    start("mosquitto", ["-c", path.join(directory, "mosquitto.conf")]);
+    const mosquitto = start("mosquitto", ["-c", path.join(directory, "mosquitto.conf")]);
+    await until("the broker does not run", () => mosquitto.said.includes(" running"));
     const publish = (topic, text) => execFileSync("mosquitto_pub", ["-h", "127.0.0.1", "-p", broker, "-q", "2", "-t", topic, "-m", text]);
     const node = start(process.env.FRIDGE, ["run", "--data", path.join(directory, "data"), "--page", String(await freePort())], { BROKER: `127.0.0.1:${broker}` });
     const address = () => node.said.match(/http:\/\/127\.0\.0\.1:\d+\//)?.[0];
@@ -73,9 +74,10 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
     await sees("Running, and waiting for a first message");
     await sees("mosquitto_pub");
     await picture("first");
-    await until("the node does not hear its broker", () => {
+    // The node says `ready` before it has subscribed, so only a reading that arrives shows that.
+    await until("the node does not hear its broker", async () => {
         publish("fridge/kitchen/temperature", "4.5");
-        return node.said.includes("ready");
+        return !await page.getByText("No message has arrived yet").isVisible();
     });
     publish("fridge/kitchen/temperature", "9.5");
     await sees("All is well");

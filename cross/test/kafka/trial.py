@@ -266,6 +266,8 @@ class Trial:
         for _ in range(2):
             kill(node.process)
             node.start()
+            # Until then `status` answers from the data directory, or fails while the node holds it.
+            self.serving()
             until("status names the gap", lambda: "up to 10 records" in node.ask("status"))
             until("the group is there", self.has_group)
         status = self.bed.run(self.program, "status", "--data", node.name)

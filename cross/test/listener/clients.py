@@ -126,6 +126,9 @@ class Trial:
             "out/paho-5-qos2",
         ]
         bed.run(*self.absent, "-E").check_returncode()
+        # mosquitto_pub ends if its first connection fails, so each must have one before the first kill.
+        self.publish(1)
+        self.catch_up()
 
     def publish(self, count):
         for route in self.routes:
