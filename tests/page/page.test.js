@@ -51,6 +51,14 @@ function promise(name, { day, password, prefix, ...options }, check) {
 const sees = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
 const focused = (page) => page.evaluate(() => document.activeElement.textContent || document.activeElement.tagName);
 
+/** Opens a view and waits for its own answer. The heading is there before that. */
+async function openWhole(page, open, way) {
+    const [view, ...id] = way.split("/");
+    const parts = { "": ".halves", "#ids": id.length ? ".one h3" : ".ids li", "#why": ".calls", "#letters": ".group", "#boards": ".boards, .offers" };
+    await open(way);
+    await page.locator(parts[view]).first().waitFor({ state: "attached" });
+}
+
 test("all files together are small", () => {
     const directory = path.join(__dirname, "../../src/web");
     const sizes = fs.readdirSync(directory).filter((name) => /\.(html|css|js)$/.test(name)).map((name) => zlib.gzipSync(fs.readFileSync(path.join(directory, name))).length);
@@ -113,12 +121,13 @@ promise("what fails is found, mended and sent again", { day: "trouble" }, async 
     await field.fill("{\"peak\": 0.27, \"off-peak\": 0.21}");
     await page.getByRole("button", { name: "Save" }).click();
     await sees(page, "Changed. Before:");
-    assert.equal(await focused(page), "Edit");
+    // The focus moves after the view's next answer, and a poll may draw the text before that.
+    await page.waitForFunction(() => document.activeElement.textContent === "Edit");
 
     await page.getByRole("link", { name: "Dead letters" }).click();
     await group.getByRole("button", { name: "Send again" }).click();
     await sees(page, "78 messages sent again, with no new failure so far.");
-    assert.match(await focused(page), /78 messages sent again/);
+    await page.locator(":focus", { hasText: /^78 messages sent again/ }).waitFor();
     await sees(page, "491 messages could not be handled");
     await page.getByRole("link", { name: "Now", exact: true }).click();
     await sees(page, "Running, but one thing needs you");
@@ -198,7 +207,7 @@ promise("untrusted strings are shown only as text", { day: "hostile" }, async ({
         assert.equal(found.strange, 0, way);
         assert.doesNotMatch(found.text, /[\u202e\u0000\u0007]/, way);
     }
-    await open("#ids");
+    await openWhole(page, open, "#ids");
     for (const id of HOSTILE) {
         const link = page.locator(`.ids a[href="#ids/home/thermostat/${encodeURIComponent(id).replaceAll("'", "\\'")}"]`);
         assert.equal(await link.count(), 1, id);
@@ -212,8 +221,7 @@ promise("the longest ids fit on a phone", { day: "hostile", viewport: PHONE }, a
     for (const way of [...WAYS, `#ids/home/thermostat/${"x".repeat(500)}`, `#why/home/thermostat/${"x".repeat(500)}`]) await isNarrow(page, open, way);
 });
 async function isNarrow(page, open, way) {
-    await open(way);
-    await page.waitForTimeout(200);
+    await openWhole(page, open, way);
     const [wide, room] = await page.evaluate(() => [document.documentElement.scrollWidth, document.documentElement.clientWidth]);
     assert.ok(wide <= room, `${way || "#now"} is ${wide} px wide on ${room}`);
 }
@@ -221,8 +229,7 @@ async function isNarrow(page, open, way) {
 for (const colorScheme of ["light", "dark"]) {
     promise(`every ${colorScheme} text can be read, and every control has a name`, { day: "trouble", colorScheme }, async ({ page, open }) => {
         for (const way of WAYS) {
-            await open(way);
-            await page.waitForTimeout(200);
+            await openWhole(page, open, way);
             const { texts, faint, nameless } = await page.evaluate(faults, CONTRAST_MIN);
             assert.ok(10 < texts, `${way}: only ${texts} texts were looked at`);
             assert.deepEqual(faint, [], way);
