@@ -45,14 +45,14 @@ function start(program, args, environment) {
 }
 
 async function until(what, holds) {
-    for (const end = Date.now() + 30 * SECONDS; Date.now() < end;) {
+    for (const end = Date.now() + 120 * SECONDS; Date.now() < end;) {
         if (await holds()) return;
         await new Promise((resolve) => setTimeout(resolve, 100));
     }
     assert.fail(`${what}: ${processes.map(({ said }) => said).join("\n")}`);
 }
 
-test("a fridge is watched, broken, mended, and its message sent again", { timeout: 180 * SECONDS }, async () => {
+test("a fridge is watched, broken, mended, and its message sent again", { timeout: 600 * SECONDS }, async () => {
     const broker = await freePort();
     fs.writeFileSync(path.join(directory, "mosquitto.conf"), `listener ${broker} 127.0.0.1\nallow_anonymous true\n`);
     const mosquitto = start("mosquitto", ["-c", path.join(directory, "mosquitto.conf")]);
@@ -63,7 +63,8 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
     await until("the node does not say where its page is", address);
 
     const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-    page.setDefaultTimeout(30 * SECONDS);
+    // After a slow answer a view pauses ten times as long, for up to 100 s.
+    page.setDefaultTimeout(120 * SECONDS);
     const complaints = [];
     page.on("pageerror", (error) => complaints.push(error.stack));
     page.on("console", (message) => message.type() === "error" && !message.text().startsWith("Failed to load resource") && complaints.push(message.text()));

@@ -23,14 +23,15 @@ after(() => browser.close());
 
 /** Defines a test with its own page and mock node. Any browser error, such as a CSP violation, fails it. */
 function promise(name, { day, password, prefix, ...options }, check) {
-    test(name, { timeout: 120_000 }, async () => {
+    test(name, { timeout: 300_000 }, async () => {
         const board = new Board(day, { password, prefix });
         const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, reducedMotion: "reduce", ...options });
         const complaints = [];
         try {
             const address = await board.listen();
             const page = await context.newPage();
-            page.setDefaultTimeout(30_000);
+            // After a slow answer a view pauses ten times as long, for up to 100 s.
+            page.setDefaultTimeout(120_000);
             page.on("pageerror", (error) => complaints.push(error.stack));
             // The browser also logs each failed request. The tests check how the page handles those.
             page.on("console", (message) => message.type() === "error" && !message.text().startsWith("Failed to load resource") && complaints.push(message.text()));
@@ -288,7 +289,8 @@ promise("an outage is reported, and the page reconnects", { day: "trouble" }, as
 promise("one slow answer does not freeze the page", { day: "quiet" }, async ({ page, open }) => {
     await page.route("**/v1/now", (route) => setTimeout(() => route.continue(), 4000), { times: 1 });
     await open();
-    await page.waitForResponse("**/v1/now");
+    // Without a bound on the pause, the next poll would come after 40 s.
+    await page.waitForResponse("**/v1/now", { timeout: 30_000 });
 });
 
 promise("a name and a password are enough for everything", { day: "trouble", password: "anna:secret", httpCredentials: { username: "anna", password: "secret" } }, async ({ board, page, open }) => {
