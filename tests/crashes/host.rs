@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::support::connection::Connection;
+use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, PATIENCE};
 use crate::support::publisher::{Pace, Published, publish};
 use crate::support::segments;
@@ -406,7 +407,7 @@ fn of_two_nodes_with_one_client_id_one_gives_way_and_says_so() {
 
 #[test]
 fn an_id_that_no_topic_can_hold_blocks_no_other_id() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let http = format!("---\nkind: fogfun.http.v1/ingress\nspec: {{id: counting/http, port: {port}}}\n");
     let Some(rig) = Rig::start_with("", "", |module| module + &http) else { return };
     for id in ["a%0Ab", "a%C2%85b", "a%EF%BF%BFb", "a"] {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Failpoint, Node, PATIENCE};
 use crate::support::{Seeded, wait_until};
 
@@ -20,7 +21,7 @@ struct Visitors {
 
 impl Visitors {
     fn new(workers: u8) -> Self {
-        let [port, playground_in, playground_out] = free_ports();
+        let [port, playground_in, playground_out] = [0; 3].map(|_| free_port());
         let text = include_str!("../../examples/visitors/module.yaml")
             .replace("${PORT:-8090}", &port.to_string())
             .replace("${PLAYGROUND_IN:-8091}", &playground_in.to_string())
@@ -44,12 +45,6 @@ impl Visitors {
     fn served(&self) -> serde_json::Value {
         self.node.status().0["node"]["http"]["served"].clone()
     }
-}
-
-/// Returns ports that are free now. The system does not reuse them soon.
-fn free_ports() -> [u16; 3] {
-    let listeners = [0; 3].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().port())
 }
 
 #[derive(Debug)]
