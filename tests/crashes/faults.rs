@@ -46,14 +46,13 @@ fn a_node_that_stands_still_longer_than_its_keep_alive_goes_on() {
     rig.node.freeze();
     // A fixed sleep, because the keep-alive has to expire.
     std::thread::sleep(STANDSTILL);
+    wait_until("the broker gives the node up", PATIENCE, || rig.broker.log().contains("exceeded timeout"));
     rig.node.thaw();
     publishing.join().unwrap();
     rig.assert_right(&expected);
     for session in ["counting/in", "counting/out"] {
         assert_eq!(rig.session(session)["incarnation"], 1, "the broker kept the session");
     }
-    let said = rig.broker.log();
-    assert!(said.contains("exceeded timeout"), "the broker had given the node up: {said}");
 }
 
 #[test]
@@ -147,6 +146,10 @@ fn restored(save: Save, death: Death) {
     // Completed handshakes are durable after a second. Before that, the node would republish their records.
     std::thread::sleep(Duration::from_millis(1_500));
     if death == Death::OfBoth {
+        // The sync may take longer. A change is answered once it and all earlier epochs are committed.
+        let set = ["state", "set", "trouble/count", "z", "count", "1", "--type", "io.statefun.types/long"];
+        let (code, text) = rig.command(&set);
+        assert_eq!(code, Some(0), "{text}");
         rig.node.kill();
     }
     rig.broker.kill();
@@ -327,11 +330,15 @@ fn a_clock_that_jumps_two_weeks_between_starts_brings_no_delayed_message_forward
         let ids: Vec<String> = (0..20).map(|id| format!("{round}-{id}")).collect();
         let messages: Vec<(&str, &str)> = ids.iter().map(|id| (id.as_str(), "later")).collect();
         rig.send(&messages);
-        rig.wait_status("twenty wait", |status| status["workers"][0]["messages_delayed"] == 20);
+        // After a stall the first may be due already.
+        rig.wait_status("twenty wait", |status| {
+            status["workers"][0]["messages_delayed"] == 20 || received < rig.subscriber.count()
+        });
         rig.node.kill();
         let lived = begin.elapsed();
-        start(&mut rig, ahead);
+        // The node's clock runs before the test sees it ready.
         let began = Instant::now();
+        start(&mut rig, ahead);
         wait_until("the first is due", PATIENCE, || received < rig.subscriber.count());
         // Runtime time pauses while the node is down, so the rest of the delay elapses despite the jump.
         let least = DELAY.saturating_sub(lived + Duration::from_millis(500));

@@ -76,9 +76,12 @@ fn a_second_sigterm_ends_at_once() {
         owes
     });
     rig.node.ask_to_stop();
+    // Two signals that are pending together count as one.
+    wait_until("the first is handled", PATIENCE, || rig.node.log().contains("stopping\n"));
     assert!(rig.node.wait_end(Duration::from_millis(300)).is_none(), "{}", rig.node.log_tail());
     rig.node.ask_to_stop();
-    let ended = rig.node.wait_end(Duration::from_secs(1)).expect("the second ends it");
+    // A stop that waits for its deadline exits with 0.
+    let ended = rig.node.wait_end(PATIENCE).expect("the second ends it");
     assert_eq!(ended.code(), Some(1), "{}", rig.node.log_tail());
     std::mem::forget(rig.subscriber);
 }
@@ -370,7 +373,7 @@ fn a_session_that_is_taken_over_is_not_fought_for() {
     std::io::Write::write_all(&mut stream, b"\x20\x03\0\0\0\xE0\x01\x8E").unwrap();
     rig.node.wait_ready();
     rig.wait_status("taken over", |status| session_in(status, "counting/in")["connection"] == "taken-over");
-    assert_eq!(rig.session("counting/out")["connection"], "connected");
+    rig.wait_status("connected", |status| session_in(status, "counting/out")["connection"] == "connected");
     assert!(rig.node.log().contains("session-taken-over"), "{}", rig.node.log_tail());
     broker.set_nonblocking(true).unwrap();
     std::thread::sleep(Duration::from_secs(2));
@@ -394,6 +397,8 @@ fn of_two_nodes_with_one_client_id_one_gives_way_and_says_so() {
     let Some(rig) = Rig::start("") else { return };
     let module = std::fs::read_to_string(rig.node.module_path()).unwrap();
     let mut twin = Node::new(&node::example("trouble"), &module, &[]);
+    // The session that connects first gives way first, so both must connect before the twin's.
+    rig.wait_status("connected", |status| session_in(status, "counting/out")["connection"] == "connected");
     twin.start();
     let is_away = |node: &Node| {
         let (status, _) = node.status();
@@ -420,6 +425,8 @@ fn an_id_that_no_topic_can_hold_blocks_no_other_id() {
         assert_eq!(&answer, b"HTTP/1.1 202");
     }
     rig.wait_records("a", &["1 1"]);
+    // The other ids may belong to other workers.
+    wait_until("three dead letters", PATIENCE, || 3 <= rig.node.dead_letters().len());
     let letters = rig.node.dead_letters();
     let reasons: Vec<&str> = letters.iter().map(|letter| letter.reason.as_str()).collect();
     assert_eq!(reasons.len(), 3, "{reasons:?}");

@@ -261,10 +261,17 @@ mod tests {
         }
         assert!(2 <= woken.load(Ordering::Relaxed));
         socket.set_nonblocking(true).unwrap();
+        let wait_for_checks = |checks: u64| {
+            let (begin, last) = (std::time::Instant::now(), woken.load(Ordering::Relaxed) + checks);
+            while woken.load(Ordering::Relaxed) < last {
+                assert!(begin.elapsed() < Duration::from_secs(30));
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        };
+        // The first check may have begun before the worker's last turn.
+        wait_for_checks(2);
         while socket.recv(&mut [0; 64]).is_ok() {}
-        std::thread::sleep(Duration::from_millis(100));
-        while socket.recv(&mut [0; 64]).is_ok() {}
-        std::thread::sleep(Duration::from_millis(200));
+        wait_for_checks(5);
         assert!(socket.recv(&mut [0; 64]).is_err(), "a stuck worker stops the notifications");
     }
 

@@ -91,11 +91,13 @@ fn two_boards_have_one_link_whichever_names_the_other() {
             boards.iter().all(|board| board.linked().len() == 2)
         });
         turn_for(Duration::from_millis(200), &mut boards);
+        turn_until("no further connection", &mut boards, |boards| {
+            boards.iter().all(|board| board.links.connections.len() == 2)
+        });
         for board in &boards {
             let is_change =
                 |event: &&LinkEvent| matches!(event, LinkEvent::Opened { .. } | LinkEvent::Closed { .. });
             assert_eq!(board.events.iter().filter(is_change).count(), 2, "{:?}", board.events);
-            assert_eq!(board.links.connections.len(), 2);
         }
     }
 }

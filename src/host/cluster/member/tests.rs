@@ -301,7 +301,7 @@ fn two_boards_with_state_stay_apart_and_a_third_waits_for_the_operator() {
 
 #[test]
 fn a_comparison_is_not_shown_once_a_member_or_a_base_is_replaced() {
-    let compared = |index, repaired_ms| {
+    let compared = |index, repaired_ms, wait: Duration| {
         let position = Position { term: index, index };
         let checkpoint = Some(Checkpoint { position, digest: 7, runtime_ms: 0 });
         let disk = Disk { checkpoint, repaired_ms, ..Disk::default() };
@@ -312,13 +312,15 @@ fn a_comparison_is_not_shown_once_a_member_or_a_base_is_replaced() {
         wait_until("a commit", || has_gossip(boards[0].status()));
         let begin = WallInstant::now();
         let same = || boards[0].status().compared.map(|compared| compared.same.len());
-        wait_until("two rounds of gossip", || same() == Some(3) || 3 <= begin.elapsed().as_secs());
+        wait_until("two rounds of gossip", || same() == Some(3) || wait <= begin.elapsed());
         let same = same();
         boards.iter_mut().for_each(Board::kill);
         same
     };
     // Entry 1 names the members.
-    assert_eq!([compared(1, Some(1)), compared(0, None), compared(1, Some(u64::MAX))], [Some(3), None, None]);
+    assert_eq!(compared(1, Some(1), PATIENCE), Some(3));
+    let two_rounds = Duration::from_secs(3);
+    assert_eq!([compared(0, None, two_rounds), compared(1, Some(u64::MAX), two_rounds)], [None, None]);
 }
 
 #[test]
