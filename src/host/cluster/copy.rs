@@ -314,6 +314,10 @@ mod tests {
     fn a_copy_resumes_after_lost_parts_and_restarts_with_another_source() {
         let data = tempfile::tempdir().unwrap();
         let (jobs, outputs) = copier(data.path());
+        // The copier repeats its last request each second, also while its next job is on the way.
+        let asks_after = |last: (u64, Vec<u8>)| {
+            std::iter::repeat_with(|| asks(&outputs)).take(20).find(|ask| *ask != last).unwrap()
+        };
         jobs.send(CopyJob::Begin { from: 1 }).unwrap();
         assert_eq!(asks(&outputs), (1, vec![]));
         let part = Part { records: Vec::new(), next_key: b"k".to_vec() };
@@ -323,22 +327,23 @@ mod tests {
         let frame = Bytes::from(postcard::to_extend(&message, Vec::new()).unwrap());
         jobs.send(CopyJob::Frame { from: 1, frame }).unwrap();
         assert_eq!(
-            [asks(&outputs), asks(&outputs)],
+            [asks_after((1, vec![])), asks(&outputs)],
             [(1, b"k".to_vec()), (1, b"k".to_vec())],
             "it asks again"
         );
         // Board 1 is gone for good.
         jobs.send(CopyJob::Begin { from: 2 }).unwrap();
-        assert_eq!(asks(&outputs), (2, vec![]));
+        assert_eq!(asks_after((1, b"k".to_vec())), (2, vec![]));
     }
 
     #[test]
     fn a_vote_waits_behind_one_part_at_most() {
         let data = tempfile::tempdir().unwrap();
         let (jobs, outputs) = copier(data.path());
+        let begin = Instant::now();
         jobs.send(CopyJob::Begin { from: 1 }).unwrap();
-        assert_eq!(asks(&outputs), (1, vec![]));
-        assert!(outputs.recv_timeout(ANSWER_TIME_MAX / 2).is_err(), "more than one part is under way");
+        assert_eq!([asks(&outputs), asks(&outputs)], [(1, vec![]), (1, vec![])]);
+        assert!(ANSWER_TIME_MAX <= begin.elapsed(), "more than one part is under way");
         let on_100_mbit = Duration::from_micros(PART_BYTES as u64 * 8 / 100);
         assert!(on_100_mbit < Duration::from_millis(30), "{on_100_mbit:?}");
     }

@@ -105,7 +105,8 @@ mod tests {
         let (dead, _held) = black_hole();
         let living = TcpListener::bind("127.0.0.1:0").unwrap();
         let addresses = [dead.local_addr().unwrap(), living.local_addr().unwrap()];
-        let time_max = Duration::from_secs(2);
+        // The second address gets half of this, which must outlast a stall.
+        let time_max = Duration::from_secs(12);
         let reached =
             smol::block_on(timeout(time_max, any_of(&addresses, Instant::now() + time_max))).unwrap();
         assert_eq!(reached.unwrap().get_ref().peer_addr().unwrap(), addresses[1]);

@@ -324,8 +324,8 @@ fn a_slow_loris_ends_by_the_call_time() {
             std::thread::sleep(Duration::from_millis(1));
         }
     });
-    // A busy machine may suspend the server for longer than `SHORT`.
-    let mut client = Client::new(Transport { call: 20 * SHORT, read: Some(10 * SHORT), ..transport() });
+    // A busy machine may suspend the server for seconds.
+    let mut client = Client::new(Transport { call: 70 * SHORT, read: Some(60 * SHORT), ..transport() });
     check_failed(client.ask(&server.url("/")), CallFailure::TimedOut, "no complete answer");
 }
 

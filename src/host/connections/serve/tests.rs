@@ -91,11 +91,11 @@ impl Rig {
     fn client(&self, port: usize, request: impl Into<Vec<u8>>) -> Client {
         let (port, request) = (self.ports[port], request.into());
         let (sender, came) = mpsc::channel();
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        stream.set_read_timeout(Some(LONG)).unwrap();
+        // The socket holds the whole request before the server runs, so no short timeout can precede it.
+        stream.write_all(&request).unwrap();
         let thread = std::thread::spawn(move || {
-            let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-            stream.set_read_timeout(Some(LONG)).unwrap();
-            // The server may respond and close before the whole request is sent.
-            let _heard_enough = stream.write_all(&request);
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = stream.read(&mut bytes) {
                 if sender.send(String::from_utf8_lossy(&bytes[..count]).into_owned()).is_err() {
