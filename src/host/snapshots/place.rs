@@ -9,7 +9,7 @@ use super::bucket::Bucket;
 use crate::compact;
 use crate::host::node::snapshot::{Head, Incoming};
 use crate::host::process::clock::utc;
-use crate::host::storage::files::{private, sync_directory};
+use crate::host::storage::files::{private, sync_directory, unless_missing};
 
 pub enum Destination {
     Directory(PathBuf),
@@ -53,11 +53,14 @@ impl Destination {
         let listed = match self {
             Self::Directory(directory) => std::fs::read_dir(directory)
                 .and_then(|entries| {
-                    let file = |entry: std::io::Result<std::fs::DirEntry>| {
+                    let mut files = Vec::new();
+                    for entry in entries {
                         let entry = entry?;
-                        Ok((entry.file_name().to_string_lossy().into_owned(), entry.metadata()?.len()))
-                    };
-                    entries.map(file).collect::<Result<Vec<_>, _>>()
+                        let name = entry.file_name().to_string_lossy().into_owned();
+                        // Another writer may have renamed or removed the file meanwhile.
+                        unless_missing(entry.metadata().map(|file| files.push((name, file.len()))))?;
+                    }
+                    Ok(files)
                 })
                 .map_err(|error| error.to_string()),
             Self::Bucket(bucket) => bucket.list(),
