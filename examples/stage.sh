@@ -64,11 +64,11 @@ wait_until() {
 
 listens() { (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# Below the ports that the system gives to clients.
+# Below the ports that the system gives to clients, and those that the tests claim.
 free_port() {
     local port
     while :; do
-        port=$((20000 + RANDOM % 12000))
+        port=$((12000 + RANDOM % 8000))
         listens "$port" || break
     done
     printf '%s\n' "$port"
