@@ -40,8 +40,7 @@ pub fn serve(application: Application, address: SocketAddr, request_bytes_max: u
     let address = listener.get_ref().local_addr().unwrap_or(address);
     let pools =
         application.endpoints.iter().map(|it| Semaphore::new(it.transport.pool_size.into())).collect();
-    with_programs(&application, &inbox, |executor, programs, client| {
-        programs.restart_at_once();
+    with_programs(&application, &inbox, |executor, _, client| {
         let (supervisor, stopped) = (Supervisor::from_environment(), Arc::clone(&inbox));
         signals::watch(executor, move || stopped.push(Event::Stop), &supervisor, None)
             .map_err(|error| format!("cannot handle signals: {error}"))?;

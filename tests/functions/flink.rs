@@ -111,7 +111,7 @@ fn serve_listens_on_loopback_and_bounds_what_it_takes() {
     assert!(!node.data().exists());
 }
 
-/// With a node's pauses before a restart, the answer would take five minutes.
+/// With pauses that double before each restart, the answer would take five minutes.
 #[test]
 fn serve_gives_up_several_messages_that_end_its_program() {
     let Some(python) = python() else { return };

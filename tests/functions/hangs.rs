@@ -1,4 +1,4 @@
-//! Promise: a program that hangs is replaced, and only the message that hangs it becomes a dead letter.
+//! Promise: a program that hangs or ends is replaced, and only the message at fault becomes a dead letter.
 
 use super::stage::Stage;
 use crate::support::node::PATIENCE;
@@ -65,6 +65,25 @@ fn an_exit_in_a_function_fails_only_its_message() {
         only_bad_is_given_up(&stage, "SystemExit: 3");
         assert_eq!(stage.program()["starts"], 1);
     }
+}
+
+/// With pauses that double before each restart, the twelve ends would hold up all ids for minutes.
+#[test]
+fn messages_that_end_the_program_hold_up_other_ids_only_briefly() {
+    let Some(mut stage) = Stage::with_python("retry: {attempts: 3}") else { return };
+    stage.node.add_arguments(&["--workers", "1"]);
+    stage.start(&[]);
+    let bad = ["a", "b", "c", "d"];
+    bad.iter().for_each(|id| stage.send(&format!("counter/{id}"), "end"));
+    let mut count = 0;
+    wait_until("all are dead letters", 3 * PATIENCE, || {
+        count += 1;
+        assert_eq!(stage.ask("counter/good", "count"), count.to_string());
+        bad.len() <= stage.node.dead_letters().len()
+    });
+    let mut letters: Vec<String> = stage.node.dead_letters().into_iter().map(|letter| letter.id).collect();
+    letters.sort();
+    assert_eq!(letters, bad);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-"""A counter for the tests of programs. Its messages make it slow, hang it, or start other processes."""
+"""A counter for the tests of programs. Its messages slow, hang or end it, or start other processes."""
 
 import asyncio
 import os
@@ -22,6 +22,8 @@ def counter(context: Context, message: Message) -> None:
         time.sleep(float(argument))
     elif word == "exit":
         sys.exit(3)
+    elif word == "end":
+        os._exit(3)
     elif word == "stop-once" and not Path("stopped").exists():
         Path("stopped").touch()
         signal.raise_signal(signal.SIGSTOP)

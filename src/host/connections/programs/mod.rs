@@ -59,8 +59,11 @@ use crate::remote::hangs::Hangs;
 use crate::remote::program::{Program, SOCKET_VARIABLE};
 use crate::worker::io::Broadcast;
 
-/// The pauses before a restart. On a node they begin anew once the program has served for the longest.
+/// The pauses before a restart. They begin anew once the program has served for the longest.
 const RESTART: Backoff = Backoff::millis(100, 30_000);
+/// How many ends in a row count if the last process was sent messages, which makes a pause of 0.4 s at most.
+/// One of the messages may have ended it, and all other ids wait for the restart.
+const ENDS_AFTER_MESSAGES_MAX: u32 = 3;
 /// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// The least time that a program gets to begin to serve. It gets its endpoint's `call` if that is longer, and
@@ -110,8 +113,8 @@ struct Running {
     /// Held by the one suspect that may call.
     suspects_turn: Mutex<()>,
     start_patience: Cell<Duration>,
-    /// How long a process must serve for the pauses to begin anew.
-    proof_time: Cell<Duration>,
+    /// Whether the current process has been sent messages.
+    had_messages: Cell<bool>,
     /// When the first of the latest starts that were too slow began.
     silent_since: Cell<Option<Instant>>,
     inbox: Arc<Inbox<Event>>,
@@ -164,7 +167,7 @@ impl Programs {
                 hangs: RefCell::default(),
                 suspects_turn: Mutex::new(()),
                 start_patience: Cell::new(START_PATIENCE_MIN.max(endpoint.transport.call)),
-                proof_time: Cell::new(RESTART.max.into()),
+                had_messages: Cell::new(false),
                 silent_since: Cell::default(),
                 inbox: Arc::clone(inbox),
             });
@@ -182,12 +185,6 @@ impl Programs {
             executor.spawn(programs.clone().reload_on(signals, Arc::clone(inbox))).detach();
         }
         programs
-    }
-
-    /// Lets only failed starts lengthen the pause before a restart. For a caller with pauses of its own:
-    /// messages that end the program would otherwise make both grow, until no call meets a running program.
-    pub(in crate::host) fn restart_at_once(&self) {
-        self.all.iter().for_each(|running| running.proof_time.set(Duration::ZERO));
     }
 
     async fn reload_on(self, mut signals: Signals, inbox: Arc<Inbox<Event>>) {
@@ -283,12 +280,16 @@ impl Running {
             *self.state.borrow_mut() = State::Starting { since: Instant::now() };
             self.output.borrow_mut().begin();
             self.hangs.borrow_mut().on_start();
+            self.had_messages.set(false);
             let (end, served) = self.live().await;
             if self.interrupt.1.try_recv().is_ok() {
                 failures = 0;
                 continue;
             }
-            failures = if served <= self.proof_time.get() { failures.saturating_add(1) } else { 1 };
+            failures = if served <= RESTART.max.into() { failures.saturating_add(1) } else { 1 };
+            if self.had_messages.get() {
+                failures = failures.min(ENDS_AFTER_MESSAGES_MAX);
+            }
             if served.is_zero() && is_under_dev() {
                 // The developer must fix a file first. Repeated tracebacks would only flood the terminal.
                 failures = u32::MAX;
