@@ -276,7 +276,7 @@ fn a_stop_answers_accepted_requests() {
     wait_until("records flow", PATIENCE, || 100 < visitors.served()["accepted"].as_u64().unwrap());
     let begin = Instant::now();
     visitors.node.stop();
-    assert!(!visitors.node.log().contains("stopped without"), "{}", visitors.node.log_tail());
+    assert!(!visitors.node.log().contains("stop timed out"), "{}", visitors.node.log_tail());
     assert!(begin.elapsed() < Duration::from_secs(6), "{:?}", begin.elapsed());
     let accepted: Vec<u64> = clients.into_iter().map(|client| client.join().unwrap()).collect();
     visitors.node.start();
