@@ -230,6 +230,8 @@ pub struct ProgramStatus {
     pub ended: Option<String>,
     /// The delay before the restart that followed.
     pub pause_ms: Option<u64>,
+    /// Why the program last ended, if it keeps ending soon after it has begun to serve.
+    pub keeps_ending: Option<String>,
     pub output: Vec<String>,
 }
 

@@ -6,7 +6,7 @@ use crate::admin::status::{HostStatus, ProgramStatus};
 /// Adds the programs' needs, which replace those of the endpoints that are down because of them.
 pub(super) fn with_programs(node: &HostStatus, mut endpoints: Vec<Need>) -> Vec<Need> {
     let programs = of_programs(node);
-    if !programs.is_empty() {
+    if programs.iter().any(|need| need.kind != KEEPS_ENDING) {
         endpoints.retain(|need| need.kind != "endpoint-down" || !need.text.contains('`'));
     }
     endpoints.extend(programs);
@@ -18,9 +18,9 @@ fn of_programs(node: &HostStatus) -> Vec<Need> {
     let need = |program: &ProgramStatus| {
         let name = &program.program;
         let is_serving = program.state == "serving";
-        let keeps_ending = ENDS_AGAIN_PAUSE_MS <= program.pause_ms.unwrap_or(0);
+        let ends_again = ENDS_AGAIN_PAUSE_MS <= program.pause_ms.unwrap_or(0);
         let need = match &program.ended {
-            Some(why) if keeps_ending && !is_serving => {
+            Some(why) if ends_again && !is_serving => {
                 let text = because(format!("The functions in `{name}` do not run"), why);
                 let advice = "Fix the program. The node restarts it, its messages wait, and nothing is lost.";
                 Need::new("program-ended", text, advice)
@@ -30,18 +30,24 @@ fn of_programs(node: &HostStatus) -> Vec<Need> {
                 let advice = "Fix the program, or raise `call` in module.yaml. Its messages wait, and nothing is lost.";
                 Need::new("program-hung", text, advice)
             }
-            _ if !is_serving && GRACE_MS < program.for_ms? => {
+            _ if !is_serving && Some(GRACE_MS) < program.for_ms => {
                 let text = format!("`{name}` runs, but serves no functions");
                 let advice = "It must listen on the socket whose path is in the variable FOGFUN_SOCKET, as `fogfun.serve` does in Python.";
                 Need::new("program-silent", text, advice)
             }
-            _ => return None,
+            _ => {
+                let text = because(format!("`{name}` keeps ending"), program.keeps_ending.as_ref()?);
+                let advice = "Fix the program. The node restarts it, but gives up a message whose every attempt ends it.";
+                Need::new(KEEPS_ENDING, text, advice)
+            }
         };
         Some(need)
     };
     node.programs.iter().filter_map(need).collect()
 }
 
+/// The need of a program that serves between its ends. It explains no endpoint that is down.
+const KEEPS_ENDING: &str = "program-keeps-ending";
 /// A restart delay this long means that the program has exited several times in a row.
 const ENDS_AGAIN_PAUSE_MS: u64 = 1_000;
 
@@ -68,6 +74,9 @@ mod tests {
         assert_eq!(kinds(&node("away", 1_600)), ["program-ended"]);
         assert_eq!(kinds(&node("away", 100)), ["endpoint-down"]);
         assert_eq!(kinds(&node("serving", 1_600)), ["endpoint-down"]);
+        let keeps_ending =
+            serde_json::json!({ "programs": [{ "state": "away", "keeps_ending": "signal: 11" }] });
+        assert_eq!(kinds(&keeps_ending), ["endpoint-down", KEEPS_ENDING]);
         let silent = serde_json::json!({ "programs": [{ "state": "starting", "for_ms": 6_000 }] });
         assert_eq!(kinds(&silent), ["program-silent"]);
         let hung =

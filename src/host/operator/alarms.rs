@@ -142,8 +142,9 @@ const OF_FAILED_BROKER: [&str; 7] = [
     "session-lost",
 ];
 /// The events that a mistake in a function's code causes.
-const OF_FAILED_FUNCTION: [&str; 7] = [
+const OF_FAILED_FUNCTION: [&str; 8] = [
     "program-ended",
+    "program-keeps-ending",
     "program-hung",
     "endpoint-down",
     "endpoint-failing",

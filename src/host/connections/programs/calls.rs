@@ -35,7 +35,9 @@ impl Programs {
             }
             let (start, replaced) = (running.starts.get(), running.replaced.borrow().1.clone());
             let sent = running.hangs.borrow().send(trial, timeout);
-            running.had_messages.set(running.had_messages.get() || trial != Trial::Probe);
+            if trial != Trial::Probe {
+                running.restarts.borrow_mut().on_messages();
+            }
             let interrupted = async {
                 let _closed = replaced.recv().await;
                 None

@@ -18,6 +18,7 @@
 mod calls;
 pub mod interpreter;
 mod output;
+mod restarts;
 mod script;
 pub mod shim;
 
@@ -40,11 +41,11 @@ use smol::stream::StreamExt;
 use smol::{Async, LocalExecutor, Task, Timer};
 
 use self::output::Output;
+use self::restarts::{PAUSE_MAX, Restarts};
 use self::shim::{SHIM_COMMAND, STOP_PATIENCE};
 use super::dial;
 use super::stream::Stream;
 use crate::admin::status::ProgramStatus;
-use crate::backoff::Backoff;
 use crate::engine::Delivery;
 use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
@@ -59,11 +60,6 @@ use crate::remote::hangs::Hangs;
 use crate::remote::program::{Program, SOCKET_VARIABLE};
 use crate::worker::io::Broadcast;
 
-/// The pauses before a restart. They begin anew once the program has served for the longest.
-const RESTART: Backoff = Backoff::millis(100, 30_000);
-/// How many ends in a row count if the last process was sent messages, which makes a pause of 0.4 s at most.
-/// One of the messages may have ended it, and all other ids wait for the restart.
-const ENDS_AFTER_MESSAGES_MAX: u32 = 3;
 /// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// The least time that a program gets to begin to serve. It gets its endpoint's `call` if that is longer, and
@@ -113,8 +109,7 @@ struct Running {
     /// Held by the one suspect that may call.
     suspects_turn: Mutex<()>,
     start_patience: Cell<Duration>,
-    /// Whether the current process has been sent messages.
-    had_messages: Cell<bool>,
+    restarts: RefCell<Restarts>,
     /// When the first of the latest starts that were too slow began.
     silent_since: Cell<Option<Instant>>,
     inbox: Arc<Inbox<Event>>,
@@ -167,7 +162,7 @@ impl Programs {
                 hangs: RefCell::default(),
                 suspects_turn: Mutex::new(()),
                 start_patience: Cell::new(START_PATIENCE_MIN.max(endpoint.transport.call)),
-                had_messages: Cell::new(false),
+                restarts: RefCell::default(),
                 silent_since: Cell::default(),
                 inbox: Arc::clone(inbox),
             });
@@ -274,34 +269,31 @@ impl Programs {
 
 impl Running {
     async fn run(&self) {
-        let mut failures = 0_u32;
         while !self.is_stopping.get() {
             self.starts.set(self.starts.get() + 1);
             *self.state.borrow_mut() = State::Starting { since: Instant::now() };
             self.output.borrow_mut().begin();
             self.hangs.borrow_mut().on_start();
-            self.had_messages.set(false);
             let (end, served) = self.live().await;
             if self.interrupt.1.try_recv().is_ok() {
-                failures = 0;
+                self.restarts.take();
                 continue;
             }
-            failures = if served <= RESTART.max.into() { failures.saturating_add(1) } else { 1 };
-            if self.had_messages.get() {
-                failures = failures.min(ENDS_AFTER_MESSAGES_MAX);
-            }
+            let why = self.describe_exit(&end);
+            let mut pause = self.restarts.borrow_mut().on_end(served, &why);
             if served.is_zero() && is_under_dev() {
                 // The developer must fix a file first. Repeated tracebacks would only flood the terminal.
-                failures = u32::MAX;
+                pause = PAUSE_MAX;
             }
-            let pause = Duration::from(RESTART.nth(failures));
-            let why = self.describe_exit(&end);
             self.report("program-ended", &why);
+            if self.keeps_ending(Duration::ZERO).is_some() && !served.is_zero() {
+                self.report("program-keeps-ending", &why);
+            }
             self.silent_since.set(None);
             *self.ended.borrow_mut() = Some((why.clone(), pause));
             *self.state.borrow_mut() = State::Away { why, until: Instant::now() + pause };
             if timeout(pause, self.interrupt.1.recv()).await.is_some() {
-                failures = 0;
+                self.restarts.take();
             }
         }
         // A leftover socket file is harmless: the next start replaces it.
@@ -359,7 +351,9 @@ impl Running {
         }
         self.silent_since.set(None);
         self.output.borrow_mut().end_start();
-        log::info!("`{}` is serving", self.program);
+        if self.keeps_ending(Duration::ZERO).is_none() {
+            log::info!("`{}` is serving", self.program);
+        }
         *self.state.borrow_mut() = State::Serving { since: Instant::now() };
         *self.ended.borrow_mut() = None;
         for endpoint in &self.endpoints {
@@ -388,6 +382,10 @@ impl Running {
             Some(words) => format!("{words} ({end}){advice}"),
             None => end.to_owned(),
         }
+    }
+
+    fn keeps_ending(&self, served: Duration) -> Option<String> {
+        self.restarts.borrow().keeps_ending(served).map(str::to_owned)
     }
 
     fn report(&self, kind: &'static str, text: &str) {
@@ -426,6 +424,7 @@ impl Running {
             State::Serving { since } => ("serving", Some(*since)),
             State::Away { .. } => ("away", None),
         };
+        let served = since.filter(|_| state == "serving").map(|since| since.elapsed());
         let ended = self.ended.borrow();
         ProgramStatus {
             program: self.program.to_string(),
@@ -435,6 +434,7 @@ impl Running {
             hangs_in_a_row: self.hangs.borrow().in_a_row(),
             ended: ended.as_ref().map(|(why, _)| why.clone()),
             pause_ms: ended.as_ref().map(|(_, pause)| milliseconds(*pause)),
+            keeps_ending: self.keeps_ending(served.unwrap_or_default()),
             output: self.output.borrow().lines().map(str::to_owned).collect(),
         }
     }

@@ -1,0 +1,82 @@
+//! Decides how long to pause before a program's restart, and whether the program keeps ending.
+
+use std::time::Duration;
+
+use crate::backoff::Backoff;
+
+/// The ends of a program since it last served for [`PAUSE_MAX`].
+#[derive(Default)]
+pub(super) struct Restarts {
+    /// The ends that lengthen the pause.
+    failures: u32,
+    /// The ends of processes that had begun to serve.
+    ends: u32,
+    last_cause: String,
+    /// Whether the current process has been sent messages.
+    had_messages: bool,
+}
+
+impl Restarts {
+    pub(super) fn on_messages(&mut self) {
+        self.had_messages = true;
+    }
+
+    /// Notes the end of a process that has served this long. Returns the pause before the next start.
+    pub(super) fn on_end(&mut self, served: Duration, cause: &str) -> Duration {
+        if PAUSE_MAX < served {
+            (self.failures, self.ends) = (0, 0);
+        }
+        self.ends = self.ends.saturating_add(u32::from(!served.is_zero()));
+        self.failures = self.failures.saturating_add(1);
+        if std::mem::take(&mut self.had_messages) {
+            self.failures = self.failures.min(FAILURES_AFTER_MESSAGES_MAX);
+        }
+        cause.clone_into(&mut self.last_cause);
+        PAUSES.nth(self.failures).into()
+    }
+
+    /// The cause of the last end, if the program keeps ending. Its current process has `served` this long.
+    pub(super) fn keeps_ending(&self, served: Duration) -> Option<&str> {
+        (ENDS_IN_A_ROW_MIN <= self.ends && served <= PAUSE_MAX).then_some(&self.last_cause)
+    }
+}
+
+const PAUSES: Backoff = Backoff::millis(100, 30_000);
+pub(super) const PAUSE_MAX: Duration = Duration::from_millis(PAUSES.max.as_millis());
+/// Limits the pause to 0.4 s if the process was sent messages. One of them may have ended it, and all other
+/// ids wait for the restart.
+const FAILURES_AFTER_MESSAGES_MAX: u32 = 3;
+/// The ends after which a program keeps ending. Chosen: more than one message causes by default.
+const ENDS_IN_A_ROW_MIN: u32 = 6;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BRIEFLY: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_pause_grows_only_while_no_message_can_be_the_cause() {
+        let mut restarts = Restarts::default();
+        let pauses = [0; 10].map(|_| restarts.on_end(BRIEFLY, "").as_millis());
+        assert_eq!(pauses, [100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 30_000]);
+        restarts.on_messages();
+        assert_eq!([0; 2].map(|_| restarts.on_end(BRIEFLY, "").as_millis()), [400, 800]);
+        assert_eq!(restarts.on_end(PAUSE_MAX + BRIEFLY, "").as_millis(), 100);
+    }
+
+    #[test]
+    fn a_program_keeps_ending_until_it_has_served_for_long() {
+        let mut restarts = Restarts::default();
+        for _ in 0..ENDS_IN_A_ROW_MIN {
+            restarts.on_end(Duration::ZERO, "a failed start");
+            assert_eq!(restarts.keeps_ending(Duration::ZERO), None);
+            restarts.on_messages();
+            restarts.on_end(BRIEFLY, "signal: 11");
+        }
+        assert_eq!(restarts.keeps_ending(PAUSE_MAX), Some("signal: 11"));
+        assert_eq!(restarts.keeps_ending(PAUSE_MAX + BRIEFLY), None);
+        restarts.on_end(PAUSE_MAX + BRIEFLY, "signal: 9");
+        assert_eq!(restarts.keeps_ending(Duration::ZERO), None);
+    }
+}
