@@ -37,7 +37,7 @@ fn of_programs(node: &HostStatus) -> Vec<Need> {
             }
             _ => {
                 let text = because(format!("`{name}` keeps ending"), program.keeps_ending.as_ref()?);
-                let advice = "Fix the program. The node restarts it, but gives up a message whose every attempt ends it.";
+                let advice = "Fix the program: a message that ends it at every attempt is given up. This goes away once it has served for 30 s.";
                 Need::new(KEEPS_ENDING, text, advice)
             }
         };

@@ -46,7 +46,7 @@ pub(super) const PAUSE_MAX: Duration = Duration::from_millis(PAUSES.max.as_milli
 /// Limits the pause to 0.4 s if the process was sent messages. One of them may have ended it, and all other
 /// ids wait for the restart.
 const FAILURES_AFTER_MESSAGES_MAX: u32 = 3;
-/// The ends after which a program keeps ending. Chosen: more than one message causes by default.
+/// The ends after which a program keeps ending. Chosen: more than the default of `attempts`.
 const ENDS_IN_A_ROW_MIN: u32 = 6;
 
 #[cfg(test)]
