@@ -92,14 +92,10 @@ fn publishers_keep_to_their_pace() {
     let Some(broker) = Mosquitto::start(Tuning::Stock) else {
         return;
     };
-    // A stall only lengthens a run, so the fastest run shows the publisher's own pace.
-    support::wait_until("a run takes less than 1.8 s", support::node::PATIENCE, || {
-        let (script, _) = script(500, 10);
-        let took =
-            publish(pace(broker.port, Version::Mqtt5, Qos::ExactlyOnce, 500), script).join().unwrap().took;
-        assert!(Duration::from_millis(990) < took, "{took:?}");
-        took < Duration::from_millis(1_800)
-    });
+    let (script, _) = script(500, 10);
+    let published = publish(pace(broker.port, Version::Mqtt5, Qos::ExactlyOnce, 500), script).join().unwrap();
+    assert!(Duration::from_millis(990) < published.took, "{:?}", published.took);
+    assert!(published.took < Duration::from_millis(1_800), "{:?}", published.took);
 }
 
 fn record(topic: &str, text: &str, id: &str) -> Record {

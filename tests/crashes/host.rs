@@ -80,8 +80,7 @@ fn a_second_sigterm_ends_at_once() {
     wait_until("the first is handled", PATIENCE, || rig.node.log().contains("stopping\n"));
     assert!(rig.node.wait_end(Duration::from_millis(300)).is_none(), "{}", rig.node.log_tail());
     rig.node.ask_to_stop();
-    // A stop that waits for its deadline exits with 0.
-    let ended = rig.node.wait_end(PATIENCE).expect("the second ends it");
+    let ended = rig.node.wait_end(Duration::from_secs(1)).expect("the second ends it");
     assert_eq!(ended.code(), Some(1), "{}", rig.node.log_tail());
     std::mem::forget(rig.subscriber);
 }

@@ -31,15 +31,11 @@ fn messages_that_wait_for_a_function_keep_no_command_waiting() {
     publish(Pace::new(broker.port, 500), trouble::script(100, 1).0).join().unwrap();
     node.stop();
     for words in [&["status"][..], &["status", "--json"], &["state", "list"], &["dlq", "list"], &["timers"]] {
-        // A wait for the messages slows every run, and a busy machine only some.
-        let mut times = [0; 3].map(|_| {
-            let begin = Instant::now();
-            let output = node.command(words);
-            assert!(output.status.success(), "{words:?}: {output:?}");
-            begin.elapsed()
-        });
-        times.sort_unstable();
-        assert!(times[1] < Duration::from_secs(3), "{words:?} took {times:?}");
+        let begin = Instant::now();
+        let output = node.command(words);
+        let lasted = begin.elapsed();
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        assert!(lasted < Duration::from_secs(3), "{words:?} took {lasted:?}");
     }
     node.start();
     node.stop();

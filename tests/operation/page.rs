@@ -221,14 +221,9 @@ fn where_there_are_users_only_they_come_in() {
     };
     assert_eq!(with("ada:secret").0, 401);
     assert_eq!(with("ada:se:cret"), (200, json!("ada")));
-    let mut times = [0; 50].map(|_| {
-        let begin = Instant::now();
-        assert_eq!(with("ada:se:cret").0, 200);
-        begin.elapsed()
-    });
-    // A check of the password slows every request, and a busy machine only some.
-    times.sort_unstable();
-    assert!(times[times.len() / 2] < Duration::from_millis(100), "a password is checked once");
+    let begin = Instant::now();
+    (0..50).for_each(|_| assert_eq!(with("ada:se:cret").0, 200));
+    assert!(begin.elapsed() < Duration::from_secs(5), "a password is checked once");
 }
 
 #[test]
