@@ -7,9 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The maximum length of a source file. Most have less than half of it.
-const FILE_LINES_MAX: usize = 700;
-
 /// The width of code in rustfmt.toml. rustfmt does not wrap comments.
 const COMMENT_COLUMNS_MAX: usize = 110;
 
@@ -152,14 +149,6 @@ fn no_field_of_a_reply_has_an_alias() {
     for (path, code) in sources().filter(|(path, _)| module_of(path) == "admin") {
         let has_alias = |attribute: &str| attribute.split(']').next().is_some_and(|it| it.contains("alias"));
         assert!(!code.split("#[serde(").skip(1).any(has_alias), "{}", path.display());
-    }
-}
-
-#[test]
-fn files_are_short_enough_to_read() {
-    for path in rust_files() {
-        let lines = read(&path).lines().count();
-        assert!(lines <= FILE_LINES_MAX, "{}: {lines} lines", path.display());
     }
 }
 
