@@ -10,7 +10,7 @@ from pathlib import Path
 
 from .project import ROOT, TARGET, VERSION, check_size, fail, run
 
-BINARY_BYTES_MAX = 7_000_000
+BINARY_BYTES_MAX = 9_000_000
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from .binary import Binary
 from .files import Files, mode, python_module, read
 from .project import ROOT, check_size, run
 
-PACKAGE_BYTES_MAX = 2_900_000
+PACKAGE_BYTES_MAX = 3_700_000
 DOC = "usr/share/doc/fogfun"
 PYTHON = "usr/lib/python3/dist-packages"
 

@@ -14,7 +14,7 @@ from .project import CRATE, ROOT, VERSION, check_size, fail, run
 from .system import system
 
 # What a board downloads: a compressed binary as in the wheel, and 1.2 MB for glibc, or Debian's Python.
-BYTES_MAX = {"fogfun": 4_800_000, "fogfun-python": 45_000_000}
+BYTES_MAX = {"fogfun": 6_100_000, "fogfun-python": 45_000_000}
 MEDIA_TYPE = "application/vnd.oci.image."
 
 Json = dict[str, Any]

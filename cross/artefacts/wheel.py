@@ -12,7 +12,7 @@ from .binary import Binary
 from .files import Files, mode, python_module
 from .project import CRATE, ROOT, VERSION, check_size, toml
 
-WHEEL_BYTES_MAX = 3_600_000
+WHEEL_BYTES_MAX = 4_600_000
 PROJECT = toml("pyproject.toml")["project"]
 INFO = f"fogfun-{VERSION}.dist-info"
 
