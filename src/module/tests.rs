@@ -337,6 +337,7 @@ fn the_reference_shows_what_loads() {
         devices,
         python,
         recipes,
+        include_str!("../../docs/guide/timer-recipes.md"),
         include_str!("../../docs/reference/schedules.md"),
         include_str!("../../docs/reference/kafka.md"),
         include_str!("../../docs/reference/rust.md"),

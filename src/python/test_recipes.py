@@ -1,4 +1,4 @@
-"""Runs the code of docs/guide/recipes.md in the harness."""
+"""Runs the code of docs/guide/recipes.md and docs/guide/timer-recipes.md in the harness."""
 
 import os
 import unittest
@@ -12,7 +12,8 @@ from urllib.error import HTTPError
 import fogfun
 from fogfun.testing import Harness
 
-PAGE = (Path(__file__).parents[2] / "docs/guide/recipes.md").read_text(encoding="utf-8")
+GUIDE = Path(__file__).parents[2] / "docs/guide"
+PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in ["recipes.md", "timer-recipes.md"])
 MIDNIGHT = object()
 NO_VALUES = [None, "unavailable", "unknown", [], {}]
 
@@ -23,7 +24,7 @@ def without_a_reading(field):
 
 
 def block(title, language):
-    return PAGE.split(f"## {title}\n")[1].split(f"```{language}\n")[1].split("```")[0]
+    return PAGES.split(f"## {title}\n")[1].split(f"```{language}\n")[1].split("```")[0]
 
 
 def harness_of(title):

@@ -1,5 +1,5 @@
-//! Promise: the recipes of docs/guide/recipes.md run on a real node as the page has them, and through
-//! SIGKILL.
+//! Promise: the recipes of docs/guide/recipes.md and docs/guide/timer-recipes.md run on a real node as the
+//! pages have them, and through SIGKILL.
 //!
 //! Only their times are shortened. src/python/test_recipes.py checks their logic with the real times.
 
@@ -13,10 +13,11 @@ use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
-const PAGE: &str = include_str!("../../docs/guide/recipes.md");
+const PAGES: &str =
+    concat!(include_str!("../../docs/guide/recipes.md"), include_str!("../../docs/guide/timer-recipes.md"));
 
 fn block(title: &str, language: &str) -> &'static str {
-    let (_, recipe) = PAGE.split_once(&format!("\n## {title}\n")).unwrap();
+    let (_, recipe) = PAGES.split_once(&format!("\n## {title}\n")).unwrap();
     recipe.split_once(&format!("```{language}\n")).unwrap().1.split_once("```").unwrap().0
 }
 
@@ -74,7 +75,7 @@ impl Recipe {
 
 #[test]
 fn check_finds_nothing_in_any_recipe() {
-    let titles: Vec<&str> = PAGE.lines().filter_map(|line| line.strip_prefix("## ")).collect();
+    let titles: Vec<&str> = PAGES.lines().filter_map(|line| line.strip_prefix("## ")).collect();
     assert!(6 <= titles.len(), "{titles:?}");
     for title in titles {
         let node = node(block(title, "yaml"));
