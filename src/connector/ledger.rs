@@ -75,7 +75,8 @@ impl<T> Ledger<T> {
         self.next() - 1
     }
 
-    /// Adds an entry that a start has found in the store.
+    /// Adds an entry that a start has found in the store. It gets the number [`next`](Self::next), so the
+    /// caller must skip no number of the stored keys.
     pub fn push_recovered(&mut self, entry: T) {
         self.cut = self.push(entry) + 1;
         self.committed = self.cut;

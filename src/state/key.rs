@@ -108,13 +108,13 @@ pub enum Key<'a> {
     Listener { kind: Kind, rest: &'a [u8] },
 }
 
-/// Which way a session's handshakes go.
+/// Which way a connector's records, or a session's handshakes, go.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Direction {
-    /// From the broker to us.
+    /// From the peer to the node.
     In = 0,
-    /// From us to the broker.
+    /// From the node to the peer.
     Out = 1,
 }
 

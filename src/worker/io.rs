@@ -103,7 +103,8 @@ pub enum ShellRequest {
         session: SessionIndex,
         request: SocketRequest,
     },
-    /// A connector's parcel for its kind's server. What it tells is committed.
+    /// A connector's parcel for its kind's server. It has waited for the commit if it comes from
+    /// [`promise`](crate::connector::Port::promise).
     Parcel {
         session: SessionIndex,
         parcel: Parcel,

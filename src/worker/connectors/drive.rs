@@ -305,7 +305,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         result
     }
 
-    /// Passes a function's value to an egress, here or over a channel. `from` is the sender's group.
+    /// Passes a value to a connector, here or over a channel: a function's value to an egress, or a posted
+    /// value to a connector of any role. `from` is the sender's group.
     pub(in crate::worker) fn egress(
         &mut self,
         now: Instant,
@@ -329,8 +330,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Passes a message to the egress with its address. `arrival` is set if the message came from a channel
-    /// and already has a number. Returns whether it has entered the backlog.
+    /// Passes a message to the connector with its address. `arrival` is set if the message came from a
+    /// channel and already has a number. Returns whether it has entered the backlog.
     pub(in crate::worker) fn deliver_to_connector(
         &mut self,
         now: Instant,
