@@ -31,8 +31,8 @@ use serde::Serialize;
 
 pub use super::alarm_kind::AlarmKind;
 use super::reasons::DeadLetterCause;
+use super::sentences::{cause_first, dead_letter_cause};
 use super::status::{ClusterStatus, HostStatus, SnapshotsStatus};
-use super::wording::cause_first;
 use super::{DeadLetterSummary, FullGroup, Status};
 pub(super) use boards::is_stuck;
 use boards::of_boards;
@@ -313,7 +313,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
         summary.push_str("; the last one");
     }
     let reason = newest.map_or(kind, |newest| &newest.reason);
-    let cause = DeadLetterCause::of(kind, reason);
+    let cause = dead_letter_cause(kind, reason);
     let reason = match newest.and_then(|newest| newest.topic.as_ref()) {
         Some(topic) if !is_function => format!("{topic}: {reason}"),
         _ => cause_first(reason),
@@ -630,7 +630,7 @@ mod tests {
         let endpoint = EndpointStatus {
             url: "http://b/f".to_owned(),
             down_since_ms: Some(0),
-            last_error: Some("a/f/1 at http://b/f, attempt 3: refused: no".to_owned()),
+            last_error: Some("a/f/1 at http://b/f, attempt 3: refused: no".to_owned().into()),
             ..Default::default()
         };
         let worker = WorkerStatus {

@@ -10,6 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::admin::metrics::Histogram;
+use crate::admin::reasons::FailedCall;
 
 pub use fault_kind::FaultKind;
 pub use flink::FlinkStatus;
@@ -40,6 +41,7 @@ mod migration;
 mod read;
 pub mod reasons;
 mod schedules;
+pub mod sentences;
 mod states;
 pub mod status;
 mod usage;
@@ -472,7 +474,7 @@ pub struct EndpointStatus {
     pub unanswered_since_ms: Option<u64>,
     /// The address of that call.
     pub unanswered: Option<String>,
-    pub last_error: Option<String>,
+    pub last_error: Option<FailedCall>,
 }
 
 /// A remote function that answers every message with an error.

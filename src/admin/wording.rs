@@ -23,17 +23,9 @@ pub fn quoted(word: &str) -> String {
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// Moves the cause of a failed remote call before its URL, so that truncating the text keeps the cause.
-pub fn cause_first(error: &str) -> String {
-    split_call(error).map_or_else(|| error.to_owned(), |(call, cause)| format!("{cause} ({call})"))
-}
-
-/// Splits a worker's `<address> at <URL>, attempt <n>: <cause>` before the cause.
-pub(super) fn split_call(error: &str) -> Option<(&str, &str)> {
-    let (target, rest) = error.split_once(", attempt ")?;
-    let (attempt, cause) = rest.split_once(": ")?;
-    let call = error.strip_suffix(cause)?.strip_suffix(": ")?;
-    (target.contains(" at ") && attempt.parse::<u32>().is_ok()).then_some((call, cause))
+/// Removes the number that the standard library appends to an error of the operating system.
+pub fn without_error_number(error: &str) -> &str {
+    error.split_once(" (os error").map_or(error, |(cause, _)| cause)
 }
 
 #[cfg(test)]
@@ -49,12 +41,5 @@ mod tests {
             [with("fogfun top", "data"), with("journalctl -k", "/a")],
             ["fogfun top", "journalctl -k"]
         );
-    }
-
-    #[test]
-    fn the_cause_comes_before_the_url() {
-        let error = "a/f/1 at http://b/f, attempt 3: TypeError: no";
-        assert_eq!(cause_first(error), "TypeError: no (a/f/1 at http://b/f, attempt 3)");
-        assert_eq!(cause_first("login, attempt 3: refused"), "login, attempt 3: refused");
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::arguments::{DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
 use super::{Exit, Failure, ask, decode, print};
-use crate::admin::wording::cause_first;
+use crate::admin::sentences::cause_first;
 use crate::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
 
 pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {

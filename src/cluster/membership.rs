@@ -25,7 +25,7 @@ use super::message::Rpc;
 use super::raft::RaftInput;
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore};
 use super::served::Served;
-use crate::admin::reasons::NOTHING_TO_SAVE;
+use crate::admin::reasons::Exclusion;
 use crate::store::{Ballot, Entry, StoreCommand, StoreEvent};
 use waiting::Waiting;
 
@@ -78,7 +78,7 @@ pub struct Settings {
     /// A new board may replace a member that has been away for this long.
     pub replace_after: Duration,
     /// Why the board must not serve: an earlier [`MembershipOutput::LeftBehind`], or peers have its state.
-    pub left_behind: Option<String>,
+    pub left_behind: Option<Exclusion>,
     /// The identity at the brokers of a state that this board has and that is not replicated yet.
     pub brings: Option<u64>,
     /// The Unix time.
@@ -129,7 +129,7 @@ pub enum Stage {
     Waiting(Waiting),
     /// A newer branch has superseded this board's. The board keeps its data for the operator to inspect.
     LeftBehind {
-        why: String,
+        why: Exclusion,
     },
 }
 
@@ -227,7 +227,7 @@ impl Membership {
 
     /// Stops taking part for good, because another board continues with this board's identity.
     pub fn stay_out(&mut self, why: String) {
-        self.stage = Stage::LeftBehind { why };
+        self.stage = Stage::LeftBehind { why: Exclusion::MayHaveOwnData(why) };
     }
 
     pub fn poll_output(&mut self) -> Option<MembershipOutput> {
@@ -543,17 +543,20 @@ impl Membership {
         let gives_way = others.branch_began.is_some() && members.began_at_seconds().is_some();
         // The index at which the later branch diverged.
         let behind = if gives_way { members.behind } else { others.behind };
-        let has = match last.saturating_sub(behind) {
-            0 => NOTHING_TO_SAVE.to_owned(),
-            entries => format!("which has {entries} epochs that they lack"),
+        let what = match gives_way {
+            true => "the other boards stayed active without this one",
+            false => "the other boards were recovered or restored without this one",
         };
-        let why = match gives_way {
-            true => format!("the other boards stayed active without this one, {has}"),
-            false => format!("the other boards were recovered or restored without this one, {has}"),
+        let exclusion = match last.saturating_sub(behind) {
+            0 => Exclusion::NothingToSave(what.to_owned()),
+            entries => {
+                Exclusion::MayHaveOwnData(format!("{what}, which has {entries} epochs that they lack"))
+            }
         };
         // This branch's periods with a leader must not count for another branch.
         self.served = Served::default();
-        self.stage = Stage::LeftBehind { why: why.clone() };
+        let why = exclusion.to_string();
+        self.stage = Stage::LeftBehind { why: exclusion };
         self.outputs.push_back(match gives_way {
             true => MembershipOutput::GivesWay { why },
             false => MembershipOutput::LeftBehind { why },

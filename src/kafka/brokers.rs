@@ -13,6 +13,7 @@ use smol_str::SmolStr;
 use super::channel::{BrokerChannel, Outcome, Sockets};
 use super::config::{BrokerAddress, KafkaConfig, Role};
 use super::wire::{Action, Part, Request, Response, TopicMetadata, TopicPartition, code, describe};
+use crate::admin::wording::without_error_number;
 use crate::admin::{ConnectionStatus, SessionProblem, SessionStatus};
 use crate::backoff::Backoff;
 use crate::connector::Port;
@@ -117,7 +118,7 @@ impl Brokers {
                     // Brokers close idle connections. The request for metadata shows whether more is wrong.
                     Some(channel) if channel.is_idle() => _ = channel.close(&mut self.sockets),
                     Some(channel) => {
-                        let cause = channel.explain(cause.split(" (os error").next().unwrap_or_default());
+                        let cause = channel.explain(without_error_number(&cause));
                         self.fail(now, id, &cause);
                     }
                     None => {}

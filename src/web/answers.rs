@@ -7,7 +7,7 @@ use super::Clock;
 use super::value::{key, shown, text_of};
 use crate::admin::copies::{BoardCopy, computes, copies};
 use crate::admin::reasons::DeadLetterCause;
-use crate::admin::wording::cause_first;
+use crate::admin::sentences::{cause_first, dead_letter_cause};
 use crate::admin::{
     AdminReply, AdminRequest, CallEntry, DeadLetterEntry, DeadLetterGroup, IdCalls, IdEntry, StateEntry,
     Status, TimerEntry,
@@ -230,7 +230,7 @@ fn group(group: &DeadLetterGroup, clock: Clock) -> Value {
         "count": group.count,
         "first_ms": clock.wall(group.first_at_ms),
         "last_ms": clock.wall(group.last_at_ms),
-        "hint": hint(DeadLetterCause::of(&group.kind, &group.reason)),
+        "hint": hint(dead_letter_cause(&group.kind, &group.reason)),
         "newest": shown(&group.value),
     })
 }

@@ -32,6 +32,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 
+use crate::admin::reasons::FailedCall;
 use crate::function::effects::StateAccess;
 use crate::module::Application;
 use crate::remote::breaker::{CircuitBreaker, Ended};
@@ -103,7 +104,7 @@ struct UrlBreaker {
     breaker: CircuitBreaker<InstanceIndex>,
     permits: usize,
     down_since: Option<Instant>,
-    last_error: Option<String>,
+    last_error: Option<FailedCall>,
 }
 
 /// The progress of an address's current call.

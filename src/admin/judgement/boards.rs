@@ -223,7 +223,8 @@ pub(in crate::admin) fn is_stuck(board: &BoardStatus) -> bool {
 
 /// Names the boards that are reachable but have a different cluster key.
 fn of_other_key(cluster: &ClusterStatus) -> Option<String> {
-    let others = cluster.links.not_reached.iter().filter(|(_, why)| matches!(why, LinkFailure::OtherKey(_)));
+    let others =
+        cluster.links.not_reached.iter().filter(|(_, why)| matches!(why, LinkFailure::OtherKey { .. }));
     let names: Vec<&str> = others.map(|(name, _)| name.as_str()).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }
@@ -234,7 +235,7 @@ mod tests {
 
     use super::super::{Judgement, judge};
     use super::*;
-    use crate::admin::reasons::{NOTHING_TO_SAVE, OTHER_KEY};
+    use crate::admin::reasons::OTHER_KEY;
 
     fn of(cluster: Value) -> Judgement {
         judge(&json!({ "node": { "cluster": cluster } }).into(), 0)
@@ -374,7 +375,7 @@ mod tests {
     #[test]
     fn a_removed_board_saves_its_state_only_if_the_others_lack_some() {
         let command = |why: &str| of(json!({ "outside": why })).needs.remove(0).command;
-        assert_eq!(command(NOTHING_TO_SAVE), None);
+        assert_eq!(command("they went on without this one, which has no data that they lack"), None);
         assert_eq!(command("which has 2 epochs that they lack").as_deref(), Some("fogfun snapshot create ."));
     }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier};
+use crate::admin::sentences::connection_cause;
+use crate::admin::wording::without_error_number;
 use crate::admin::{ConnectionStatus, SessionStatus};
 
 /// Returns one need per broker or other peer, however many sessions it has.
@@ -16,7 +18,8 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
         let name = &session.name;
         let place = place_of(session);
         let since_ms = since.and_then(|since| clock.wall(since));
-        let error = of_connection(session.last_error.as_deref().unwrap_or_default(), place);
+        let last_error = session.last_error.as_deref().unwrap_or_default();
+        let error = without_error_number(connection_cause(last_error, place));
         let need = if session.connection == ConnectionStatus::TakenOver {
             let text = format!(
                 "Another client uses the client id of {name} at {place}, so this node stays disconnected"
@@ -134,10 +137,3 @@ pub(super) fn of_gaps(status: &Status) -> Vec<Need> {
 }
 
 const GAP_ADVICE: &str = "Those records are lost to this node. Have Kafka keep records longer, and accept the loss while the node runs.";
-
-/// Strips the broker's address and the error number from a connection error.
-fn of_connection<'a>(error: &'a str, place: &str) -> &'a str {
-    let port = place.rsplit(':').next().unwrap_or_default();
-    let reason = error.split_once(&format!(":{port}: ")).map_or(error, |(_, reason)| reason);
-    reason.split_once(" (os error").map_or(reason, |(reason, _)| reason)
-}

@@ -1,8 +1,8 @@
 //! Storage faults in a cluster. Each board gossips its own, so every board reports them all.
 
 use super::{AlarmKind, Need, THIS_BOARD, because};
-use crate::admin::FaultKind;
 use crate::admin::status::{BoardStatus, ClusterStatus, FaultStatus, HostStatus};
+use crate::admin::{FaultKind, sentences};
 
 pub(super) fn of_faults(cluster: &ClusterStatus) -> Vec<Need> {
     let ClusterStatus { boards, majority, .. } = cluster;
@@ -22,7 +22,7 @@ pub(super) fn of_faults(cluster: &ClusterStatus) -> Vec<Need> {
             true => ("is damaged", GETS_COPY),
             false => ("has lost data", NO_SOUND_BOARD),
         };
-        let why = fault.text.trim_start_matches("the base is damaged: ");
+        let why = sentences::damage(&fault.text);
         let text = because(format!("The storage of {} {what}", board.name), why);
         let saves = !is_repaired && board.name == THIS_BOARD;
         Need {

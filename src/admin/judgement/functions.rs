@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::programs::explains_outage;
 use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier};
-use crate::admin::wording::split_call;
 
 /// Returns one need per URL that does not answer, or where a function fails on every message.
 pub(super) fn of_endpoints(status: &Status, clock: &Clock) -> Vec<Need> {
@@ -28,7 +27,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock) -> Vec<Need> {
             continue;
         };
         let url = &endpoint.url;
-        let error = endpoint.last_error.as_deref().and_then(split_call).map_or("", |(_, cause)| cause);
+        let error = endpoint.last_error.as_ref().map_or("", |failed| failed.cause.as_str());
         let text = |what: &str| format!("{} (at {url})", because(what.to_owned(), error));
         let need = needs.entry(url).or_insert_with(|| match down {
             Some(_) => {

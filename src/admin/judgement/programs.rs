@@ -1,6 +1,7 @@
 //! Problems of the programs that the node starts to serve functions.
 
 use super::{AlarmKind, GRACE_MS, Need, because};
+use crate::admin::sentences::cause_and_remedy;
 use crate::admin::status::{HostStatus, ProgramStatus};
 use crate::admin::{EndpointStatus, ProgramState};
 
@@ -77,10 +78,8 @@ impl Trouble {
 /// Appends why the program last ended. The program's own words may be shortened, but never the remedy.
 fn with_cause(what: String, program: &ProgramStatus) -> String {
     let why = program.ended.as_deref().or(program.keeps_ending.as_deref()).unwrap_or_default();
-    match why.strip_suffix(&program.remedy) {
-        Some(cause) => because(what, cause) + &program.remedy,
-        None => because(what, why),
-    }
+    let (cause, remedy) = cause_and_remedy(why, &program.remedy);
+    because(what, cause) + remedy
 }
 
 /// A restart delay this long means that the program has exited several times in a row.

@@ -91,7 +91,7 @@ impl Cluster {
         let settings = Settings {
             boards: 3,
             replace_after: REPLACE_AFTER,
-            left_behind: left_behind.clone(),
+            left_behind: left_behind.clone().map(Exclusion::from),
             brings: board.brings,
             at_seconds: self.now_seconds(),
             served: board.served.clone(),

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use embassy_time::{Duration, Instant};
 
 use super::{BoardId, MemberList};
+use crate::admin::reasons::Exclusion;
 
 pub struct Waiting {
-    pub why: String,
+    pub why: Exclusion,
     /// The state's identity at the brokers.
     pub cluster: u64,
     /// For each connected board, whether it has the state.
@@ -21,7 +22,7 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    pub(super) fn new(why: String, cluster: u64) -> Self {
+    pub(super) fn new(why: Exclusion, cluster: u64) -> Self {
         Self { why, cluster, here: BTreeMap::new(), recheck_at: None }
     }
 

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::hellos::Hellos;
 use super::survey::{self, Page, Survey};
+use crate::admin::sentences::trial_and_rest;
 use crate::admin::{FlinkStatus, FlinkStep};
 use crate::connector::Port;
 use crate::connector::moving::{Census, FENCE_KEY, PHASE_KEY, Phase, Query, Report};
@@ -354,7 +355,7 @@ impl Move {
 
     /// Adds a text of the form `what: why`. Trials that have failed for the same reason share a line.
     fn add_finding(&mut self, text: String) {
-        let (what, why) = text.split_at(text.find(": ").unwrap_or(0));
+        let (what, why) = trial_and_rest(&text);
         let findings = &mut self.progress.findings;
         match findings.iter_mut().find(|it| it.ends_with(why) && it.len() < FINDING_BYTES) {
             Some(finding) => finding.insert_str(finding.len() - why.len(), &format!(", {what}")),

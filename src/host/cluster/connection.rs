@@ -17,7 +17,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with, 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 
-use crate::admin::reasons::OTHER_KEY;
+use crate::admin::reasons::{LinkFailure, OTHER_KEY};
 
 pub(super) struct Connection {
     socket: TcpStream,
@@ -194,9 +194,23 @@ impl AsFd for Connection {
     }
 }
 
+/// Says why a connection to `address` that has ended with `error` did not become a link.
+pub(super) fn link_failure(address: SocketAddr, error: &io::Error) -> LinkFailure {
+    if error.get_ref().is_some_and(|inner| inner.is::<OtherKey>()) {
+        LinkFailure::OtherKey { address: address.to_string() }
+    } else {
+        LinkFailure::Other(format!("{address}: {error}"))
+    }
+}
+
+/// The peer's certificate does not belong to this board's cluster key.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", OTHER_KEY)]
+struct OtherKey;
+
 fn refusal(error: rustls::Error) -> io::Error {
     match error {
-        rustls::Error::InvalidCertificate(_) => io::Error::new(ErrorKind::PermissionDenied, OTHER_KEY),
+        rustls::Error::InvalidCertificate(_) => io::Error::new(ErrorKind::PermissionDenied, OtherKey),
         error => io::Error::new(ErrorKind::InvalidData, error),
     }
 }

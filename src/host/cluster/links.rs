@@ -27,7 +27,7 @@ use bytes::Bytes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConfig, ServerConfig};
 
-use super::connection::Connection;
+use super::connection::{Connection, link_failure};
 use super::handshake::Handshake;
 use super::key::ClusterKey;
 use super::peers::{Peer, Resolved};
@@ -314,7 +314,7 @@ impl Links {
                 frames_dropped: link.frames_dropped,
             }
         };
-        let trouble = |peer: &Peer| Some((peer.short_name(), LinkFailure::from(peer.trouble.clone()?)));
+        let trouble = |peer: &Peer| Some((peer.short_name(), peer.trouble.clone()?));
         LinksStatus {
             port: self.own.port,
             links: self.links.iter().map(link).collect(),
@@ -402,7 +402,7 @@ impl Links {
         }
         match Connection::dial(address, &self.client) {
             Ok(connection) => self.add(now, connection, address, Origin::Dialled(peer)),
-            Err(error) => self.note(peer, Some(format!("{address}: {error}"))),
+            Err(error) => self.note(peer, Some(link_failure(address, &error))),
         }
     }
 
@@ -427,7 +427,8 @@ impl Links {
                 peer.schedule_next(now, addresses.is_ok() && new.is_empty() && lost.is_empty());
                 peer.addresses = addresses.iter().flatten().copied().collect();
                 peer.is_found |= addresses.is_ok();
-                peer.trouble = addresses.err().or(peer.trouble.take().filter(|_| !new.is_empty()));
+                let unresolved = addresses.err().map(LinkFailure::Other);
+                peer.trouble = unresolved.or(peer.trouble.take().filter(|_| !new.is_empty()));
             }
             new.into_iter().for_each(|address| self.dial(now, address, Some(index)));
             lost.into_iter().for_each(|address| self.dial(now, address, None));
@@ -441,7 +442,7 @@ impl Links {
         })
     }
 
-    fn note(&mut self, peer: Option<usize>, trouble: Option<String>) {
+    fn note(&mut self, peer: Option<usize>, trouble: Option<LinkFailure>) {
         if let Some(peer) = peer.and_then(|peer| self.peers.get_mut(peer)) {
             peer.trouble = trouble;
             peer.is_stalled = false;
@@ -586,7 +587,7 @@ impl Links {
             }
             (Stage::AwaitsClose(_), _) => {}
             (Stage::Handshake(_), Origin::Dialled(peer)) => {
-                self.note(peer, Some(format!("{}: {error}", contact.address)));
+                self.note(peer, Some(link_failure(contact.address, error)));
                 if let Some(peer) = peer.and_then(|peer| self.peers.get_mut(peer)) {
                     peer.is_stalled =
                         error.kind() == ErrorKind::TimedOut && contact.connection.is_connected();

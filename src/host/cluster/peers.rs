@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::CLUSTER_PORT;
+use crate::admin::reasons::LinkFailure;
 use crate::backoff::Backoff;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::last_addresses;
@@ -26,7 +27,7 @@ pub(super) struct Peer {
     /// The name has resolved at least once in this process.
     pub(super) is_found: bool,
     /// Why the last attempt failed.
-    pub(super) trouble: Option<String>,
+    pub(super) trouble: Option<LinkFailure>,
     /// The last attempt failed because the peer accepted the connection, and then sent no handshake.
     pub(super) is_stalled: bool,
 }
@@ -175,7 +176,7 @@ mod tests {
     fn a_name_that_never_resolved_is_reported() {
         let mut peer = Peer::parse("kitchn", Instant::now()).unwrap();
         assert_eq!(peer.describe(), "kitchn", "it was not looked for yet");
-        peer.trouble = Some("the server of names does not know it".to_owned());
+        peer.trouble = Some(LinkFailure::Other("the server of names does not know it".to_owned()));
         assert_eq!(peer.describe(), "kitchn (no such name)");
         peer.is_found = true;
         assert_eq!(peer.describe(), "kitchn", "a server of names may forget who is off");

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::admin::FaultKind;
+use crate::admin::wording::without_error_number;
 use crate::cluster::peer_info::Fault;
 use crate::connector::ConnectorConfig;
 use crate::host::connections::mqtt_client::{ClientError, Dialer};
@@ -170,7 +171,7 @@ fn concurrently<P: Send, F: Send>(
 
 fn obstacle(kind: FaultKind, what: &str, error: &dyn std::error::Error) -> Fault {
     let error = error.to_string();
-    let cause = error.split_once(" (os error").map_or(&*error, |(cause, _)| cause);
+    let cause = without_error_number(&error);
     Fault::new(kind, &format!("{what}: {cause}"))
 }
 

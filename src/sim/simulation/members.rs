@@ -13,6 +13,7 @@ use super::copying::Download;
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
+use crate::admin::reasons::Exclusion;
 use crate::cluster::checkpoint::Checkpoint;
 use crate::cluster::membership::Settings;
 use crate::cluster::peer_info::PeerInfo;
@@ -111,7 +112,8 @@ impl Simulation {
             let _repaired_again_if_it_fails = store.forget_damage();
         }
         let brings = (!recovered.is_shared).then_some(recovered.identity);
-        let left_behind = brings.and_then(|_| self.bring(index, &mut store, &recovered));
+        let left_behind =
+            brings.and_then(|_| self.bring(index, &mut store, &recovered)).map(Exclusion::MayHaveOwnData);
         let cut = truncate_contradicted(&mut store);
         assert_eq!(cut, Ok(()), "seed {}: a power cut is no reason not to start", self.plan.seed);
         let Some(mut start) = MemberStart::new(&recovered, store.shared_log(), self.random.u64(..)) else {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use crate::admin::reasons::FailedCall;
 use crate::remote::blame::{self, Caller, Cause, Fault};
 use crate::remote::config::{EndpointConfig, OnFailure};
 use crate::remote::outcome::Verdict;
@@ -270,9 +271,9 @@ impl Remote {
         function.last_error = Some(text.to_owned());
         let url = &mut self.breakers[function.breaker];
         let instance = turn.instances.at(turn.index);
-        let text = format!("{} at {}, attempt {}: {text}", instance.address, url.url, instance.failures + 1);
-        url.last_error = Some(text.clone());
-        (Arc::clone(&function.config), text)
+        let failed = FailedCall::new(&instance.address, &url.url, instance.failures + 1, text);
+        url.last_error = Some(failed.clone());
+        (Arc::clone(&function.config), String::from(failed))
     }
 }
 

@@ -309,7 +309,7 @@ fn an_endpoint_that_is_down_makes_its_addresses_wait_with_the_identical_request(
     }
     let status = bench.status(0);
     assert_eq!(status.endpoints[0].failures, 20);
-    assert!(status.endpoints[0].last_error.as_deref().unwrap().contains("as planned"), "{status:?}");
+    assert!(status.endpoints[0].last_error.as_ref().unwrap().cause.contains("as planned"), "{status:?}");
     assert!(bench.events_of("endpoint-down")[0].starts_with("remote/a/x at http://endpoint/a, attempt 1: "));
     answer_all(&mut bench, &mut endpoint);
     assert_eq!(count(&mut bench, "x"), long(21));

@@ -200,8 +200,8 @@ fn clients_without_the_key_are_refused_and_counted_and_block_no_link() {
     let links = Links::open(&key, 3, 1, 0, &[format!("127.0.0.1:{port}")]).unwrap();
     let mut boards = [first, second, Board { links, events: Vec::new() }];
     turn_until("a refusal", &mut boards, |boards| 0 < boards[0].links.foreign_peers);
-    let trouble = format!("{:?}", boards[2].links.status().not_reached);
-    assert!(trouble.contains("another cluster key"), "{trouble}");
+    let failures: Vec<_> = boards[2].links.status().not_reached.into_values().collect();
+    assert_eq!(failures, [LinkFailure::OtherKey { address: format!("127.0.0.1:{port}") }]);
 
     // One client sends garbage, and the others send nothing.
     let mut foreign_peers: Vec<TcpStream> =

@@ -82,13 +82,13 @@ impl<'m> View<'m> {
             },
             Stage::Member(member) => self.of_member(&member.status(), member.runtime_ms(super::now())),
             Stage::Waiting(waiting) => ClusterStatus {
-                outside: Some(Exclusion::from(waiting.why.clone())),
+                outside: Some(waiting.why.clone()),
                 brings: true,
                 number: Some(waiting.cluster),
                 ..ClusterStatus::default()
             },
             Stage::LeftBehind { why } => {
-                ClusterStatus { outside: Some(Exclusion::from(why.clone())), ..ClusterStatus::default() }
+                ClusterStatus { outside: Some(why.clone()), ..ClusterStatus::default() }
             }
         };
         // The operator may have removed a directory since the start.
@@ -122,7 +122,7 @@ impl<'m> View<'m> {
             serves: now.leader.map(|board| self.name_of(board)),
             waits: self.waits_for(&now.members).filter(|_| now.leader.is_none()),
             outside: (self.membership.is_replaced() && now.leader.is_none())
-                .then(|| Exclusion::from(REPLACED.to_owned())),
+                .then(|| Exclusion::MayHaveOwnData(REPLACED.to_owned())),
             away: self.away(&now.members),
             refused: self.refused(),
             joining: now.members.learners.iter().map(|board| self.name_of(*board)).collect(),

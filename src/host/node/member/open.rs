@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::ClusterOptions;
+use crate::admin::reasons::Exclusion;
 use crate::backoff::ticks;
 use crate::cluster::peer_info::PeerInfo;
 use crate::cluster::{BoardId, MemberStart, Members};
@@ -36,7 +37,7 @@ pub(super) struct Standing {
     pub(super) links: Links,
     pub(super) found: MemberStart,
     /// Why the board must not serve, if so.
-    pub(super) left_behind: Option<String>,
+    pub(super) left_behind: Option<Exclusion>,
     /// Whether the board stays out because another one runs with the same identity.
     pub(super) is_twin: bool,
 }
@@ -157,11 +158,11 @@ fn open_links(
     recovered: &Recovered,
     others: &ClusterOptions,
     data: &Path,
-) -> Result<(Links, Option<String>), String> {
+) -> Result<(Links, Option<Exclusion>), String> {
     let open = |board| Links::open(&others.key, board, entropy()?, others.port, &others.peers);
     let mut links = open(recovered.identity)?;
     let behind = data.join(LEFT_BEHIND);
-    let mut left_behind = std::fs::read_to_string(&behind).ok();
+    let mut left_behind = std::fs::read_to_string(&behind).ok().map(Exclusion::from);
     if left_behind.is_none() {
         let (brings, wait_max) = match recovered.is_shared {
             true => (None, RIVAL_CHECK_TIME_MAX),
@@ -171,11 +172,11 @@ fn open_links(
         left_behind = match links.check_rivals(brings, wait_max) {
             Some(Rival::Twin { why }) => {
                 outside::note_twin(data, &why);
-                Some(why)
+                Some(Exclusion::MayHaveOwnData(why))
             }
             Some(Rival::Cluster { why }) => {
                 outside::note(&behind, &why);
-                Some(why)
+                Some(Exclusion::MayHaveOwnData(why))
             }
             None => None,
         };
