@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::admin::metrics::Histogram;
 use crate::admin::reasons::FailedCall;
 
+pub use event_text::{EventText, Trouble};
 pub use fault_kind::FaultKind;
 pub use flink::FlinkStatus;
 pub use ids::{
@@ -29,6 +30,7 @@ pub use workers::Lacks;
 
 mod alarm_kind;
 pub mod copies;
+mod event_text;
 mod fault_kind;
 mod flink;
 mod ids;

@@ -44,7 +44,7 @@ impl Delivery {
             NodeOutput::Store(command) => Self::Store(command),
             // The node shares a thread with worker 0, and the shell ignores the source of an event.
             NodeOutput::Event { kind, text } => {
-                Self::ShellRequest(WorkerIndex(0), ShellRequest::Event { kind, text })
+                Self::ShellRequest(WorkerIndex(0), ShellRequest::Event { kind, text: text.into() })
             }
         }
     }

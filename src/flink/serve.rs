@@ -18,6 +18,7 @@ use embassy_time::{Duration, Instant};
 
 use super::files::NAMESPACES;
 use super::{DOOR, Deployment};
+use crate::admin::EventText;
 use crate::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use crate::compute::helper::{Helper, Provider};
 use crate::remote::call::{CallOutcome, EndpointIndex};
@@ -52,7 +53,7 @@ pub struct Endpoint {
     /// The requests that wait for an endpoint, oldest first.
     waiting: Vec<Weak<(Instant, Address)>>,
     /// What the shell must log, each text with its kind.
-    pub(crate) events: Vec<(&'static str, String)>,
+    pub(crate) events: Vec<(&'static str, EventText)>,
 }
 
 impl Endpoint {
@@ -73,7 +74,7 @@ impl Endpoint {
         let oldest = self.waiting.iter().find_map(Weak::upgrade).filter(|oldest| oldest.0 + SLOW <= now);
         if let Some((since, address)) = oldest.as_deref() {
             let text = format!("{address} has not answered for {} s", (now - *since).as_secs());
-            self.events.push(("endpoint-failing", text.clone()));
+            self.events.push(("endpoint-failing", EventText::new(address.function_type().as_str(), &text)));
             return Some(text);
         }
         self.refused.take_if(|(at, ..)| *at + TROUBLE_TIME <= now);
@@ -85,7 +86,7 @@ impl Endpoint {
         match next {
             Next::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
             Next::Unavailable(why) => {
-                self.events.push(("endpoint-failing", format!("{address}: {why}")));
+                self.events.push(("endpoint-failing", EventText::of_address(address, why)));
                 if self.refused.as_ref().is_none_or(|refused| refused.1 == *address) {
                     let why = &why[..why.floor_char_boundary(TROUBLE_BYTES_MAX)];
                     self.refused = Some((now, address.clone(), why.to_owned()));

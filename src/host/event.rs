@@ -4,7 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use crate::admin::status::ClusterStatus;
-use crate::admin::{AdminAnswer, AdminRequest};
+use crate::admin::{AdminAnswer, AdminRequest, EventText};
 use crate::cluster::MemberOutput;
 use crate::compute::message::Outcome;
 use crate::connector::io::{ConnectionNumber, Parcel, SessionInput};
@@ -55,7 +55,7 @@ pub enum Event {
     /// An event outside the state machines, which the shell counts and logs at a limited rate.
     Alarm {
         kind: &'static str,
-        text: String,
+        text: EventText,
     },
     Admin {
         question: AdminRequest,

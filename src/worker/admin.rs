@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use embassy_time::Instant;
 
 use crate::admin::{
-    AdminReply, AdminRequest, AdminValue, CALLS_LISTED_MAX, DeadLetterFilter, IdCalls, StateEntry, Stopped,
-    WorkerStatus,
+    AdminReply, AdminRequest, AdminValue, CALLS_LISTED_MAX, DeadLetterFilter, EventText, IdCalls, StateEntry,
+    Stopped, WorkerStatus,
 };
 use crate::function::effects::{Change, Mutation};
 use crate::limits::STATE_NAME_BYTES_MAX;
@@ -391,8 +391,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         if 0 < count {
-            self.outputs
-                .event("messages-dropped", format!("{function_type}: the operator dropped {count} messages"));
+            let what = format!("the operator dropped {count} messages");
+            self.outputs.event("messages-dropped", EventText::about(function_type, &what));
         } else if let Some(error) = unread {
             return Err(error.to_string());
         }

@@ -5,6 +5,7 @@
 
 use embassy_time::{Duration, Instant};
 
+use crate::admin::EventText;
 use crate::connector::io::{Notice, SessionInput, WallClock};
 use crate::connector::moving::Phase;
 use crate::state::epoch::Epoch;
@@ -43,11 +44,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(Some((timer, delayed))) => self.fire(now, &timer, delayed),
                 Ok(None) => {}
                 Err(error @ BaseError::Damaged { .. }) => {
-                    self.outputs.event("timer-damaged", error.to_string())
+                    self.outputs.event("timer-damaged", EventText::new("timers", &error.to_string()))
                 }
                 Err(error) => {
                     self.timers.postpone(now + UNREAD_RETRY);
-                    self.outputs.event("timers-unread", error.to_string());
+                    self.outputs.event("timers-unread", EventText::new("timers", &error.to_string()));
                     return;
                 }
             }

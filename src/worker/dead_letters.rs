@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 
-use crate::admin::{DeadLetterSummary, FullGroup, NewestDeadLetter};
+use crate::admin::{DeadLetterSummary, EventText, FullGroup, NewestDeadLetter};
 
 use crate::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_MAX};
 use crate::module::WhenFull;
@@ -184,7 +184,8 @@ impl DeadLetters {
         self.index(name.clone(), dead.at_ms, &key, key.len() + value.len());
         storage.write(key, Some(value));
         let topic = topic_of(&dead.letter).map(|topic| format!("{topic}: ")).unwrap_or_default();
-        outputs.event("dead-letter", format!("{target}: {topic}{}", dead.reason));
+        let reason = format!("{topic}{}", dead.reason);
+        outputs.event("dead-letter", EventText::at(&name.of, target, &reason));
         while self.when_full == WhenFull::Drop
             && let Some((at_ms, key)) = self.surplus(&name)
         {

@@ -8,6 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use embassy_time::{Duration, Instant};
 
+use crate::admin::EventText;
 use crate::backoff::Backoff;
 use crate::connector::Reason;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
@@ -339,10 +340,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let wait = self.instances.backoff(failures, backoff);
         self.retry_after(now, at, wait);
         let wait_ms = wait.as_millis();
-        self.outputs.event(
-            "invocation-failed",
-            format!("{address}: attempt {failures}: {error}; again in {wait_ms} ms"),
-        );
+        let reason = format!("attempt {failures}: {error}; again in {wait_ms} ms");
+        self.outputs.event("invocation-failed", EventText::of_address(&address, &reason));
     }
 
     pub(crate) fn retry_after(&mut self, now: Instant, at: InstanceIndex, wait: Duration) {
@@ -359,10 +358,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.dead_letters.refuses(address.function_type()) {
             let wait_us = u64::try_from(self.config.limits.backoff_max.as_micros()).unwrap_or(u64::MAX / 4);
             self.retry_after(now, at, Duration::from_micros(wait_us));
-            self.outputs.event(
-                "dead-letters-full",
-                format!("{address}: {reason}; no room for dead letters: retry or drop some"),
-            );
+            let reason = format!("{reason}; no room for dead letters: retry or drop some");
+            self.outputs.event("dead-letters-full", EventText::of_address(&address, &reason));
             return;
         }
         self.consume_first(now, at);

@@ -3,7 +3,7 @@
 use embassy_time::{Duration, Instant};
 use smol_str::SmolStr;
 
-use crate::admin::{AdminReply, AdminRequest, Migration, MigrationCounts};
+use crate::admin::{AdminReply, AdminRequest, EventText, Migration, MigrationCounts};
 use crate::compute::message::Outcome;
 use crate::connector::io::{Hold, IdPage, IdQuery, Notice, Parcel, SessionInput, SocketRequest};
 use crate::connector::moving::{Query, Report};
@@ -137,7 +137,7 @@ pub enum ShellRequest {
     /// An event to count under `kind`, a short kebab-case name, and possibly to log.
     Event {
         kind: &'static str,
-        text: String,
+        text: EventText,
     },
 }
 

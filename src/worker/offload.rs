@@ -18,6 +18,7 @@ mod reads;
 
 use std::collections::VecDeque;
 
+use crate::admin::EventText;
 use crate::compute::Mode;
 use crate::compute::cost::Cost;
 use crate::compute::message::Outcome;
@@ -282,8 +283,8 @@ impl Offload {
         batch.suspects_until = batch.suspects_until.max(batch.last);
         let ends = batch.ends;
         let address = turn.instance().address.clone();
-        turn.outputs
-            .event("helper-ended", format!("{address}: attempt {ends} ended its helper process: {why}"));
+        let reason = format!("attempt {ends} ended its helper process: {why}");
+        turn.outputs.event("helper-ended", EventText::of_address(&address, &reason));
         if ends < UNCLEAN_ENDS_MAX {
             return turn.requeue();
         }

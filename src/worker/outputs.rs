@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::io::{ShellRequest, WorkerOutput};
+use crate::admin::EventText;
 use crate::state::epoch::Epoch;
 
 #[derive(Default)]
@@ -52,9 +53,9 @@ impl Outputs {
         *self.counters.entry(kind).or_default() += 1;
     }
 
-    pub(super) fn event(&mut self, kind: &'static str, text: String) {
+    pub(super) fn event(&mut self, kind: &'static str, text: impl Into<EventText>) {
         self.count(kind);
-        self.request(ShellRequest::Event { kind, text });
+        self.request(ShellRequest::Event { kind, text: text.into() });
     }
 
     pub(super) fn counters(&self) -> impl Iterator<Item = (String, u64)> {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::admin::AdminValue;
 use crate::admin::reasons::NAMESPACE_NOT_IN_FLINK;
+use crate::admin::{AdminValue, EventText};
 use crate::connector::REPLY_TYPE;
 use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::connector::moving::{FAILED, OPERATION};
@@ -27,7 +27,7 @@ pub(super) struct Answer {
     pub(super) namespaces: Option<String>,
     pub(super) response: Response,
     /// A line for the log for each dead letter, up to a bound.
-    pub(super) dead_letters: Vec<String>,
+    pub(super) dead_letters: Vec<EventText>,
 }
 
 impl Answer {
@@ -115,7 +115,9 @@ impl Answer {
     pub(super) fn dead_letter(&mut self, target: &Address, mut letter: Envelope, why: &str, attempts: u32) {
         let why = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
         if self.dead_letters.len() < LOGGED_MAX {
-            self.dead_letters.push(format!("{target}: {why}"));
+            let function_type = target.function_type().as_str();
+            let subject = if function_type == SESSION_TYPE.as_str() { target.id() } else { function_type };
+            self.dead_letters.push(EventText::at(subject, target, why));
         }
         // Kafka would refuse the record, and Flink would fail at that.
         letter.argument.value.take_if(|value| VALUE_BYTES_MAX < value.len());

@@ -143,7 +143,7 @@ impl Shared {
     fn explain(&self, mut refusal: Refusal) -> Refusal {
         if refusal.status == StatusCode::PAYLOAD_TOO_LARGE {
             refusal.text += ". Flink's job waits until `serve` has a higher `--request-mib`";
-            self.inbox.push(Event::Alarm { kind: "request-too-large", text: refusal.text.clone() });
+            self.inbox.push(Event::Alarm { kind: "request-too-large", text: refusal.text.clone().into() });
         }
         refusal
     }

@@ -99,7 +99,7 @@ impl Farewells {
                         let text = format!(
                             "{broker} still has the MQTT session of `{name}`, which no longer uses that broker; the next start of the node tries again to end it"
                         );
-                        inbox.push(Event::Alarm { kind: "session-not-ended", text });
+                        inbox.push(Event::Alarm { kind: "session-not-ended", text: text.into() });
                         return;
                     }
                 }

@@ -19,7 +19,7 @@ use super::usage::Usage;
 use super::watchdog::Watchdog;
 use super::{operations, snapshot};
 use crate::admin::status::{ClusterStatus, HostStatus};
-use crate::admin::{AdminAnswer, AdminReply, AdminRequest};
+use crate::admin::{AdminAnswer, AdminReply, AdminRequest, EventText};
 use crate::backoff::ticks;
 use crate::cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
 use crate::compute::io::{ComputeInput, Job};
@@ -617,7 +617,7 @@ impl Shell {
         self.paths.workers.len() + 1
     }
 
-    fn on_counted(&mut self, now: Instant, kind: &'static str, text: &str) {
+    fn on_counted(&mut self, now: Instant, kind: &'static str, text: &EventText) {
         if self.alarms.count_event(now, kind, text) {
             self.log_alarm(&format!("{kind}: {text}"));
         }

@@ -14,7 +14,7 @@ use embassy_time::{Duration as Ticks, Instant};
 use super::pause::{DamagedBaseReply, Pause};
 use super::view::View;
 use super::watchdog::Watchdog;
-use crate::admin::{AdminAnswer, AdminReply};
+use crate::admin::{AdminAnswer, AdminReply, EventText};
 use crate::engine::Delivery;
 use crate::engine::node::NodeInput;
 use crate::engine::start::Replay;
@@ -335,13 +335,13 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
             (false, Some((_, why))) => {
                 let text =
                     format!("cannot write to storage: {why}; this board acknowledges nothing, and retries");
-                self.main.push(Event::Alarm { kind: "latched", text });
+                self.main.push(Event::Alarm { kind: "latched", text: EventText::new("storage", &text) });
             }
             (true, None) => log::info!("storage takes writes again"),
             _ => {}
         }
         if let Some(text) = now.damaged.as_ref().filter(|_| now.damaged != self.damaged) {
-            self.main.push(Event::Alarm { kind: "base-damaged", text: text.clone() });
+            self.main.push(Event::Alarm { kind: "base-damaged", text: EventText::new("storage", text) });
         }
         self.damaged.clone_from(&now.damaged);
         *self.path.summary.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);

@@ -211,7 +211,7 @@ impl Survey {
     fn publish(&self, unused: Vec<UnusedStates>) {
         for new in unused.iter().filter(|new| !self.findings.unused.borrow().contains(new)) {
             let text = format!("{}; `fogfun status` says what to do", new.text());
-            self.inbox.push(Event::Alarm { kind: "states-unused", text });
+            self.inbox.push(Event::Alarm { kind: "states-unused", text: text.into() });
         }
         self.findings.unused.replace(unused);
         self.findings.is_current.set(true);

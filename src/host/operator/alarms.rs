@@ -1,13 +1,14 @@
 //! Rate-limits alarms: each problem is logged at once, and then once a minute with the number of repeats.
 //!
-//! Two events are the same problem if kind, function type (or session) and reason match, ignoring the id and
-//! any digits in the reason. Every event is counted. Memory is bounded: beyond the bounds, an event counts as
-//! a repeat of the most similar problem.
+//! Two events are the same problem if they have the same kind and the same [`Trouble`], which their producers
+//! supply. Every event is counted. Memory is bounded: beyond the bounds, an event counts as a repeat of the
+//! most similar problem.
 
 use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
-use xxhash_rust::xxh3::xxh3_64;
+
+use crate::admin::{EventText, Trouble};
 
 #[derive(Debug, Default)]
 pub(in crate::host) struct Alarms {
@@ -29,13 +30,6 @@ struct Logged {
     due: Instant,
 }
 
-/// Hashes of what an event is about and of its reason.
-#[derive(Debug, Clone, Copy, PartialEq)]
-struct Trouble {
-    subject: u64,
-    reason: u64,
-}
-
 impl Alarms {
     /// The alarms of a node that takes over from a board which was active a moment ago.
     pub(in crate::host) fn after_takeover() -> Self {
@@ -43,7 +37,12 @@ impl Alarms {
     }
 
     /// Counts an event. Returns whether to log it now.
-    pub(in crate::host) fn count_event(&mut self, now: Instant, kind: &'static str, text: &str) -> bool {
+    pub(in crate::host) fn count_event(
+        &mut self,
+        now: Instant,
+        kind: &'static str,
+        text: &EventText,
+    ) -> bool {
         *self.counts.entry(kind).or_default() += 1;
         self.expects_releases &= !OF_FAILED_BROKER.contains(&kind);
         if self.expects_releases && kind == "release-unproven" {
@@ -53,7 +52,7 @@ impl Alarms {
         if kind == "endpoint-up" {
             self.forget_repeats(&["endpoint-down", "endpoint-failing", "invocation-failed", "batch-failed"]);
         }
-        let trouble = Trouble::of(text);
+        let trouble = text.trouble();
         let mut of_kind = 0;
         let mut of_subject = 0;
         let mut nearest = None;
@@ -74,7 +73,7 @@ impl Alarms {
             nearest.repeats += 1;
             return false;
         }
-        self.logged.push(Logged { kind, trouble, text: text.to_owned(), repeats: 0, due: now + INTERVAL });
+        self.logged.push(Logged { kind, trouble, text: text.to_string(), repeats: 0, due: now + INTERVAL });
         true
     }
 
@@ -116,23 +115,6 @@ impl Alarms {
     }
 }
 
-impl Trouble {
-    /// Parses `namespace/name/id: reason` or `namespace/name: reason`.
-    fn of(text: &str) -> Self {
-        let (address, reason) = text.split_once(": ").unwrap_or((text, ""));
-        let (of_session, id) = match address.strip_prefix("fogfun/session/") {
-            Some(session) => (true, session),
-            None => (false, address),
-        };
-        let subject = match id.match_indices('/').nth(1) {
-            Some((end, _)) if !of_session => &id[..end],
-            _ => id,
-        };
-        let reason: Vec<u8> = reason.bytes().filter(|byte| !byte.is_ascii_digit()).collect();
-        Self { subject: xxh3_64(subject.as_bytes()), reason: xxh3_64(&reason) }
-    }
-}
-
 /// The events after which a broker may have lost a session, or restored an older one.
 const OF_FAILED_BROKER: [&str; 7] = [
     "disconnected",
@@ -164,6 +146,7 @@ const REASONS_MAX: usize = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::value::{Address, TypeName};
 
     const FAILED: &str = "invocation-failed";
 
@@ -171,11 +154,35 @@ mod tests {
         Instant::from_secs(seconds)
     }
 
+    fn plain(text: &str) -> EventText {
+        EventText::from(text.to_owned())
+    }
+
+    fn of_id(function_type: &'static str, id: &str, reason: &str) -> EventText {
+        let address = Address::new(TypeName::from_static(function_type), id).unwrap();
+        EventText::of_address(&address, reason)
+    }
+
+    #[test]
+    fn an_id_that_reads_like_a_reason_makes_no_new_problem() {
+        let mut alarms = Alarms::default();
+        assert!(alarms.count_event(at(1), FAILED, &of_id("a/oven", "room: attic", "too hot")));
+        assert!(!alarms.count_event(at(1), FAILED, &of_id("a/oven", "room: cellar", "too hot")));
+    }
+
+    #[test]
+    fn events_without_a_subject_are_repeats_only_if_their_texts_are_equal() {
+        let mut alarms = Alarms::default();
+        assert!(alarms.count_event(at(1), "stranger", &plain("10.0.0.3: refused")));
+        assert!(alarms.count_event(at(1), "stranger", &plain("10.0.0.4: refused")));
+        assert!(!alarms.count_event(at(1), "stranger", &plain("10.0.0.4: refused")));
+    }
+
     #[test]
     fn a_program_that_serves_again_gets_no_summary_of_its_exits() {
         let mut alarms = Alarms::default();
         for kind in ["program-ended", "endpoint-down", FAILED].repeat(2) {
-            alarms.count_event(at(1), kind, "SyntaxError");
+            alarms.count_event(at(1), kind, &plain("SyntaxError"));
         }
         alarms.on_serving();
         assert_eq!(
@@ -187,11 +194,12 @@ mod tests {
 
     #[test]
     fn a_mended_function_gets_no_summary_of_its_failures() {
-        let answers_again = |alarms: &mut Alarms| assert!(alarms.count_event(at(2), "endpoint-up", "a/oven"));
+        let answers_again =
+            |alarms: &mut Alarms| assert!(alarms.count_event(at(2), "endpoint-up", &plain("a/oven")));
         for mend in [Alarms::on_reload as fn(&mut Alarms), answers_again] {
             let mut alarms = Alarms::default();
             for kind in [FAILED, "endpoint-failing", "disconnected"].repeat(2) {
-                alarms.count_event(at(1), kind, "why");
+                alarms.count_event(at(1), kind, &plain("why"));
             }
             mend(&mut alarms);
             assert_eq!(alarms.handle_timeout(at(61)), ["1 more in the last 60 s: disconnected: why"]);
@@ -201,34 +209,40 @@ mod tests {
     #[test]
     fn another_function_session_or_reason_is_told_at_once() {
         let mut alarms = Alarms::default();
-        let mut is_logged = |kind, text: &str| alarms.count_event(at(1), kind, text);
-        assert!(is_logged(FAILED, "a/oven/7: attempt 1: not a number; again in 93 ms"));
-        assert!(!is_logged(FAILED, "a/oven/8: attempt 2: not a number; again in 181 ms"));
-        assert!(is_logged(FAILED, "a/fridge/7: attempt 1: not a number; again in 93 ms"));
-        assert!(is_logged(FAILED, "a/oven/7: attempt 1: no such room; again in 93 ms"));
-        assert!(is_logged("disconnected", "a/in: the broker closed the connection"));
-        assert!(is_logged("disconnected", "a/out: the broker closed the connection"));
-        assert!(is_logged("dead-letter", "fogfun/session/a/in: not JSON"));
-        assert!(is_logged("dead-letter", "fogfun/session/b/in: not JSON"));
-        assert!(!is_logged("dead-letter", "fogfun/session/b/in: not JSON"));
+        let mut is_logged = |kind, text: &EventText| alarms.count_event(at(1), kind, text);
+        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: not a number; again in 93 ms")));
+        assert!(!is_logged(FAILED, &of_id("a/oven", "8", "attempt 2: not a number; again in 181 ms")));
+        assert!(is_logged(FAILED, &of_id("a/fridge", "7", "attempt 1: not a number; again in 93 ms")));
+        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: no such room; again in 93 ms")));
+        assert!(is_logged("disconnected", &EventText::about("a/in", "the broker closed the connection")));
+        assert!(is_logged("disconnected", &EventText::about("a/out", "the broker closed the connection")));
+        assert!(is_logged("dead-letter", &EventText::about("a/in", "not JSON")));
+        assert!(is_logged("dead-letter", &EventText::about("b/in", "not JSON")));
+        assert!(!is_logged("dead-letter", &EventText::about("b/in", "not JSON")));
         assert_eq!(alarms.counts()[FAILED], 4);
     }
 
     #[test]
     fn what_repeats_is_told_once_a_minute_with_how_often() {
         let mut alarms = Alarms::default();
-        assert!(alarms.count_event(at(1), FAILED, "a/oven/7: as asked"));
-        assert!(alarms.count_event(at(2), FAILED, "a/fridge/7: as asked"));
+        assert!(alarms.count_event(at(1), FAILED, &of_id("a/oven", "7", "as asked")));
+        assert!(alarms.count_event(at(2), FAILED, &of_id("a/fridge", "7", "as asked")));
         for second in 0..12 {
-            assert!(!alarms.count_event(at(3 + second), FAILED, "a/oven/8: as asked"));
+            assert!(!alarms.count_event(at(3 + second), FAILED, &of_id("a/oven", "8", "as asked")));
         }
         assert_eq!(alarms.poll_timeout(), Some(at(61)));
         assert_eq!(alarms.handle_timeout(at(60)), [""; 0]);
         let again = ["12 more in the last 60 s: invocation-failed: a/oven/7: as asked"];
         assert_eq!(alarms.handle_timeout(at(61)), again);
-        assert!(!alarms.count_event(at(62), FAILED, "a/oven/7: as asked"), "the next minute has begun");
+        assert!(
+            !alarms.count_event(at(62), FAILED, &of_id("a/oven", "7", "as asked")),
+            "the next minute has begun"
+        );
         assert_eq!(alarms.handle_timeout(at(62)), [""; 0]);
-        assert!(alarms.count_event(at(62), FAILED, "a/fridge/7: as asked"), "a minute has passed without it");
+        assert!(
+            alarms.count_event(at(62), FAILED, &of_id("a/fridge", "7", "as asked")),
+            "a minute has passed without it"
+        );
         assert_eq!(alarms.handle_timeout(at(121)).len(), 1);
         alarms.handle_timeout(at(181));
         assert_eq!((alarms.handle_timeout(at(300)).len(), alarms.poll_timeout()), (0, None));
@@ -237,11 +251,12 @@ mod tests {
     #[test]
     fn one_function_with_a_thousand_reasons_hides_no_other_and_fills_no_log() {
         let mut alarms = Alarms::default();
-        let reasons = (0..1_000).map(|number| format!("a/oven/7: `{}` is no number", "y".repeat(number)));
+        let reasons =
+            (0..1_000).map(|number| of_id("a/oven", "7", &format!("`{}` is no number", "y".repeat(number))));
         let logged = reasons.filter(|text| alarms.count_event(at(1), FAILED, text)).count();
         assert!((2..=10).contains(&logged), "{logged}");
-        assert!(alarms.count_event(at(1), FAILED, "a/fridge/7: as asked"));
-        let functions = (0..1_000).map(|number| format!("a/{}/7: as asked", "z".repeat(1 + number)));
+        assert!(alarms.count_event(at(1), FAILED, &of_id("a/fridge", "7", "as asked")));
+        let functions = (0..1_000).map(|number| EventText::about("z".repeat(1 + number), "as asked"));
         let logged = functions.filter(|text| alarms.count_event(at(1), FAILED, text)).count();
         assert!((2..=100).contains(&logged), "{logged}");
         assert_eq!(alarms.counts()[FAILED], 2_001);
@@ -251,11 +266,13 @@ mod tests {
 
     #[test]
     fn a_takeover_warns_of_releases_only_after_a_broker_has_failed() {
-        let warns = |alarms: &mut Alarms| alarms.count_event(Instant::MIN, "release-unproven", "a/out: t: m");
+        let warns = |alarms: &mut Alarms| {
+            alarms.count_event(Instant::MIN, "release-unproven", &EventText::about("a/out", "t: m"))
+        };
         assert!(warns(&mut Alarms::default()));
         let mut alarms = Alarms::after_takeover();
         assert!(!warns(&mut alarms) && alarms.poll_timeout().is_none());
-        assert!(alarms.count_event(Instant::MIN, "disconnected", "a/out: refused"));
+        assert!(alarms.count_event(Instant::MIN, "disconnected", &EventText::about("a/out", "refused")));
         assert!(warns(&mut alarms));
         assert_eq!(alarms.counts()["release-unproven"], 2);
     }

@@ -43,8 +43,8 @@ use smol::{Async, LocalExecutor, Task, Timer};
 use self::output::Output;
 use self::restarts::{PAUSE_MAX, Restarts};
 use self::shim::{SHIM_COMMAND, STOP_PATIENCE};
-use crate::admin::ProgramState;
 use crate::admin::status::ProgramStatus;
+use crate::admin::{EventText, ProgramState};
 use crate::engine::Delivery;
 use crate::host::connections::dial;
 use crate::host::connections::stream::Stream;
@@ -404,7 +404,8 @@ impl Running {
     }
 
     fn report(&self, kind: &'static str, text: &str) {
-        self.inbox.push(Event::Alarm { kind, text: format!("`{}`: {text}", self.program) });
+        let text = EventText::about(format_args!("`{}`", self.program), text);
+        self.inbox.push(Event::Alarm { kind, text });
     }
 
     fn replace_hung(&self, why: &str) {

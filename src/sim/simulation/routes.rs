@@ -142,7 +142,7 @@ impl Simulation {
             }
             ShellRequest::Event { kind: "release-unproven", .. }
                 if self.plan.sabotage == Sabotage::HidesLosses => {}
-            ShellRequest::Event { kind, text } => self.logged.entry(kind).or_default().push(text),
+            ShellRequest::Event { kind, text } => self.logged.entry(kind).or_default().push(text.to_string()),
             ShellRequest::Socket { session, request: SocketRequest::Read { is_wanted } } => {
                 self.read(board, session, is_wanted)
             }

@@ -10,6 +10,7 @@ use super::listings::Parts;
 
 use super::records::{Via, WorkerPort};
 
+use crate::admin::EventText;
 use crate::connector::io::{Intake, Notice, SessionInput, SessionStart, SocketRequest};
 
 use crate::connector::{
@@ -496,7 +497,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             {
                 self.outputs.event(
                     "backlog-unread",
-                    format!("{}: {error}", self.connectors.slots[index].config.name()),
+                    EventText::about(self.connectors.slots[index].config.name(), &error.to_string()),
                 );
             }
             self.connectors.slots[index].observe_outflow(now);
@@ -516,8 +517,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let page = slot.backlog.read_page(&self.storage, &address, self.account.page_bytes())?;
         if page.is_empty() {
             let lost = std::mem::take(&mut slot.backlog).records();
-            self.outputs
-                .event("backlog-damaged", format!("{}: storage has lost {lost} records", address.id()));
+            let reason = format!("storage has lost {lost} records");
+            self.outputs.event("backlog-damaged", EventText::about(address.id(), &reason));
         }
         for record in page {
             self.epochs.mark_dirty(now);
@@ -538,7 +539,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
                 None => self.outputs.event(
                     "backlog-damaged",
-                    format!("{}: storage has damaged record {arrival}", address.id()),
+                    EventText::about(address.id(), &format!("storage has damaged record {arrival}")),
                 ),
             }
         }

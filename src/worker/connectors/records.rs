@@ -13,6 +13,7 @@ use embassy_time::Instant;
 
 use super::Slot;
 use super::moving::relayed;
+use crate::admin::EventText;
 use crate::connector::id::RepeatKey;
 use crate::connector::io::{IdQuery, Notice, Parcel, SocketRequest};
 use crate::connector::moving::Query;
@@ -134,7 +135,7 @@ impl<B: BaseRead, N: Notes> Port for WorkerPort<'_, B, N> {
     }
 
     fn event(&mut self, kind: &'static str, text: &str) {
-        let text = format!("{}: {text}", self.worker.connectors.slots[self.index].config.name());
+        let text = EventText::about(self.worker.connectors.slots[self.index].config.name(), text);
         self.worker.outputs.event(kind, text);
     }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use crate::admin::EventText;
 use crate::admin::reasons::FailedCall;
 use crate::remote::blame::{self, Caller, Cause, Fault};
 use crate::remote::config::{EndpointConfig, OnFailure};
@@ -45,7 +46,8 @@ impl Remote {
     /// The endpoint is down: schedules a retry of the same request.
     pub(super) fn retry_while_down(&mut self, turn: &mut Turn<'_, impl BaseRead>, text: &str) -> Next {
         self.hand_on_learning(turn);
-        let (policy, text) = self.record_failure(turn, text);
+        let (policy, failed) = self.record_failure(turn, text);
+        let text = event_text(turn, &failed, "");
         turn.outputs.event("endpoint-down", text);
         self.try_again(turn, &policy)
     }
@@ -135,11 +137,10 @@ impl Remote {
         size.too_long(batch.envelopes);
         let envelopes = std::mem::take(&mut batch.envelopes);
         let fewer = size.now();
-        let (_, text) = self.record_failure(turn, reason);
-        turn.outputs.event(
-            "batch-failed",
-            format!("{text}; {envelopes} messages were too many, now {fewer} at a time"),
-        );
+        let (_, failed) = self.record_failure(turn, reason);
+        let consequence = format!("; {envelopes} messages were too many, now {fewer} at a time");
+        let text = event_text(turn, &failed, &consequence);
+        turn.outputs.event("batch-failed", text);
         turn.requeue()
     }
 
@@ -155,29 +156,31 @@ impl Remote {
         if let Some(function) = turn.instance().function {
             turn.functions.counts(function).invocation_failures += 1;
         }
-        let (policy, mut text) = self.record_failure(turn, reason);
+        let (policy, mut failed) = self.record_failure(turn, reason);
         let batch = self.calls.batch(turn.index);
         batch.note_failure(turn.now);
         if 1 < batch.envelopes {
             batch.split.begin(batch.envelopes, 1);
             batch.envelopes = 0;
-            turn.outputs.event("batch-failed", format!("{text}; its messages are tried one by one"));
+            let text = event_text(turn, &failed, "; its messages are tried one by one");
+            turn.outputs.event("batch-failed", text);
             return turn.requeue();
         }
         batch.failed = batch.failed.saturating_add(1);
         match (failure, &batch.error) {
             (Failure::Error(error), _) => batch.error = Some(error.clone()),
             // Another address may have ended the endpoint, which says nothing about this message.
-            (_, Some(error)) => text = format!("{text}; an earlier attempt: {error}"),
+            (_, Some(error)) => failed.cause = format!("{}; an earlier attempt: {error}", failed.cause),
             (_, None) => {}
         }
         let is_last = Caller::Node.attempts_max(cause, &policy.retry) <= batch.failed;
         if !is_last || policy.on_failure == OnFailure::Block {
+            let text = event_text(turn, &failed, "");
             turn.outputs.event("invocation-failed", text);
             self.try_again(turn, &policy)
         } else if self.fails_for_all(turn) {
             self.calls.batch(turn.index).failed = 0;
-            self.wait_for_function(turn, &policy, &text)
+            self.wait_for_function(turn, &policy, &failed)
         } else {
             let instance = turn.instances.at(turn.index);
             instance.failures += 1;
@@ -185,7 +188,7 @@ impl Remote {
                 instance.pace = Pace::Offender;
             }
             self.finish_batch(turn, 1);
-            Next::GiveUp(text)
+            Next::GiveUp(String::from(failed))
         }
     }
 
@@ -198,11 +201,11 @@ impl Remote {
         if let Some(function) = turn.instance().function {
             turn.functions.counts(function).invocation_failures += 1;
         }
-        let (_, text) = self.record_failure(turn, reason);
+        let (_, failed) = self.record_failure(turn, reason);
         let instance = turn.instance();
         instance.failures = instance.failures.saturating_add(1).min(FAILURES_COUNTED_MAX);
         self.finish_batch(turn, 1);
-        Next::GiveUp(text)
+        Next::GiveUp(String::from(failed))
     }
 
     /// The probe failed too, so the batch is retried unchanged. After `ALONE * attempts_max` failures it is
@@ -211,11 +214,11 @@ impl Remote {
         let batch = self.calls.batch(turn.index);
         batch.note_failure(turn.now);
         let tries = batch.tries;
-        let (policy, text) = self.record_failure(turn, reason);
+        let (policy, failed) = self.record_failure(turn, reason);
         if ALONE * policy.retry.attempts_max < tries && !self.others_fail(turn) {
             self.blame(turn, &Failure::Error(reason.to_owned()))
         } else {
-            self.wait_for_function(turn, &policy, &text)
+            self.wait_for_function(turn, &policy, &failed)
         }
     }
 
@@ -240,14 +243,12 @@ impl Remote {
         &mut self,
         turn: &mut Turn<'_, impl BaseRead>,
         policy: &EndpointConfig,
-        text: &str,
+        failed: &FailedCall,
     ) -> Next {
         let function = self.calls.batch(turn.index).function;
         self.types[function.0].health.fails_for_all(turn.now);
-        turn.outputs.event(
-            "endpoint-failing",
-            format!("{text}; the function fails for every id, so its messages wait"),
-        );
+        let text = event_text(turn, failed, "; the function fails for every id, so its messages wait");
+        turn.outputs.event("endpoint-failing", text);
         self.try_again(turn, policy)
     }
 
@@ -259,12 +260,12 @@ impl Remote {
         Next::Retry(turn.instances.backoff(failures, backoff))
     }
 
-    /// Records a failure. Returns the endpoint's configuration and the text for the log.
+    /// Records a failure. Returns the endpoint's configuration and the call that has failed.
     fn record_failure(
         &mut self,
         turn: &mut Turn<'_, impl BaseRead>,
         text: &str,
-    ) -> (Arc<EndpointConfig>, String) {
+    ) -> (Arc<EndpointConfig>, FailedCall) {
         turn.history.record_failure(turn.now, turn.instances.at(turn.index), text);
         let batch = self.calls.batch(turn.index);
         let function = &mut self.types[batch.function.0];
@@ -273,8 +274,14 @@ impl Remote {
         let instance = turn.instances.at(turn.index);
         let failed = FailedCall::new(&instance.address, &url.url, instance.failures + 1, text);
         url.last_error = Some(failed.clone());
-        (Arc::clone(&function.config), String::from(failed))
+        (Arc::clone(&function.config), failed)
     }
+}
+
+/// Describes a failed call for the log. `consequence` is appended to its cause.
+fn event_text(turn: &mut Turn<'_, impl BaseRead>, failed: &FailedCall, consequence: &str) -> EventText {
+    let reason = format!("{}{consequence}", failed.cause);
+    EventText::at(turn.instance().address.function_type().as_str(), &failed.call, &reason)
 }
 
 /// If only one address fails, its messages are blamed after this multiple of `attempts`, because an endpoint

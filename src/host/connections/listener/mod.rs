@@ -214,7 +214,7 @@ impl Sockets {
             if let Err(error) =
                 epoll::add(epoll.get_ref(), port, EventData::new_u64(PORTS), EventFlags::IN | EventFlags::ET)
             {
-                self.inbox.push(Event::Alarm { kind: "accept-failed", text: error.to_string() });
+                self.inbox.push(Event::Alarm { kind: "accept-failed", text: error.to_string().into() });
             }
         }
     }
@@ -275,7 +275,9 @@ impl Sockets {
                 Some(Err(error)) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Some(Err(error)) => {
                     self.admissions.on_refused(Instant::now(), error.to_string());
-                    return self.inbox.push(Event::Alarm { kind: "accept-failed", text: error.to_string() });
+                    return self
+                        .inbox
+                        .push(Event::Alarm { kind: "accept-failed", text: error.to_string().into() });
                 }
             }
         }
@@ -296,7 +298,9 @@ impl Sockets {
             Ok(socket) => Some(socket),
             Err(error) => {
                 self.admissions.on_refused(Instant::now(), error.to_string());
-                return self.inbox.push(Event::Alarm { kind: "accept-failed", text: error.to_string() });
+                return self
+                    .inbox
+                    .push(Event::Alarm { kind: "accept-failed", text: error.to_string().into() });
             }
         };
         match self.free.pop() {

@@ -168,7 +168,7 @@ impl Relay {
 
     fn report(&self, kind: &'static str, text: String) {
         self.not_passed.fetch_add(1, Ordering::Relaxed);
-        self.main.push(Event::Alarm { kind, text });
+        self.main.push(Event::Alarm { kind, text: text.into() });
     }
 
     async fn changed(&self) {

@@ -28,6 +28,7 @@ use smol::{Async, LocalExecutor, Task};
 
 use self::refusals::Refusals;
 use super::server::{HttpServer, RequestsPerConnection, ResponseBody};
+use crate::admin::EventText;
 use crate::admin::status::{HostStatus, HttpServerStatus};
 use crate::connector::REPLY_TYPE;
 use crate::connector::io::Parcel;
@@ -128,7 +129,8 @@ impl Server for HttpPorts {
                 exchange::taken(&self.shared, *request, taken.clone())
             }
             Some(Committed::Fetchable(value)) => {
-                if let Err(text) = self.shared.queues.borrow_mut().push(value) {
+                if let Err(why) = self.shared.queues.borrow_mut().push(value) {
+                    let text = EventText::new("fetchable", &why);
                     self.shared.inbox.push(Event::Alarm { kind: "fetchable-dropped", text });
                 }
             }

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use hyper::Request;
 
+use crate::admin::EventText;
 use crate::admin::status::HttpServerStatus;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
@@ -32,8 +33,8 @@ impl Refusals {
 
     /// Reports a refusal at the ingress or egress `port`. The node logs it at a limited rate.
     pub(super) fn report(&self, port: &str, why: &str) {
-        let text = format!("{port}: {why}");
-        *self.last.borrow_mut() = Some((Instant::now(), text.clone()));
+        let text = EventText::about(port, why);
+        *self.last.borrow_mut() = Some((Instant::now(), text.to_string()));
         self.inbox.push(Event::Alarm { kind: "http-refused", text });
     }
 

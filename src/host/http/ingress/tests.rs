@@ -395,6 +395,7 @@ fn a_refusal_is_logged_and_shown_without_the_fields_of_its_request() {
         let Some(Event::Alarm { kind: "http-refused", text }) = rig.events.pop_front() else {
             panic!("no alarm for {expected}")
         };
+        let text = text.to_string();
         assert!(text.starts_with(&format!("test/records: {expected}")) && !text.contains("secret"), "{text}");
         let status = rig.server.status();
         assert_eq!((status.last_refusal, status.refused), (text, count));

@@ -68,7 +68,7 @@ impl ReportRouter {
                     compute.push(input);
                 }
             }
-            Report::Alarm { kind, text } => self.main.push(Event::Alarm { kind, text }),
+            Report::Alarm { kind, text } => self.main.push(Event::Alarm { kind, text: text.into() }),
             Report::Routes(routes) => self.relay.set_routes(routes),
             Report::Summary(text) => {
                 log::info!("{text}");

@@ -226,7 +226,7 @@ impl Publisher {
     }
 
     fn event(&self, kind: &'static str, text: String) {
-        self.inbox.push(Event::Alarm { kind, text });
+        self.inbox.push(Event::Alarm { kind, text: text.into() });
     }
 
     fn prefix(&self) -> String {

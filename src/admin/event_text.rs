@@ -1,0 +1,69 @@
+//! The text of an event, together with what tells its repeats from other problems of its kind.
+
+use std::fmt;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::value::Address;
+
+/// What an event says in the log. The producer names subject and reason, so the text is only shown.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EventText {
+    text: String,
+    trouble: Trouble,
+}
+
+/// Hashes of what an event is about, and of its reason without the digits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Trouble {
+    pub subject: u64,
+    pub reason: u64,
+}
+
+impl EventText {
+    /// An event about `subject` whose text is only the reason.
+    pub fn new(subject: &str, reason: &str) -> Self {
+        Self { text: reason.to_owned(), trouble: Trouble::new(subject, reason) }
+    }
+
+    /// An event about a session, a program or a function type. It reads `subject: reason`.
+    pub fn about(subject: impl fmt::Display, reason: &str) -> Self {
+        let subject = subject.to_string();
+        Self::at(&subject, subject.as_str(), reason)
+    }
+
+    /// An event about the function type of `address`. It reads `address: reason`.
+    pub fn of_address(address: &Address, reason: &str) -> Self {
+        Self::at(address.function_type().as_str(), address, reason)
+    }
+
+    /// An event about `subject` that reads `place: reason`. Events that differ only in place are repeats.
+    pub fn at(subject: &str, place: impl fmt::Display, reason: &str) -> Self {
+        Self { text: format!("{place}: {reason}"), trouble: Trouble::new(subject, reason) }
+    }
+
+    pub fn trouble(&self) -> Trouble {
+        self.trouble
+    }
+}
+
+/// An event without a subject. Only an event with the same text repeats it.
+impl From<String> for EventText {
+    fn from(text: String) -> Self {
+        let trouble = Trouble::new(&text, "");
+        Self { text, trouble }
+    }
+}
+
+impl fmt::Display for EventText {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+impl Trouble {
+    fn new(subject: &str, reason: &str) -> Self {
+        let reason: Vec<u8> = reason.bytes().filter(|byte| !byte.is_ascii_digit()).collect();
+        Self { subject: xxh3_64(subject.as_bytes()), reason: xxh3_64(&reason) }
+    }
+}
