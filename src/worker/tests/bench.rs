@@ -440,10 +440,7 @@ impl Bench {
     /// Folds this many of the log's oldest records, without notifying the workers.
     pub(super) fn fold_first(&mut self, records: usize) {
         let log: Vec<_> = self.log.drain(..records).collect();
-        // The newest of each key, as the store's fold does it.
-        let newest: BTreeMap<&[u8], Option<&[u8]>> =
-            log.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
-        self.base.apply(&mut newest.into_iter(), None).unwrap();
+        self.base.apply(&mut newest_values(&log).into_iter(), None).unwrap();
     }
 
     pub(super) fn fold(&mut self) {
@@ -466,8 +463,7 @@ impl Bench {
 
     /// An interrupted fold: the base gets some of the newest values, and the log keeps all.
     pub(super) fn begin_fold(&mut self, is_in_base: impl Fn(usize) -> bool) {
-        let newest: BTreeMap<&[u8], Option<&[u8]>> =
-            self.log.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
+        let newest = newest_values(&self.log);
         let some = newest.into_iter().enumerate().filter(|(at, _)| is_in_base(*at)).map(|(_, change)| change);
         self.base.apply(&mut some.collect::<Vec<_>>().into_iter(), None).unwrap();
     }
@@ -565,6 +561,11 @@ impl Bench {
     pub(super) fn events_of(&self, kind: &str) -> Vec<&str> {
         self.events.iter().filter(|(told, _)| *told == kind).map(|(_, text)| text.as_str()).collect()
     }
+}
+
+/// The newest value of each key, which a fold writes to the base. `None` is a delete.
+fn newest_values(log: &[(Vec<u8>, Option<Vec<u8>>)]) -> BTreeMap<&[u8], Option<&[u8]>> {
+    log.iter().map(|(key, value)| (key.as_slice(), value.as_deref())).collect()
 }
 
 /// More than any scenario takes.
