@@ -30,8 +30,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 pub use super::alarm_kind::AlarmKind;
-use super::reasons::DeadLetterCause;
-use super::sentences::{cause_first, dead_letter_cause};
+use super::reasons::{DeadLetterCause, FailedCall};
+use super::sentences::dead_letter_cause;
 use super::status::{ClusterStatus, HostStatus, SnapshotsStatus};
 use super::{DeadLetterSummary, FullGroup, Status};
 pub(super) use boards::is_stuck;
@@ -315,8 +315,11 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
     let reason = newest.map_or(kind, |newest| &newest.reason);
     let cause = dead_letter_cause(kind, reason);
     let reason = match newest.and_then(|newest| newest.topic.as_ref()) {
-        Some(topic) if !is_function => format!("{topic}: {reason}"),
-        _ => cause_first(reason),
+        Some(topic) if !is_function => short_with_remedy(&format!("{topic}: {reason}")),
+        _ => {
+            let failed = FailedCall::from(reason.to_owned());
+            FailedCall { cause: short_with_remedy(&failed.cause), ..failed }.cause_first()
+        }
     };
     let halts = group.full == Some(FullGroup::Waits);
     let (which, link) = if is_function {
@@ -328,7 +331,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
     Need {
         kind: AlarmKind::DeadLetter,
         halts,
-        text: because(summary, &reason),
+        text: followed_by(summary, &reason),
         advice: match (halts, is_function) {
             (true, _) => {
                 "The node accepts no messages until there are fewer. Fix the cause, then retry or drop them."
@@ -383,13 +386,20 @@ const LATE_AFTER_MS: u64 = 1_000;
 const SNAPSHOT_LASTS_MS: u64 = 600_000;
 /// The longest quoted reason, in characters: two lines of a terminal.
 const REASON_CHARS_MAX: usize = 160;
+/// The characters at the end of a function's error that are always shown. The remedy for a changed struct has
+/// about 100.
+const REMEDY_CHARS_MAX: usize = 160;
 
 fn earlier(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     one.into_iter().chain(other).min()
 }
 
 fn because(what: String, why: &str) -> String {
-    if why.is_empty() { what } else { format!("{what}: {}", short(why)) }
+    followed_by(what, &short(why))
+}
+
+fn followed_by(what: String, why: &str) -> String {
+    if why.is_empty() { what } else { format!("{what}: {why}") }
 }
 
 fn short(reason: &str) -> String {
@@ -397,6 +407,16 @@ fn short(reason: &str) -> String {
     match reason.char_indices().nth(REASON_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &reason[..end]),
         None => reason.to_owned(),
+    }
+}
+
+/// Shortens a function's error in the middle, because it may end with a remedy or with the line that failed.
+fn short_with_remedy(error: &str) -> String {
+    let error = error.trim_end_matches('.');
+    let remedy_start = error.char_indices().nth_back(REMEDY_CHARS_MAX - 1).map_or(0, |(start, _)| start);
+    match error.char_indices().nth(REASON_CHARS_MAX) {
+        Some((end, _)) if end < remedy_start => format!("{}…{}", &error[..end], &error[remedy_start..]),
+        _ => error.to_owned(),
     }
 }
 
@@ -597,6 +617,27 @@ mod tests {
         assert_eq!(bill.command.as_deref(), Some("fogfun dlq list --type a/bill"));
         assert_eq!(readings.command.as_deref(), Some("fogfun dlq list --id a/in --reason not-number"));
         assert_eq!(readings.since_ms, Some(WALL_MS - 501_000), "the first of them");
+    }
+
+    #[test]
+    fn a_long_reason_of_a_dead_letter_keeps_its_remedy() {
+        let text = |reason: &str| {
+            let dead_letter_piles = vec![group("a/f", "", 1, reason, 5_000)];
+            let worker = WorkerStatus { dead_letter_piles, ..Default::default() };
+            judged(NodeStatus::default(), vec![worker]).needs.remove(0).text
+        };
+        let remedy = "; if its struct has changed, use serde's `default` or `alias`, or name the earlier form in `json_value!`";
+        let long = format!("state `s`: {}{remedy}", "ü".repeat(150));
+        assert_eq!(text(&long), format!("a/f could not handle 1 message: {long}"));
+
+        let huge = format!("state `s`: {}{remedy}", "ü".repeat(5_000));
+        let shortened = text(&huge);
+        assert!(shortened.starts_with("a/f could not handle 1 message: state `s`: ü"), "{shortened}");
+        assert!(shortened.contains("ü…ü") && shortened.ends_with(remedy), "{shortened}");
+        assert!(shortened.chars().count() < 400, "{shortened}");
+
+        let call = "a/f/1 at http://b/f, attempt 3";
+        assert_eq!(text(&format!("{call}: {huge}")), format!("{shortened} ({call})"));
     }
 
     #[test]

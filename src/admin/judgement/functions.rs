@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::programs::explains_outage;
-use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier};
+use super::{
+    AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier, followed_by,
+    short_with_remedy,
+};
 
 /// Returns one need per URL that does not answer, or where a function fails on every message.
 pub(super) fn of_endpoints(status: &Status, clock: &Clock) -> Vec<Need> {
@@ -62,7 +65,8 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Need> {
         {
             let name = &function.function_type;
             let need = needs.entry(name).or_insert_with(|| {
-                let text = because(format!("{name} fails for every id"), &function.error);
+                let text =
+                    followed_by(format!("{name} fails for every id"), &short_with_remedy(&function.error));
                 let advice = "Fix the function: its messages wait. If it was renamed or removed, drop them.";
                 let need =
                     Need::new(AlarmKind::EndpointFailing, format!("{text} (at {})", endpoint.url), advice);
