@@ -17,9 +17,9 @@ use self::folder::{DROP_IN_PATH, VERSIONS_PATH};
 use super::arguments::{Install, Uninstall};
 use super::terminal::put;
 use super::{Exit, Failure, load, print, status};
-use crate::admin::SessionStatus;
-use crate::admin::judgement::judge;
+use crate::admin::judgement::{AlarmKind, Judgement, judge};
 use crate::admin::wording::quoted;
+use crate::admin::{SessionStatus, Status};
 use crate::host::process::clock::wall_ms;
 use crate::module::{LoadErrors, Specification};
 
@@ -99,16 +99,16 @@ pub(super) fn install(arguments: &Install) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Waits for the new node to connect and to look for unused states, and shows what `status` finds unless all
-/// is well.
+/// Waits for the new node to connect, and to look for other boards and for unused states. Shows what `status`
+/// finds unless all is well.
 fn report(data: &Path) -> Result<Exit, Failure> {
     print(IN_SERVICE);
     let begin = Instant::now();
     let (status, is_connected) = loop {
         let status = status::of_running(data);
         let is_connected = status.as_ref().is_ok_and(|it| it.sessions().all(SessionStatus::is_connected));
-        let is_surveying = status.as_ref().is_ok_and(|it| it.node.is_surveying_states);
-        if is_connected && !is_surveying || CONNECT_TIME_MAX < begin.elapsed() {
+        let is_looking = status.as_ref().is_ok_and(is_still_looking);
+        if is_connected && !is_looking || CONNECT_TIME_MAX < begin.elapsed() {
             break (status?, is_connected);
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -122,7 +122,23 @@ fn report(data: &Path) -> Result<Exit, Failure> {
             "\nThe node is still looking for stored states that no function uses: `status` will name them.",
         );
     }
-    Ok(if is_connected && !judgement.is_stalled() { Exit::Done } else { Exit::Degraded })
+    Ok(if is_connected && !has_failed(&status, &judgement) { Exit::Done } else { Exit::Degraded })
+}
+
+/// Whether it is too early to judge the node. A new board reports missing boards only after some seconds.
+fn is_still_looking(status: &Status) -> bool {
+    let is_starting = status.node.cluster.as_ref().is_some_and(|cluster| cluster.starting);
+    status.node.is_surveying_states || is_starting && is_new_board(status)
+}
+
+/// Whether a problem halts the node. It is no failure that a new board waits for the others to be installed.
+fn has_failed(status: &Status, judgement: &Judgement) -> bool {
+    let is_expected = |kind: &AlarmKind| *kind == AlarmKind::NoMajority && is_new_board(status);
+    judgement.needs.iter().any(|need| need.halts && !is_expected(&need.kind))
+}
+
+fn is_new_board(status: &Status) -> bool {
+    status.node.cluster.as_ref().is_some_and(|cluster| cluster.boards.is_empty())
 }
 
 pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
@@ -368,6 +384,20 @@ mod tests {
         assert_eq!(fs::read_to_string(at(ENVIRONMENT_PATH)).unwrap(), "FOGFUN_BOARD=rpi4\n");
         assert!(at("var/lib/fogfun/state").exists());
         assert!(!at(UNIT_PATH).exists() && !at(BINARY_PATH).exists() && !at(MODULE_EXAMPLE_PATH).exists());
+    }
+
+    #[test]
+    fn the_first_board_of_a_cluster_is_judged_once_it_has_looked_for_the_others() {
+        let first_board = |starting: bool| {
+            let cluster = serde_json::json!({ "waits": "1 of 3 boards are reachable", "starting": starting });
+            Status::from(serde_json::json!({ "node": { "cluster": cluster } }))
+        };
+        assert!(is_still_looking(&first_board(true)));
+        let status = first_board(false);
+        assert!(!is_still_looking(&status));
+        let judgement = judge(&status, 0);
+        assert_eq!(judgement.needs[0].text, "No board is active: 1 of 3 boards are reachable");
+        assert!(!has_failed(&status, &judgement));
     }
 
     #[test]
