@@ -130,6 +130,7 @@ pub mod value;
 mod backoff;
 mod cli;
 mod schedule;
+mod small_map;
 
 // Internals. These modules are public only for this crate's tests, benchmarks and fuzzers. They may change in
 // any version, except for the items that the examples of a released version use.

@@ -25,7 +25,6 @@ mod progress;
 mod schedules;
 mod states;
 
-use std::collections::BTreeMap;
 
 use serde::Serialize;
 
@@ -43,6 +42,8 @@ pub(super) use faults::{is_damaged, keeps_no_copy};
 use functions::{of_endpoints, of_failing, of_unbound};
 use intake::of_intake;
 use programs::of_programs;
+
+use crate::small_map::SmallMap;
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
@@ -279,7 +280,7 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Nee
 
 /// Returns one need per group of dead letters, summed over the workers.
 fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Need> {
-    let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
+    let mut groups = SmallMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
     for group in status.dead_letters() {
         let sum = groups.entry((&group.of, &group.kind)).or_default();

@@ -11,7 +11,6 @@
 //! - Both forms have the same samples under the same names, except that topics omit buckets and sum over
 //!   workers.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +20,7 @@ use super::status::{HostStatus, StoreSummary};
 use super::{
     EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, SessionStatus, Status, WorkerStatus,
 };
+use crate::small_map::SmallMap;
 
 /// Upper bounds of a histogram's buckets, in microseconds: from an SSD's sync to a stalling SD card.
 pub const BUCKET_BOUNDS_US: [u64; 14] = [
@@ -60,8 +60,8 @@ pub fn page(status: &Status, board: &HostSensors) -> String {
 /// Returns the metrics by topic: the name, then one level per label, as in `functions_in_total/shop/cart`.
 /// Values are summed over workers. Characters that a topic level cannot hold are percent-encoded. A histogram
 /// yields its sum and count.
-pub fn values(status: &Status, board: &HostSensors) -> BTreeMap<String, f64> {
-    let mut topics = Topics(BTreeMap::new());
+pub fn values(status: &Status, board: &HostSensors) -> SmallMap<String, f64> {
+    let mut topics = Topics(SmallMap::new());
     export(status, board, &mut topics);
     topics.0
 }
@@ -233,7 +233,7 @@ impl Sink for Page {
     }
 }
 
-struct Topics(BTreeMap<String, f64>);
+struct Topics(SmallMap<String, f64>);
 
 impl Sink for Topics {
     fn head(&mut self, _: &str, _: &str, _: &str) {}

@@ -1,7 +1,7 @@
 //! The command `top`: current rates, redrawn each second until `q` or Ctrl-C. Without a terminal it prints
 //! once.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use super::status::answer;
 use super::terminal::{BOLD, Colour, FAINT, can_draw, fit, paint, put, redraw, size};
 use super::words::{count, grouped};
 use super::{Exit, Failure, ask};
+use crate::small_map::SmallMap;
 use crate::admin::judgement::{Judgement, judge};
 use crate::admin::{AdminRequest, FunctionStatus, Status};
 use crate::host::process::clock::wall_ms;
@@ -90,7 +91,7 @@ struct Moment {
     records_in: u64,
     records_out: u64,
     timers: u64,
-    functions: BTreeMap<String, FunctionStatus>,
+    functions: SmallMap<String, FunctionStatus>,
 }
 
 enum Series {
@@ -101,7 +102,7 @@ enum Series {
 
 impl Moment {
     fn of(status: &Status) -> Self {
-        let mut functions = BTreeMap::<String, FunctionStatus>::new();
+        let mut functions = SmallMap::<String, FunctionStatus>::new();
         for function in status.functions() {
             let sum = functions.entry(function.function_type.clone()).or_default();
             sum.r#in += function.r#in;

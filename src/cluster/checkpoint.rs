@@ -8,12 +8,13 @@
 //! a bug. A checkpoint is *whole* when a majority of the voters reports the same digest. There is no
 //! coordinator: each board receives all reports by [gossip](super::peer_info) and evaluates them itself.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use minicbor::{Decode, Encode};
 
 use super::log::Position;
 use super::members::{BoardId, Members};
+use crate::small_map::SmallMap;
 
 /// The digest of a board's base at one log entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -31,7 +32,7 @@ pub struct Checkpoint {
 /// The checkpoints that each board has reported recently.
 #[derive(Default)]
 pub struct Checkpoints {
-    reports: BTreeMap<BoardId, VecDeque<Checkpoint>>,
+    reports: SmallMap<BoardId, VecDeque<Checkpoint>>,
 }
 
 /// The latest checkpoint at which a majority reported the same digest.
@@ -96,7 +97,7 @@ impl Checkpoints {
             let is_missing = |board: &BoardId| is_here(*board) && !reports.contains_key(board);
             1 < digests.len() && !members.voters.iter().any(is_missing)
         });
-        different.into_iter().flat_map(BTreeMap::into_keys).collect()
+        different.into_iter().flat_map(SmallMap::into_keys).collect()
     }
 
     fn positions(&self) -> BTreeSet<Position> {
@@ -104,7 +105,7 @@ impl Checkpoints {
     }
 
     /// The voters' reports for this entry.
-    fn at(&self, position: Position, members: &Members) -> BTreeMap<BoardId, Checkpoint> {
+    fn at(&self, position: Position, members: &Members) -> SmallMap<BoardId, Checkpoint> {
         let of = |board: &BoardId| {
             let reports =
                 self.reports.get(board)?.iter().find(|checkpoint| checkpoint.position == position)?;

@@ -15,7 +15,7 @@
 //! [`Membership`] is driven like every state machine. It contains the [`ReplicatedStore`], and passes that
 //! machine's inputs and outputs through.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use embassy_time::{Duration, Instant};
 
@@ -25,6 +25,7 @@ use super::message::Rpc;
 use super::raft::RaftInput;
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore};
 use super::served::Served;
+use crate::small_map::SmallMap;
 use crate::admin::reasons::Exclusion;
 use crate::store::{Ballot, Entry, StoreCommand, StoreEvent};
 use waiting::Waiting;
@@ -97,7 +98,7 @@ pub struct Membership {
     here: BTreeSet<BoardId>,
     began: Instant,
     /// When the last link to each other board closed.
-    lost_at: BTreeMap<BoardId, Instant>,
+    lost_at: SmallMap<BoardId, Instant>,
     /// Boards that have asked to join.
     joining: BTreeSet<BoardId>,
     foreign_peers: BTreeSet<BoardId>,
@@ -172,7 +173,7 @@ impl Membership {
             replace_after: settings.replace_after,
             here: BTreeSet::new(),
             began: now,
-            lost_at: BTreeMap::new(),
+            lost_at: SmallMap::new(),
             joining: BTreeSet::new(),
             foreign_peers: BTreeSet::new(),
             gone: BTreeSet::new(),

@@ -14,7 +14,7 @@
 //!
 //! The shell supplies this board's own row, and the links.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 
 use embassy_time::{Duration, Instant};
@@ -22,6 +22,7 @@ use minicbor::{Decode, Encode};
 
 use super::checkpoint::{Checkpoint, Checkpoints};
 use super::members::{BoardId, MEMBERS_MAX, Members};
+use crate::small_map::SmallMap;
 use crate::admin::FaultKind;
 use crate::state::value::to_cbor;
 
@@ -198,7 +199,7 @@ struct Row {
 /// The gossip table. After each call, drain [`poll_output`](Self::poll_output).
 pub struct Table {
     own: BoardId,
-    rows: BTreeMap<BoardId, Row>,
+    rows: SmallMap<BoardId, Row>,
     checkpoints: Checkpoints,
     /// The boards whose rows have changed since the last round.
     changed: BTreeSet<BoardId>,
@@ -214,7 +215,7 @@ pub struct MalformedPeerInfo;
 impl Table {
     /// `number` is the first version of this board's row: the wall clock's milliseconds.
     pub fn new(now: Instant, own: BoardId, number: u64, peer_info: PeerInfo) -> Self {
-        let rows = BTreeMap::from([(own, Row { board: own, number, peer_info })]);
+        let rows = SmallMap::from([(own, Row { board: own, number, peer_info })]);
         Self {
             own,
             rows,

@@ -25,7 +25,7 @@
 //!   builds no node. If that takes too long, it serves after all.
 //! - Boards fold in turn, to keep a majority of the disks fast. A full log or a request overrides that.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
@@ -37,6 +37,7 @@ use super::log::{Folded, Position};
 use super::members::{BoardId, Members};
 use super::raft::{Raft, RaftEvent, RaftInput, RaftOutput, RaftStart};
 use super::runtime::RuntimeClock;
+use crate::small_map::SmallMap;
 use crate::admin::copies::ENTRIES_UNDER_WAY;
 use crate::backoff::Backoff;
 use crate::state::epoch::Epoch;
@@ -173,9 +174,9 @@ pub struct MemberStatus {
     /// The digest of the base at the last checkpoint.
     pub checkpoint: Option<Checkpoint>,
     /// The last durable index of each member, as far as this board knows.
-    pub synced: BTreeMap<BoardId, u64>,
+    pub synced: SmallMap<BoardId, u64>,
     /// On a follower: how many committed entries each member lacks, as the leader sees it.
-    pub lacks: BTreeMap<BoardId, u64>,
+    pub lacks: SmallMap<BoardId, u64>,
     /// The log may lack entries that this board has acknowledged.
     pub is_log_damaged: bool,
     /// Why the store cannot write.

@@ -10,13 +10,14 @@ use embassy_time::{Duration, Instant};
 
 use super::io::{ComputeOutput, Job, Settings};
 use super::message::{Message, Offer, Outcome, Probe, Ticket};
+use crate::small_map::SmallMap;
 use crate::cluster::BoardId;
 
 pub(super) struct Dispatcher {
     settings: Settings,
     term: u64,
     /// The boards that have made a recent offer with the same module.
-    boards: BTreeMap<BoardId, Board>,
+    boards: SmallMap<BoardId, Board>,
     /// Requests that no board has room for. The workers bound their number.
     waiting: VecDeque<Pending>,
     /// Open calls by number.
@@ -50,7 +51,7 @@ impl Dispatcher {
         let mut dispatcher = Self {
             settings,
             term,
-            boards: BTreeMap::new(),
+            boards: SmallMap::new(),
             waiting: VecDeque::new(),
             calls: BTreeMap::new(),
             last_call: 0,

@@ -13,6 +13,7 @@ use smol_str::SmolStr;
 use super::cost::BATCH_US;
 use super::request::{Fact, Read, Request};
 use super::response::{Effect, MALFORMED, Step};
+use crate::small_map::SmallMap;
 use crate::function::effects::{Change, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{CallClock, Context, Directory, FunctionError, StatefulFunction, panicked};
 use crate::limits::TABLE_KEY_BYTES_MAX;
@@ -35,7 +36,7 @@ pub(crate) trait Provider: Directory {
 /// A helper's functions: one object per type, created for its first message and again after a panic.
 #[derive(Default)]
 pub(crate) struct Helper {
-    functions: BTreeMap<TypeName, Box<dyn StatefulFunction>>,
+    functions: SmallMap<TypeName, Box<dyn StatefulFunction>>,
     pub(crate) effects: Effects,
 }
 
@@ -165,7 +166,7 @@ pub(crate) struct StateCopy {
     pub(crate) wall_ms: u64,
     /// Whether the address has no other states.
     is_whole: bool,
-    states: BTreeMap<SmolStr, Known>,
+    states: SmallMap<SmolStr, Known>,
     /// The first read of the running invocation that the copy could not answer.
     missed: Option<Read>,
 }
@@ -183,7 +184,7 @@ struct Known {
 impl StateCopy {
     /// An empty state of which nothing is missing.
     pub(crate) fn whole(now_ms: u64) -> Self {
-        Self { now_ms, wall_ms: now_ms, is_whole: true, states: BTreeMap::new(), missed: None }
+        Self { now_ms, wall_ms: now_ms, is_whole: true, states: SmallMap::new(), missed: None }
     }
 
     pub(crate) fn get(&self, name: &str, subkey: &[u8]) -> Option<&StateValue> {

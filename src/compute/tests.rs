@@ -1,6 +1,6 @@
 //! Schedules of three boards' schedulers, whose links and helpers the test drives by hand.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use embassy_time::Duration;
 
@@ -11,6 +11,7 @@ use super::message::{Outcome, Ticket};
 use super::request::Request;
 use super::response::{Step, invocations_in, steps};
 use super::*;
+use crate::small_map::SmallMap;
 use crate::cluster::peer_info::ComputeInfo;
 use crate::function::{Directory, StatefulFunction};
 use crate::state::value::encode;
@@ -27,7 +28,7 @@ struct Boards {
     /// Boards that neither send nor receive.
     silent: BTreeSet<usize>,
     /// The number of the request that each board's helper is running.
-    running: BTreeMap<(usize, usize), u64>,
+    running: SmallMap<(usize, usize), u64>,
     answers: Vec<(u64, Outcome)>,
     loads: Vec<(usize, ComputeInfo)>,
     submitted: u64,
@@ -58,7 +59,7 @@ impl Boards {
             now,
             schedulers: (0..).zip(modules).map(scheduler).collect(),
             silent: BTreeSet::new(),
-            running: BTreeMap::new(),
+            running: SmallMap::new(),
             answers: Vec::new(),
             loads: Vec::new(),
             submitted: 0,

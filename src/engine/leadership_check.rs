@@ -9,8 +9,9 @@
 //! The shell passes the number that [`hold`](LeadershipCheck::hold) returns to the
 //! [`ReplicatedStore`](crate::cluster::ReplicatedStore) for confirmation. A single board needs no check.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use crate::small_map::SmallMap;
 use crate::connector::io::{ConnectionNumber, SessionInput};
 use crate::worker::io::SessionIndex;
 
@@ -19,7 +20,7 @@ pub struct LeadershipCheck<T> {
     questions: u64,
     held: VecDeque<Unconfirmed<T>>,
     /// For each session, the last connection that has received bytes.
-    met: BTreeMap<SessionIndex, ConnectionNumber>,
+    met: SmallMap<SessionIndex, ConnectionNumber>,
 }
 
 struct Unconfirmed<T> {
@@ -56,7 +57,7 @@ impl<T> LeadershipCheck<T> {
 
 impl<T> Default for LeadershipCheck<T> {
     fn default() -> Self {
-        Self { questions: 0, held: VecDeque::new(), met: BTreeMap::new() }
+        Self { questions: 0, held: VecDeque::new(), met: SmallMap::new() }
     }
 }
 

@@ -13,6 +13,7 @@ use smol_str::SmolStr;
 use super::channel::{BrokerChannel, Outcome, Sockets};
 use super::config::{BrokerAddress, KafkaConfig, Role};
 use super::wire::{Action, Part, Request, Response, TopicMetadata, TopicPartition, code, describe};
+use crate::small_map::SmallMap;
 use crate::admin::wording::without_error_number;
 use crate::admin::{ConnectionStatus, SessionProblem, SessionStatus};
 use crate::backoff::Backoff;
@@ -24,7 +25,7 @@ pub(super) struct Brokers {
     /// By broker id. The bootstrap addresses have ids below -1.
     pub(super) channels: BTreeMap<i32, BrokerChannel>,
     /// The topics that the connector uses. One that has no metadata yet has no error and no partitions.
-    pub(super) topics: BTreeMap<SmolStr, TopicMetadata>,
+    pub(super) topics: SmallMap<SmolStr, TopicMetadata>,
     /// Whether a broker that is set up to create missing topics may do so.
     pub(super) may_create: bool,
     /// When to ask for metadata. `None` from then until it arrives.
@@ -39,7 +40,7 @@ pub(super) struct Brokers {
     /// What the shell was last told: whether there is no [`failure`](Self::failure).
     is_reached: bool,
     /// Each with whether it is logged. A topic's has the partition -1, and the cluster's has no topic.
-    problems: BTreeMap<TopicPartition, (SessionProblem, bool)>,
+    problems: SmallMap<TopicPartition, (SessionProblem, bool)>,
     answers: VecDeque<Answer>,
     events: Vec<(&'static str, String)>,
 }
@@ -67,7 +68,7 @@ impl Brokers {
         let password = config.cluster.login.as_ref().and_then(|login| login.password.clone());
         let mut brokers = Self {
             channels: BTreeMap::new(),
-            topics: BTreeMap::new(),
+            topics: SmallMap::new(),
             may_create: matches!(config.role, Role::Egress(_)),
             refresh_at: None,
             refreshed: (now, 0),
@@ -75,7 +76,7 @@ impl Brokers {
             paused_until: None,
             failure: Some(String::new()),
             is_reached: false,
-            problems: BTreeMap::new(),
+            problems: SmallMap::new(),
             answers: VecDeque::new(),
             events: Vec::new(),
             sockets: Sockets {
@@ -485,7 +486,7 @@ impl Brokers {
     }
 }
 
-fn leads(topics: &BTreeMap<SmolStr, TopicMetadata>, id: i32) -> bool {
+fn leads(topics: &SmallMap<SmolStr, TopicMetadata>, id: i32) -> bool {
     topics.values().flat_map(|topic| &topic.leaders).any(|(leader, _)| *leader == id)
 }
 

@@ -8,7 +8,7 @@
 //! - `next` moves past a record in the epoch that accepts it.
 //! - I6: the queue is emptied when the intake closes, and fetched again later. Kafka is the buffer.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use embassy_time::{Duration, Instant};
 use smol_str::SmolStr;
@@ -19,6 +19,7 @@ use super::config::{EARLIEST, Ingress, LATEST, Start, Topic};
 use super::offsets::describe_gap;
 use super::values::{Position, partition_key, position_of, topic_number};
 use super::wire::{Action, Part, TopicPartition, code};
+use crate::small_map::SmallMap;
 use crate::admin::{KAFKA_GAP, SessionProblem, SessionStatus};
 use crate::connector::io::{Intake, Notice, SessionInput};
 use crate::connector::{Condition, Connector, MemoryUse, Port, Stored};
@@ -42,7 +43,7 @@ pub(super) struct Consumer {
     name: TypeName,
     config: Ingress,
     brokers: Brokers,
-    partitions: BTreeMap<TopicPartition, Partition>,
+    partitions: SmallMap<TopicPartition, Partition>,
     /// The partitions that no longer exist, whose offsets the next frame deletes.
     removed: Vec<TopicPartition>,
     /// Each answer with the position of its topic in the module.
@@ -129,7 +130,7 @@ impl Consumer {
         brokers: Brokers,
         stored: Stored,
     ) -> Self {
-        let mut partitions = BTreeMap::new();
+        let mut partitions = SmallMap::new();
         for (key, value) in stored {
             if let Some((number, partition, Position { next, topic_id, last_epoch, missed })) =
                 position_of(&key, &value)
@@ -491,7 +492,7 @@ impl Consumer {
     /// Gives each idle leader one request: for offsets if any are missing, else for records. A fetch waits
     /// until the leader's last answer is used up. If the ingress is held, it goes on with the other topics.
     fn ask_leaders(&mut self) {
-        let mut led = BTreeMap::<i32, Vec<(&TopicPartition, &mut Partition)>>::new();
+        let mut led = SmallMap::<i32, Vec<(&TopicPartition, &mut Partition)>>::new();
         for (of, partition) in &mut self.partitions {
             if let Some(id) = self.brokers.idle_leader(of) {
                 led.entry(id).or_default().push((of, partition));
@@ -569,7 +570,7 @@ fn keep_idle_topics(partitions: &mut Vec<(&TopicPartition, &mut Partition)>) -> 
     !partitions.is_empty()
 }
 
-fn missed(partitions: &BTreeMap<TopicPartition, Partition>) -> Option<i64> {
+fn missed(partitions: &SmallMap<TopicPartition, Partition>) -> Option<i64> {
     partitions.values().filter_map(|partition| partition.missed).reduce(i64::saturating_add)
 }
 

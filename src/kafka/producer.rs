@@ -19,6 +19,7 @@ use super::brokers::{Answer, Brokers, WAITS};
 use super::config::{Egress, LATEST};
 use super::values::{OUTBOX, StoredBatch, partition_key};
 use super::wire::{Action, Part, TopicPartition, code, describe};
+use crate::small_map::SmallMap;
 use crate::admin::{SessionProblem, SessionStatus};
 use crate::connector::io::{ClockSource, Notice, SessionInput, WallClock};
 use crate::connector::{
@@ -42,8 +43,8 @@ pub(super) struct Producer {
     config: Egress,
     brokers: Brokers,
     /// The records of topics whose partitions are not known, oldest first.
-    unsorted: BTreeMap<SmolStr, VecDeque<Record>>,
-    lanes: BTreeMap<TopicPartition, Lane>,
+    unsorted: SmallMap<SmolStr, VecDeque<Record>>,
+    lanes: SmallMap<TopicPartition, Lane>,
     /// The id and epoch for new batches. E5: it is never stored, so each start gets a new one.
     producer: Option<(i64, i16)>,
     /// The number of the next record. Those from `cut` on are in no frame yet.
@@ -79,8 +80,8 @@ impl Producer {
             name,
             config,
             brokers,
-            unsorted: BTreeMap::new(),
-            lanes: BTreeMap::new(),
+            unsorted: SmallMap::new(),
+            lanes: SmallMap::new(),
             producer: None,
             next: 0,
             cut: 0,
@@ -316,7 +317,7 @@ impl Producer {
     /// Gives each idle leader one request, for those of its lanes that have the most urgent need.
     fn ask_leaders(&mut self) {
         let now = self.now;
-        let mut led = BTreeMap::<i32, Vec<_>>::new();
+        let mut led = SmallMap::<i32, Vec<_>>::new();
         for (of, lane) in &mut self.lanes {
             if let Some(need) = lane.need(now)
                 && let Some(id) = self.brokers.idle_leader(of)

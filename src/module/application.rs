@@ -1,6 +1,6 @@
 //! The functions and routers that an application binds in Rust, checked against its `module.yaml` at startup.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use smol_str::SmolStr;
 use super::error::{LoadErrors, Report, Span, help_or};
 use super::kinds::{RETIRERS, Specification};
 use super::{RESERVED_NAMESPACE, suggest};
+use crate::small_map::SmallMap;
 use crate::compute::helper::Provider;
 use crate::connector::{Leftover, REPLY_TYPE, Retired, Stored};
 use crate::function::router::Router;
@@ -133,12 +134,12 @@ impl fmt::Debug for Module {
 #[derive(Default)]
 pub struct Application {
     pub specification: Specification,
-    functions: BTreeMap<TypeName, Bound>,
-    namespaces: BTreeMap<String, Bound>,
-    routers: BTreeMap<TypeName, Vec<RouterProvider>>,
+    functions: SmallMap<TypeName, Bound>,
+    namespaces: SmallMap<String, Bound>,
+    routers: SmallMap<TypeName, Vec<RouterProvider>>,
     /// Each egress with its index. They are few, so a scan is faster than a map.
     egresses: Vec<(TypeName, usize)>,
-    pub operations: BTreeMap<TypeName, Arc<dyn AsyncOperation>>,
+    pub operations: SmallMap<TypeName, Arc<dyn AsyncOperation>>,
 }
 
 impl Deref for Application {

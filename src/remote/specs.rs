@@ -12,11 +12,12 @@
 //!
 //! Source: StateFun's `PersistedRemoteFunctionValues`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use smol_str::SmolStr;
 
+use crate::small_map::SmallMap;
 use crate::function::Expiration;
 use crate::limits::{STATE_NAME_BYTES_MAX, STATES_PER_FUNCTION_TYPE_MAX};
 use crate::value::protobuf::{Reader, WireError};
@@ -26,7 +27,7 @@ use super::value::clipped;
 /// The states that one function type declared.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Specs {
-    by_name: BTreeMap<SmolStr, Spec>,
+    by_name: SmallMap<SmolStr, Spec>,
     /// The states that requests leave out, so that the function declares them again.
     outdated: BTreeSet<SmolStr>,
     version: u64,
@@ -46,7 +47,7 @@ impl Specs {
     /// Zero means that the function asked for known states. If they were already known when the request was
     /// built ([`version`](Self::version) is the same), repeating the request would loop forever.
     pub fn register(&mut self, declared: Vec<Spec>) -> Result<usize, SpecError> {
-        let mut new = BTreeMap::new();
+        let mut new = SmallMap::new();
         for spec in declared {
             let current = self.by_name.get(&spec.name).filter(|_| !self.outdated.contains(&spec.name));
             match current.or_else(|| new.get(&spec.name)) {
@@ -69,7 +70,7 @@ impl Specs {
         }
         let count = new.len();
         self.outdated.retain(|name| !new.contains_key(name));
-        self.by_name.append(&mut new);
+        self.by_name.extend(new);
         self.version += u64::from(0 < count);
         Ok(count)
     }

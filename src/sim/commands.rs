@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::small_map::SmallMap;
 use crate::function::{Context, FunctionError, OperationResult, PersistedTable, PersistedValue};
 use crate::module::{Application, Module};
 use crate::mqtt::record::MqttRecord;
@@ -50,7 +51,7 @@ pub enum Command {
 /// What each id counts and publishes in the end.
 #[derive(Default, Debug, Clone, PartialEq)]
 pub struct Expected {
-    pub counts: BTreeMap<u8, i64>,
+    pub counts: SmallMap<u8, i64>,
     /// The last number published, by topic.
     pub emitted: BTreeMap<String, i64>,
 }

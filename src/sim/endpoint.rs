@@ -5,12 +5,12 @@
 
 pub mod wire;
 
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use prost::Message as _;
 use smol_str::SmolStr;
 
+use crate::small_map::SmallMap;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
 use crate::function::testing::{AnyDirectory, MemoryState};
 use crate::function::{Context, StatefulFunction};
@@ -22,7 +22,7 @@ use crate::value::{Address, TypeName, TypedValue, UnknownFields};
 /// A process with functions, all of which declare the same persisted values.
 pub struct Endpoint {
     make: fn(&TypeName) -> Option<Box<dyn StatefulFunction>>,
-    functions: BTreeMap<TypeName, Box<dyn StatefulFunction>>,
+    functions: SmallMap<TypeName, Box<dyn StatefulFunction>>,
     /// Name and type name of each persisted value.
     states: Vec<(&'static str, &'static str)>,
     /// Whether it takes the offer of a partial reply, as `fogfun.serve` does.
@@ -37,7 +37,7 @@ impl Endpoint {
         make: fn(&TypeName) -> Option<Box<dyn StatefulFunction>>,
         states: Vec<(&'static str, &'static str)>,
     ) -> Self {
-        Self { make, functions: BTreeMap::new(), states, replies_in_part: false, answered: 0, negotiated: 0 }
+        Self { make, functions: SmallMap::new(), states, replies_in_part: false, answered: 0, negotiated: 0 }
     }
 
     #[must_use]
@@ -103,7 +103,7 @@ impl Endpoint {
             state.apply(&[Mutation { name: state_name.into(), change }]);
         }
         let mut response = wire::InvocationResponse::default();
-        let mut changed = BTreeMap::new();
+        let mut changed = SmallMap::new();
         let may_stop = self.replies_in_part && batch.extension.is_some_and(|offer| offer.takes_partial_reply);
         let mut stop = None;
         for (handled, invocation) in (0..).zip(batch.invocations) {
@@ -143,7 +143,7 @@ impl Endpoint {
 fn merge(
     effects: Effects,
     state: &mut MemoryState,
-    changed: &mut BTreeMap<SmolStr, Option<StateValue>>,
+    changed: &mut SmallMap<SmolStr, Option<StateValue>>,
     response: &mut wire::InvocationResponse,
 ) {
     for message in effects.messages {

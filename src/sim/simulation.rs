@@ -48,6 +48,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 
+use crate::small_map::SmallMap;
 use crate::admin::AdminReply;
 use crate::cluster::BoardId;
 use crate::compute::Mode;
@@ -116,7 +117,7 @@ pub struct Simulation {
     events: BTreeMap<(Instant, u64), Event>,
     sequence: u64,
     /// The arrival time of each pipe's last item, which keeps pipes FIFO.
-    pipes: BTreeMap<Pipe, Instant>,
+    pipes: SmallMap<Pipe, Instant>,
     boards: Vec<SimBoard>,
     cables: Cables,
     outages: Outages,
@@ -141,7 +142,7 @@ pub struct Simulation {
     is_endpoint_slow: bool,
     deployment_broken_until: Instant,
     is_healing: bool,
-    answers: BTreeMap<WorkerIndex, AdminReply>,
+    answers: SmallMap<WorkerIndex, AdminReply>,
     posts: Posts,
     next_request: u64,
     trace: Trace,
@@ -243,7 +244,7 @@ impl Simulation {
             now: Instant::from_millis(1_000),
             events: BTreeMap::new(),
             sequence: 0,
-            pipes: BTreeMap::new(),
+            pipes: SmallMap::new(),
             boards: std::iter::repeat_with(SimBoard::new).take(plan.boards).collect(),
             cables: Cables::default(),
             outages: Outages::default(),
@@ -264,7 +265,7 @@ impl Simulation {
             is_endpoint_slow: false,
             deployment_broken_until: Instant::from_ticks(0),
             is_healing: false,
-            answers: BTreeMap::new(),
+            answers: SmallMap::new(),
             posts: Posts::default(),
             next_request: 0,
             trace: Trace::default(),

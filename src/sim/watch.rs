@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 
+use crate::small_map::SmallMap;
 use crate::mqtt::codec::{Packet, read};
 use crate::mqtt::config::{Protocol, Qos};
 use crate::state::epoch::Epoch;
@@ -26,9 +27,9 @@ pub struct Watch {
     handed: Vec<LogEntry>,
     covered: Epoch,
     /// For each epoch: how many workers have sent their sections, and whether any section is non-empty.
-    sections: BTreeMap<Epoch, (usize, bool)>,
+    sections: SmallMap<Epoch, (usize, bool)>,
     /// The epoch in which each QoS 1 PUBLISH first arrived, by packet id.
-    received: BTreeMap<(SessionIndex, u16), Epoch>,
+    received: SmallMap<(SessionIndex, u16), Epoch>,
     violations: BTreeSet<String>,
 }
 

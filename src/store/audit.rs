@@ -10,9 +10,9 @@
 //! A *check* of a key group reads all of its entries into a [`Tally`] and compares the sum. A wrong sum stays
 //! as it is stored, so every later start finds the damage again until the base is replaced.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use crate::small_map::SmallMap;
 use crate::limits::KEY_GROUPS;
 use crate::state::key::describe;
 use crate::value::key_group::{KeyGroup, named};
@@ -168,7 +168,7 @@ impl Tally {
 /// What is known to be damaged in a base. The first finding in each place counts.
 #[derive(Clone, Default, Debug)]
 pub struct Damage {
-    groups: BTreeMap<KeyGroup, String>,
+    groups: SmallMap<KeyGroup, String>,
     /// A fault of the base's own bookkeeping, which belongs to no key group.
     structure: Option<String>,
 }
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
     use crate::state::key::Key;
 
-    type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
+    type Entries = std::collections::BTreeMap<Vec<u8>, Vec<u8>>;
 
     fn damage(audit: &Audit, entries: &Entries) -> Damage {
         let mut damage = Damage::default();

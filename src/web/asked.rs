@@ -1,11 +1,11 @@
 //! Routes an HTTP request to a file of the page or to an admin request.
 
-use std::collections::BTreeMap;
 
 use hyper::{Method, StatusCode, Uri};
 use serde_json::Value;
 
 use super::files::{self, PageFile};
+use crate::small_map::SmallMap;
 use crate::admin::{AdminRequest, AdminValue, DeadLetterFilter, StateFilter};
 use crate::http::server::request::form::fields_of;
 use crate::http::server::request::{Refusal, percent_decoded};
@@ -186,7 +186,7 @@ fn object(body: &[u8]) -> Result<Value, Refusal> {
     serde_json::from_slice(without_bom(body)).map_err(|error| bad(format!("the body is not JSON: {error}")))
 }
 
-struct Query(BTreeMap<String, String>);
+struct Query(SmallMap<String, String>);
 
 impl Query {
     fn read(query: &str) -> Option<Self> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::small_map::SmallMap;
 use crate::admin::Status;
 use crate::connector::ConnectorConfig as _;
 use crate::module::Application;
@@ -78,7 +79,7 @@ pub(crate) fn first_message(application: &Application) -> Option<String> {
 }
 
 /// Message counts by source and destination.
-pub(crate) type Flows = BTreeMap<(String, String), u64>;
+pub(crate) type Flows = SmallMap<(String, String), u64>;
 
 /// The routes from ingresses to their `targets`, so that the diagram has them before their first message.
 pub(crate) fn declared_flows(application: &Application) -> Flows {

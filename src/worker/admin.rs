@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::Instant;
 
+use crate::small_map::SmallMap;
 use crate::admin::{
     AdminReply, AdminRequest, AdminValue, CALLS_LISTED_MAX, DeadLetterFilter, EventText, IdCalls, StateEntry,
     Stopped, WorkerStatus,
@@ -159,7 +160,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut functions = self.functions.status(cost);
         let mut spilled = 0;
         let mut retrying = 0;
-        let mut longest = BTreeMap::<&str, u64>::new();
+        let mut longest = SmallMap::<&str, u64>::new();
         for (_, instance) in self.instances.iter() {
             spilled += instance.mailbox.spilled_count();
             if let Some(function) = functions.get_mut(instance.address.function_type().as_str()) {

@@ -19,6 +19,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 
+use crate::small_map::SmallMap;
 use crate::admin::{DeadLetterSummary, EventText, FullGroup, NewestDeadLetter};
 
 use crate::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_MAX};
@@ -41,7 +42,7 @@ use super::{SESSION_TYPE, WorkerConfig};
 #[derive(Debug)]
 pub(crate) struct DeadLetters {
     when_full: WhenFull,
-    groups: BTreeMap<GroupName, Group>,
+    groups: SmallMap<GroupName, Group>,
     messages_max: usize,
     bytes_max: usize,
     memory_bytes: usize,
@@ -61,7 +62,7 @@ struct Group {
     letters: BTreeMap<(u64, Vec<u8>), usize>,
     bytes: usize,
     /// Dead letters dropped since the data directory was created, by the key group of their address.
-    dropped: BTreeMap<KeyGroup, u64>,
+    dropped: SmallMap<KeyGroup, u64>,
 }
 
 impl DeadLetters {
@@ -70,7 +71,7 @@ impl DeadLetters {
             messages_max: limits.dead_letters_max,
             bytes_max: limits.dead_letter_bytes_max,
             when_full: application.when_full,
-            groups: BTreeMap::new(),
+            groups: SmallMap::new(),
             memory_bytes: 0,
         }
     }

@@ -22,6 +22,7 @@ use super::damage::{self, unless_damaged};
 use super::epochs::Epochs;
 use super::tokens::{self, Tokens};
 use super::{GroupSet, REPLAYED};
+use crate::small_map::SmallMap;
 use crate::connector::io::Hold;
 use crate::function::FunctionError;
 use crate::function::effects::{DelayedEffect, Effects};
@@ -260,7 +261,7 @@ impl Timers {
 
     /// Evicts the messages that the base holds.
     pub(crate) fn spill(&mut self, folded: Epoch) {
-        let mut heads: BTreeMap<KeyGroup, TimerKey> =
+        let mut heads: SmallMap<KeyGroup, TimerKey> =
             std::mem::take(&mut self.heads).into_iter().map(|head| (head.group(), head)).collect();
         self.waiting.retain(|timer, delayed| {
             let is_held = delayed.persisted != Epoch(0) && delayed.persisted <= folded && self.fired < *timer;

@@ -4,10 +4,11 @@
 //!
 //! Invariant: a type keeps its index and its counters as long as the worker lives.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
 
+use crate::small_map::SmallMap;
 use crate::admin::{FlowStatus, FunctionStatus};
 use crate::compute::Mode;
 use crate::function::StatefulFunction;
@@ -120,7 +121,7 @@ impl Functions {
     pub(crate) fn status(
         &self,
         cost: impl Fn(FunctionIndex) -> (Option<u64>, bool),
-    ) -> BTreeMap<String, FunctionStatus> {
+    ) -> SmallMap<String, FunctionStatus> {
         let of = |(index, counts): (usize, &FunctionStatus)| {
             let (cost_us, is_sent_out) = cost(FunctionIndex(index));
             let in_helpers = is_sent_out && matches!(self.functions[index], Function::Movable(_));

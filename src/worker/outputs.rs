@@ -3,9 +3,10 @@
 //! Invariant: a promised request leaves only when the epoch whose data it reveals is committed. Admin
 //! answers, replies and the parcels of connectors are promised.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::io::{ShellRequest, WorkerOutput};
+use crate::small_map::SmallMap;
 use crate::admin::EventText;
 use crate::state::epoch::Epoch;
 
@@ -14,7 +15,7 @@ pub(super) struct Outputs {
     ready: VecDeque<WorkerOutput>,
     /// Requests in epoch order, each with the epoch that it waits for.
     promised: VecDeque<(Epoch, ShellRequest)>,
-    counters: BTreeMap<&'static str, u64>,
+    counters: SmallMap<&'static str, u64>,
 }
 
 impl Outputs {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
+use crate::small_map::SmallMap;
 use crate::connector::moving::FENCE_KEY;
 use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
 use crate::state::migration::MIGRATION_KEY;
@@ -41,9 +42,9 @@ pub(crate) struct Recovery {
     in_base: Option<BTreeSet<Vec<u8>>>,
     /// For each key group, a key range in which the base is known to have no delayed message. There may be a
     /// million of them, too many for `in_base`.
-    without_delayed: BTreeMap<KeyGroup, Range<Vec<u8>>>,
+    without_delayed: SmallMap<KeyGroup, Range<Vec<u8>>>,
     sessions: StoredSessions,
-    counters: BTreeMap<KeyGroup, u64>,
+    counters: SmallMap<KeyGroup, u64>,
     /// The newest value of each unsent message and operation.
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// The highest consumed arrival number of each address. Messages are consumed in order.

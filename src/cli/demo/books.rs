@@ -5,9 +5,10 @@
 //! books deduplicate only with QoS 1, which allows duplicates: these are recognised by message id and counted
 //! separately.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use super::fridge::Statistics;
+use crate::small_map::SmallMap;
 
 /// The number of message ids kept to recognise QoS 1 duplicates; more than the node has in flight.
 const MESSAGE_IDS_MAX: usize = 10_000;
@@ -16,7 +17,7 @@ const TOLERANCE: f64 = 1e-6;
 
 #[derive(Debug, Default)]
 pub(super) struct Books {
-    fridges: BTreeMap<String, Account>,
+    fridges: SmallMap<String, Account>,
     repeats: Repeats,
     pub(super) totals: Totals,
 }

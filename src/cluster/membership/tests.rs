@@ -1,4 +1,5 @@
 use super::*;
+use crate::small_map::SmallMap;
 use crate::cluster::{Folded, Members, RaftEvent, RaftStart};
 use crate::state::epoch::Epoch;
 use crate::store::{LogEntry, LogFill, StoreFailure};
@@ -6,7 +7,7 @@ use crate::store::{LogEntry, LogFill, StoreFailure};
 /// Boards on links without delay. Their disks sync immediately, or hang.
 struct Cluster {
     now: Instant,
-    boards: BTreeMap<u64, Board>,
+    boards: SmallMap<u64, Board>,
     links: BTreeSet<(u64, u64)>,
     /// Pairs of boards that cannot connect, the lower id first.
     apart: BTreeSet<(u64, u64)>,
@@ -45,7 +46,7 @@ impl Cluster {
         let links = BTreeSet::new();
         let apart = BTreeSet::new();
         let deaf = BTreeSet::new();
-        let mut cluster = Self { now, boards: BTreeMap::new(), links, apart, deaf };
+        let mut cluster = Self { now, boards: SmallMap::new(), links, apart, deaf };
         ids.into_iter().for_each(|id| cluster.start(id, Board::default()));
         cluster
     }

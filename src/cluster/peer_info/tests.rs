@@ -1,13 +1,14 @@
 use super::*;
+use crate::small_map::SmallMap;
 
 /// Boards 1, 2, … with links between some of them.
 struct Cluster {
     now: Instant,
-    tables: BTreeMap<BoardId, Table>,
+    tables: SmallMap<BoardId, Table>,
     links: BTreeSet<(BoardId, BoardId)>,
     members: Members,
     /// The value that each board reports besides its links.
-    synced: BTreeMap<BoardId, u64>,
+    synced: SmallMap<BoardId, u64>,
     bytes: usize,
 }
 
@@ -19,7 +20,7 @@ impl Cluster {
         let tables = boards.clone().map(table).collect();
         let members = Members::of(boards);
         let links = BTreeSet::new();
-        let synced = BTreeMap::new();
+        let synced = SmallMap::new();
         Self { now, tables, links, members, synced, bytes: 0 }
     }
 

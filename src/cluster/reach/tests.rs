@@ -1,8 +1,8 @@
 //! The protocol's schedules. Each board has its own gossip table, so a report takes one round to arrive.
 
-use std::collections::BTreeMap;
 
 use super::*;
+use crate::small_map::SmallMap;
 use crate::cluster::members::Members;
 use crate::cluster::peer_info::PeerInfo;
 
@@ -10,7 +10,7 @@ use crate::cluster::peer_info::PeerInfo;
 struct Cluster {
     now: Instant,
     leader: u64,
-    boards: BTreeMap<u64, Board>,
+    boards: SmallMap<u64, Board>,
     members: Members,
     sessions: usize,
     /// How long a probe takes.

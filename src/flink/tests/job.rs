@@ -2,11 +2,12 @@
 //!
 //! It reads replies with its own code, so that it shares no mistake with the code that writes them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use embassy_time::Instant;
 
+use crate::small_map::SmallMap;
 use crate::connector::addressed::KafkaRecord;
 use crate::flink::parcel::Parcel;
 use crate::flink::serve::{Endpoint, Exchange, Next};
@@ -37,7 +38,7 @@ pub(super) struct Job {
     pub(super) state: State,
     checkpoint: State,
     /// The type of each state that a function has declared since the job started.
-    declared: BTreeMap<(TypeName, String), String>,
+    declared: SmallMap<(TypeName, String), String>,
     /// The topic, key and value of each record since the last checkpoint.
     pub(super) written: Vec<(String, String, Vec<u8>)>,
     /// The answers with status 503.
@@ -48,7 +49,7 @@ pub(super) struct Job {
 #[derive(Clone, Default)]
 pub(super) struct State {
     pub(super) offsets: [i64; 2],
-    pub(super) values: BTreeMap<(Address, String), StateValue>,
+    pub(super) values: SmallMap<(Address, String), StateValue>,
     /// The due time, the token, the target and the message.
     pub(super) timers: Vec<(u64, String, Address, Envelope)>,
     pub(super) queue: VecDeque<(Address, Envelope)>,
@@ -69,7 +70,7 @@ impl Job {
             path: String::new(),
             state: State::default(),
             checkpoint: State::default(),
-            declared: BTreeMap::new(),
+            declared: SmallMap::new(),
             written: Vec::new(),
             refusals: Vec::new(),
         }

@@ -15,7 +15,7 @@
 //! - Only [`Links::turn`] blocks. Frames, queues and handshakes are bounded.
 //! - A frame may be lost when its link closes or its queue is full. Frames on one link stay in order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::AsFd;
@@ -31,6 +31,7 @@ use super::connection::{Connection, link_failure};
 use super::handshake::Handshake;
 use super::key::ClusterKey;
 use super::peers::{Peer, Resolved};
+use crate::small_map::SmallMap;
 use crate::admin::judgement::THIS_BOARD;
 use crate::admin::reasons::LinkFailure;
 use crate::admin::status::{LinkStatus, LinksStatus};
@@ -56,7 +57,7 @@ pub struct Links {
     own: Own,
     twins: Twins,
     /// The twins that were last refused, by address.
-    refused: BTreeMap<SocketAddr, rivals::Refused>,
+    refused: SmallMap<SocketAddr, rivals::Refused>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     listener: TcpListener,
@@ -64,14 +65,14 @@ pub struct Links {
     waker: Waker,
     peers: Vec<Peer>,
     resolved: Arc<Inbox<Resolved>>,
-    connections: BTreeMap<u64, Contact>,
+    connections: SmallMap<u64, Contact>,
     connections_made: u64,
     /// The established links, by board id.
-    links: BTreeMap<u64, Link>,
+    links: SmallMap<u64, Link>,
     /// The board last seen at each address, and when that knowledge expires.
-    known: BTreeMap<SocketAddr, (u64, Instant)>,
+    known: SmallMap<SocketAddr, (u64, Instant)>,
     /// The address and host name of each board's last link.
-    met: BTreeMap<u64, (SocketAddr, String)>,
+    met: SmallMap<u64, (SocketAddr, String)>,
     events: VecDeque<LinkEvent>,
     /// Counts incoming connections that did not have the key.
     foreign_peers: u64,
@@ -173,7 +174,7 @@ impl Links {
         Ok(Self {
             own: Own { board, port, host: sensors::host_name(), cluster: 0 },
             twins: Twins::new(clock::now(), BoardId(board), start),
-            refused: BTreeMap::new(),
+            refused: SmallMap::new(),
             client,
             server,
             listener,
@@ -181,11 +182,11 @@ impl Links {
             bell,
             peers: peers.iter().map(|peer| Peer::parse(peer, now)).collect::<Result<_, _>>()?,
             resolved: Arc::default(),
-            connections: BTreeMap::new(),
+            connections: SmallMap::new(),
             connections_made: 0,
-            links: BTreeMap::new(),
-            known: BTreeMap::new(),
-            met: BTreeMap::new(),
+            links: SmallMap::new(),
+            known: SmallMap::new(),
+            met: SmallMap::new(),
             events: VecDeque::new(),
             foreign_peers: 0,
             rival_check: None,

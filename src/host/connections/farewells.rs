@@ -7,7 +7,6 @@
 //! Failed attempts are retried with backoff for at most `TIME_MAX`, and again after the node's next start.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,6 +17,7 @@ use smol::{LocalExecutor, Task, Timer};
 use super::dial;
 use super::listener::relay::Relay;
 use super::mqtt_client::{ClientError, Dialer};
+use crate::small_map::SmallMap;
 use crate::admin::status::FormerSessionStatus;
 use crate::backoff::Backoff;
 use crate::engine::Delivery;
@@ -54,7 +54,7 @@ pub(in crate::host) struct Farewells {
     /// Knows the other boards' addresses, in a cluster.
     relay: Option<Arc<Relay>>,
     /// Why the last attempt failed, by name and broker.
-    failing: Rc<RefCell<BTreeMap<(String, String), String>>>,
+    failing: Rc<RefCell<SmallMap<(String, String), String>>>,
     /// Owned here so that the tasks end with the node. In a cluster the executor outlives the node.
     tasks: Vec<Task<()>>,
 }

@@ -1,12 +1,13 @@
 //! Runs the probe of a Kafka ingress or egress on real sockets, one exchange at a time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::small_map::SmallMap;
 use crate::connector::io::{SessionInput, SocketRequest};
 use crate::host::connections::network::{open_peer, read_password};
 use crate::host::connections::stream::Stream;
@@ -17,7 +18,7 @@ use crate::kafka::config::KafkaConfig;
 /// Returns the probe once it has ended.
 pub fn run(config: &Arc<KafkaConfig>) -> Probe {
     let mut probe = Probe::new(Arc::clone(config), fastrand::u64(..));
-    let mut streams = BTreeMap::new();
+    let mut streams = SmallMap::new();
     let mut requests = VecDeque::from(probe.take_requests());
     while let Some(request) = requests.pop_front() {
         let (connection, result) = match request {

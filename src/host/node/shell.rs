@@ -3,7 +3,7 @@
 //! One turn: handle the pending events → read from sockets → timeouts → invoke → write to sockets → wait for
 //! the next event, input or timeout. The shell never inspects the content of a message.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use super::threads::{StoreJob, StorePath, invoke_for_a_turn};
 use super::usage::Usage;
 use super::watchdog::Watchdog;
 use super::{operations, snapshot};
+use crate::small_map::SmallMap;
 use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, EventText};
 use crate::backoff::ticks;
@@ -131,7 +132,7 @@ pub struct Shell {
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
     page_commits: Sender<()>,
     executor: Rc<LocalExecutor<'static>>,
-    questions: BTreeMap<u64, Question>,
+    questions: SmallMap<u64, Question>,
     questions_asked: u64,
     /// `None` in an offline command, which knows no functions.
     usage: Option<Usage>,
@@ -155,7 +156,7 @@ pub struct Shell {
 /// An admin request that is waiting for replies from workers.
 struct Question {
     question: AdminRequest,
-    answers: BTreeMap<usize, AdminReply>,
+    answers: SmallMap<usize, AdminReply>,
     answers_due: usize,
     answer: Sender<AdminAnswer>,
     /// The cluster's part of `status`.
@@ -219,7 +220,7 @@ impl Shell {
             servers,
             page_commits: smol::channel::bounded(1).0,
             executor,
-            questions: BTreeMap::new(),
+            questions: SmallMap::new(),
             questions_asked: 0,
             usage: None,
             alarms: if is_takeover { Alarms::after_takeover() } else { Alarms::default() },

@@ -9,7 +9,6 @@
 //! - The task only reads.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use std::time::Duration;
 use smol::channel::{Receiver, Sender};
 use smol::{LocalExecutor, Task, Timer};
 
+use crate::small_map::SmallMap;
 use crate::admin::status::HostStatus;
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, StoredStates, UnusedStates};
 use crate::host::connections::timeout::timeout;
@@ -55,7 +55,7 @@ struct Survey {
 }
 
 /// The number of ids by function type and state name. Without a name it is that of the whole type.
-type Stored = BTreeMap<(String, Option<String>), u64>;
+type Stored = SmallMap<(String, Option<String>), u64>;
 
 impl Usage {
     pub(super) fn start(

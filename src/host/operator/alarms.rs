@@ -4,15 +4,16 @@
 //! supply. Every event is counted. Memory is bounded: beyond the bounds, an event counts as a repeat of the
 //! most similar problem.
 
-use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
 use crate::admin::{EventText, Trouble};
 
+use crate::small_map::SmallMap;
+
 #[derive(Debug, Default)]
 pub(in crate::host) struct Alarms {
-    counts: BTreeMap<&'static str, u64>,
+    counts: SmallMap<&'static str, u64>,
     logged: Vec<Logged>,
     /// Set from a takeover until a broker fails. The last leader's unfinished releases are then expected, and
     /// a broker that stayed up has their records.
@@ -93,7 +94,7 @@ impl Alarms {
         self.logged.retain(|logged| !OF_FAILED_FUNCTION.contains(&logged.kind));
     }
 
-    pub(in crate::host) fn counts(&self) -> &BTreeMap<&'static str, u64> {
+    pub(in crate::host) fn counts(&self) -> &SmallMap<&'static str, u64> {
         &self.counts
     }
 

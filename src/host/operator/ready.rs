@@ -1,9 +1,9 @@
 //! The `ready` line: the node's functions, and which brokers it has reached.
 
-use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
+use crate::small_map::SmallMap;
 use crate::module::Application;
 use crate::mqtt::client::session::SessionInput;
 
@@ -54,7 +54,7 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// `attempts` has one entry per session of the application, in order.
 pub(in crate::host) fn words(application: &Application, attempts: &[Attempt]) -> String {
-    let mut brokers = BTreeMap::new();
+    let mut brokers = SmallMap::new();
     for (session, attempt) in application.sessions.iter().zip(attempts) {
         let best = brokers.entry(session.broker.place()).or_insert(*attempt);
         *best = (*best).max(*attempt);

@@ -6,7 +6,6 @@
 //! A board of a cluster restarts its process at each handover, so it also keeps the addresses in a file. Each
 //! line has a name and its addresses.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use super::detach;
 use super::names;
+use crate::small_map::SmallMap;
 
 static KNOWN: Known = Known::new();
 
@@ -36,7 +36,7 @@ struct Known {
 }
 
 struct Table {
-    names: BTreeMap<String, Name>,
+    names: SmallMap<String, Name>,
     file: Option<PathBuf>,
 }
 
@@ -52,7 +52,7 @@ struct Name {
 
 impl Known {
     const fn new() -> Self {
-        Self { table: Mutex::new(Table { names: BTreeMap::new(), file: None }), saving: Mutex::new(()) }
+        Self { table: Mutex::new(Table { names: SmallMap::new(), file: None }), saving: Mutex::new(()) }
     }
 
     fn keep_in(&self, file: PathBuf) {

@@ -8,9 +8,9 @@ use super::cursor::code;
 use super::queue::{Delivery, Queue};
 use super::retained::{self, COST_MAX};
 use super::stored::{StoredFilter, filter_key};
-use super::table::Table;
 use super::tree::{Options, Tree, filter_bytes, is_filter};
 use super::turn::Turn;
+use crate::small_map::SmallMap;
 use crate::mqtt::codec::fields::{property, put_variable};
 use crate::state::value::to_cbor;
 
@@ -18,7 +18,7 @@ use crate::state::value::to_cbor;
 pub(super) struct Filters {
     incarnation: u64,
     is_persistent: bool,
-    all: Table<SmolStr, Options>,
+    all: SmallMap<SmolStr, Options>,
     /// The filters that still get retained values, each with the key behind which these begin.
     readings: VecDeque<(SmolStr, Vec<u8>)>,
     memory_bytes: usize,
@@ -76,7 +76,7 @@ impl Filters {
     }
 
     pub(super) fn remove_all(&self, tree: &mut Tree) {
-        self.all.entries().iter().for_each(|(filter, _)| tree.remove(filter, self.incarnation));
+        self.all.keys().for_each(|filter| tree.remove(filter, self.incarnation));
     }
 
     /// Adds retained values to the queue while that is short. `origin` is the hash of the client id.

@@ -3,7 +3,6 @@
 //! The listener refuses only a wrong login and what it cannot understand. Otherwise a CONNECT waits, since
 //! some clients give up for good when they are refused.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use embassy_time::{Duration, Instant};
@@ -14,10 +13,11 @@ use super::cursor::{Refusal, Version, code};
 use super::io::{Output, Reached};
 use super::turn::{Turn, quoted};
 use super::writer::turn_away;
+use crate::small_map::SmallMap;
 use crate::connector::io::ConnectionNumber;
 
 #[derive(Default)]
-pub(super) struct Handshakes(BTreeMap<ConnectionNumber, Stage>);
+pub(super) struct Handshakes(SmallMap<ConnectionNumber, Stage>);
 
 enum Stage {
     Incomplete {

@@ -43,7 +43,6 @@ pub(super) mod record;
 mod retained;
 mod routes;
 mod stored;
-mod table;
 mod tree;
 mod turn;
 mod unreleased;

@@ -4,7 +4,7 @@
 
 use smol_str::SmolStr;
 
-use super::table::Table;
+use crate::small_map::SmallMap;
 use crate::limits::TOPIC_SLASHES_MAX;
 use crate::mqtt::config::Qos;
 use crate::mqtt::topic::refused_character;
@@ -12,9 +12,9 @@ use crate::mqtt::topic::refused_character;
 #[derive(Default, Debug)]
 pub(super) struct Tree {
     /// By level. The wildcards are the children `+` and `#`.
-    children: Table<SmolStr, Tree>,
+    children: SmallMap<SmolStr, Tree>,
     /// The sessions whose filter ends here, by incarnation.
-    subscribers: Table<u64, Options>,
+    subscribers: SmallMap<u64, Options>,
 }
 
 /// The options of one subscription.
@@ -76,10 +76,10 @@ impl Tree {
     /// Appends the subscriptions that match the levels of a topic, which does not begin with `$`.
     pub(super) fn find(&self, levels: Option<&str>, found: &mut Vec<(u64, Options)>) {
         if let Some(all) = self.children.get("#") {
-            found.extend_from_slice(all.subscribers.entries());
+            found.extend_from_slice(all.subscribers.as_slice());
         }
         let Some((level, rest)) = levels.map(split) else {
-            return found.extend_from_slice(self.subscribers.entries());
+            return found.extend_from_slice(self.subscribers.as_slice());
         };
         for child in [level, "+"].into_iter().filter_map(|name| self.children.get(name)) {
             child.find(rest, found);

@@ -6,14 +6,14 @@
 
 use super::reader::Publish;
 use super::stored::held_key;
-use super::table::Table;
 use super::turn::{LAZILY, Turn};
+use crate::small_map::SmallMap;
 
 #[derive(Debug, Default)]
 pub(super) struct UnreleasedIds {
     /// The session's incarnation, if it is persistent.
     stored_as: Option<u64>,
-    ids: Table<u16, Entry>,
+    ids: SmallMap<u16, Entry>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +27,7 @@ pub(super) struct Entry {
 
 impl UnreleasedIds {
     pub(super) fn new(stored_as: Option<u64>) -> Self {
-        Self { stored_as, ids: Table::default() }
+        Self { stored_as, ids: SmallMap::default() }
     }
 
     pub(super) fn recover(&mut self, id: u16, hash: u64) {

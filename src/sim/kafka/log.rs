@@ -7,6 +7,7 @@ use bytes::{Buf, Bytes};
 use flate2::write::GzEncoder;
 
 use super::{Caller, Mistake};
+use crate::small_map::SmallMap;
 use crate::kafka::batch::{Batch, CONTROL, Fetched, Record, Stamp, TRANSACTIONAL, Writer};
 
 #[derive(Default)]
@@ -22,7 +23,7 @@ pub struct Log {
     /// The producer, first offset and marker's offset of each aborted transaction.
     aborted: Vec<[i64; 3]>,
     /// The first sequence number, number of records and offset of each producer's last batches.
-    producers: BTreeMap<i64, VecDeque<[i64; 3]>>,
+    producers: SmallMap<i64, VecDeque<[i64; 3]>>,
 }
 
 #[derive(Default)]

@@ -10,6 +10,7 @@ use embassy_time::{Duration, Instant};
 
 use super::event::PeerMessage;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
+use crate::small_map::SmallMap;
 use crate::cluster::{BoardId, Frame, MemberInput, RaftInput};
 use crate::sim::disk::Crash;
 
@@ -18,7 +19,7 @@ pub(super) struct Cables {
     /// The connections that each board considers open, with the peer's id. A new disk gives a board a new id.
     open: BTreeMap<(BoardIndex, BoardIndex), BoardId>,
     /// The time until which each direction is cut.
-    partition: BTreeMap<(BoardIndex, BoardIndex), Instant>,
+    partition: SmallMap<(BoardIndex, BoardIndex), Instant>,
 }
 
 impl Cables {

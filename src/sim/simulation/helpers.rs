@@ -4,13 +4,13 @@
 //! terms return. In every third run the last board has another module, whose functions do nothing. A checker
 //! sees that no address has two requests at a time.
 
-use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
+use crate::small_map::SmallMap;
 use crate::cluster::BoardId;
 use crate::compute::helper::Helper;
 use crate::compute::io::{ComputeInput, ComputeOutput, Job, Settings};
@@ -27,20 +27,20 @@ pub(super) struct Helpers {
     scheduler: Scheduler,
     processes: [Helper; HELPERS as usize],
     /// The address of each open request.
-    open: BTreeMap<(WorkerIndex, u64), Name>,
+    open: SmallMap<(WorkerIndex, u64), Name>,
     /// The address of each call to another board, and whether its reply has arrived.
-    called: BTreeMap<u64, (Name, bool)>,
+    called: SmallMap<u64, (Name, bool)>,
     /// Ignored replies that a planted mistake applies in place of the address's next one.
-    ghosts: BTreeMap<Name, Outcome>,
+    ghosts: SmallMap<Name, Outcome>,
 }
 
 /// What the faults remember across processes.
 #[derive(Default)]
 pub(super) struct Tampering {
     /// The last reply that a board has received with each call number.
-    replies: BTreeMap<(BoardIndex, u64), (Ticket, Outcome)>,
+    replies: SmallMap<(BoardIndex, u64), (Ticket, Outcome)>,
     /// How often a helper has crashed with a request of each address.
-    crashes: BTreeMap<Name, u64>,
+    crashes: SmallMap<Name, u64>,
 }
 
 /// A function type and an id.
@@ -67,9 +67,9 @@ impl Simulation {
         self.boards[index.0].helpers = Some(Helpers {
             scheduler: Scheduler::new(self.now, settings),
             processes: Default::default(),
-            open: BTreeMap::new(),
-            called: BTreeMap::new(),
-            ghosts: BTreeMap::new(),
+            open: SmallMap::new(),
+            called: SmallMap::new(),
+            ghosts: SmallMap::new(),
         });
     }
 

@@ -4,12 +4,13 @@
 //! - Between two starts an address is invoked by one worker only.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use embassy_time::Instant;
 
 use super::WALL_MS;
+use crate::small_map::SmallMap;
 use crate::compute::cost::LINE_US;
 use crate::worker::Notes;
 use crate::worker::io::WorkerIndex;
@@ -20,7 +21,7 @@ pub(super) struct Invocations(Rc<RefCell<Known>>);
 
 #[derive(Debug, Default)]
 struct Known {
-    owners: BTreeMap<u64, WorkerIndex>,
+    owners: SmallMap<u64, WorkerIndex>,
     running: BTreeSet<u64>,
     count: u64,
     /// The clock that measures invocations; `None` if the run does not measure them.

@@ -3,13 +3,13 @@
 //! A request may be lost, or arrive seconds after its connection broke. An answer may be lost too, and an
 //! outage may follow in which the brokers forget all producers. Leaders move at any time.
 
-use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
 use embassy_time::{Duration, Instant};
 
 use super::WALL_MS;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
+use crate::small_map::SmallMap;
 use crate::connector::io::{ConnectionNumber, Intake, Parcel, SessionIndex, SessionInput, SocketRequest};
 use crate::connector::moving::GATEWAY;
 use crate::flink::{FlinkConfig, LaggingBoards};
@@ -20,7 +20,7 @@ use crate::worker::io::WorkerInput;
 #[derive(Default)]
 pub(super) struct KafkaRoutes {
     kafka: Kafka,
-    links: BTreeMap<u64, KafkaLink>,
+    links: SmallMap<u64, KafkaLink>,
     down_until: Option<Instant>,
 }
 

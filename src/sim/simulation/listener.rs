@@ -14,6 +14,7 @@ use embassy_time::{Duration, Instant};
 use super::members::LeaderAction;
 use super::sabotage::{ListenerMistake, Sabotage};
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
+use crate::small_map::SmallMap;
 use crate::connector::io::{ConnectionNumber, Parcel};
 use crate::mqtt::codec::{Packet, read, write};
 use crate::mqtt::config::{Protocol, Qos};
@@ -31,11 +32,11 @@ pub(super) struct ListenerRoutes {
     devices: Vec<(Device, Option<u64>)>,
     device_links: BTreeSet<u64>,
     /// The boards that listen, each with the number of its start.
-    listening: BTreeMap<BoardIndex, u64>,
+    listening: SmallMap<BoardIndex, u64>,
     sockets: BTreeMap<u64, Socket>,
     delays_connections: bool,
     /// The delayed connections that have not arrived yet, by link.
-    delayed: BTreeMap<u64, Delayed>,
+    delayed: SmallMap<u64, Delayed>,
 }
 
 struct Delayed {

@@ -3,12 +3,12 @@
 //! A board may reach its peers but not the broker, for a while or permanently. Another board must then take
 //! over ([`reach`](crate::cluster::reach), [`fitness`](crate::cluster::fitness)).
 
-use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex};
+use crate::small_map::SmallMap;
 use crate::admin::FaultKind;
 use crate::cluster::MemberInput;
 use crate::cluster::peer_info::Fault;
@@ -18,7 +18,7 @@ use crate::worker::io::{SessionIndex, WorkerInput};
 #[derive(Default)]
 pub(super) struct Outages {
     /// The time until which each board cannot reach the broker.
-    lost_routes: BTreeMap<BoardIndex, Instant>,
+    lost_routes: SmallMap<BoardIndex, Instant>,
     /// A session that no board can connect, as if it had a broker of its own that is down.
     pub(super) absent: Option<SessionIndex>,
     /// The board that cannot reach the remote functions.

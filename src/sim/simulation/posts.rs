@@ -4,12 +4,13 @@
 //! retries after a refusal, a restart or a lost answer. It never posts a confirmed record again, so a
 //! premature answer loses a record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use embassy_time::Duration;
 
 use super::sabotage::Sabotage;
 use super::{BoardEvent, BoardIndex, Simulation};
+use crate::small_map::SmallMap;
 use crate::connector::io::Parcel;
 use crate::connector::{REPLY_TYPE, Taken};
 use crate::http::config::HttpConfig;
@@ -23,9 +24,9 @@ pub(super) struct Posts {
     /// The target of each record, by number.
     targets: Vec<Address>,
     /// The records that are not confirmed yet, by number.
-    open: BTreeMap<u64, TakenRecord>,
+    open: SmallMap<u64, TakenRecord>,
     /// Numbers that each function replied.
-    replies: BTreeMap<Address, BTreeSet<i64>>,
+    replies: SmallMap<Address, BTreeSet<i64>>,
 }
 
 impl Simulation {

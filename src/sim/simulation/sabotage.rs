@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::small_map::SmallMap;
 use crate::connector::io::Hold;
 use crate::sim::disk::Lie;
 use crate::sim::kafka::Mistake;
@@ -372,7 +373,7 @@ impl Sabotage {
 pub(super) struct Sabotaged {
     /// The last frame's proven pair, while the downtime is unknown.
     pub(super) awaited_proof: Option<(u64, u64)>,
-    deferred: BTreeMap<WorkerIndex, BTreeMap<Vec<u8>, Option<Vec<u8>>>>,
+    deferred: SmallMap<WorkerIndex, BTreeMap<Vec<u8>, Option<Vec<u8>>>>,
     pub(super) channels: ChannelMistakes,
     pub(super) wire: WireMistakes,
     /// Whether the latest step of a fold completed it.

@@ -15,6 +15,7 @@ use embassy_time::Duration;
 
 use super::books::{state_of, status};
 use super::{Case, Manner, settle};
+use crate::small_map::SmallMap;
 use crate::admin::AdminReply;
 use crate::function::{Context, PersistedValue};
 use crate::module::{Application, Module};
@@ -185,7 +186,7 @@ fn check_records(came: &[u64], acknowledged: &[u64], is_exact: bool) -> Result<(
 }
 
 /// For each topic, the numbers in each of its records.
-type Numbers = BTreeMap<String, Vec<Vec<u64>>>;
+type Numbers = SmallMap<String, Vec<Vec<u64>>>;
 
 fn by_topic(received: &[Publish]) -> Numbers {
     let mut all = Numbers::new();

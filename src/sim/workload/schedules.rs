@@ -3,12 +3,12 @@
 //! Records give ids a state while the schedules run. The function publishes each tick. On every topic, each
 //! tick must follow the one before by one period plus one for each that it reports as missed.
 
-use std::collections::BTreeMap;
 
 use embassy_time::Duration;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
 use super::{Case, settle};
+use crate::small_map::SmallMap;
 use crate::connector::format::JSON_TYPENAME;
 use crate::function::{Context, FunctionError, PersistedValue};
 use crate::module::Module;
@@ -61,7 +61,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 struct Books {
     are_clocks_right: bool,
     /// The last tick on each topic, in seconds of the day. `None` if the topic only must get the last tick.
-    last: BTreeMap<String, Option<u64>>,
+    last: SmallMap<String, Option<u64>>,
 }
 
 impl Books {

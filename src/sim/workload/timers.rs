@@ -3,13 +3,13 @@
 //! Each record starts a timer and writes a state that expires. When the timer fires, the function publishes
 //! whether the state exists. The subscriber measures in virtual time, which runs on during power cuts.
 
-use std::collections::BTreeMap;
 use std::time::Duration as StdDuration;
 
 use embassy_time::{Duration, Instant};
 
 use super::books::{PUBLISHER, SUBSCRIBER};
 use super::{Case, settle};
+use crate::small_map::SmallMap;
 use crate::function::{Context, Expiration, FunctionError, PersistedValue};
 use crate::module::Module;
 use crate::mqtt::config::Qos;
@@ -62,7 +62,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 
 /// The timers that have not fired, by topic: when the record was published, and the delay in seconds.
 #[derive(Default)]
-struct Pending(BTreeMap<String, (Instant, u64)>);
+struct Pending(SmallMap<String, (Instant, u64)>);
 
 impl Pending {
     fn watch(&mut self, simulation: &mut Simulation, time_ms: u64) -> Result<(), String> {

@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Instant;
 
+use crate::small_map::SmallMap;
 use crate::admin::{AdminReply, AdminValue, IdEntry, IdState, StateEntry, StateFilter, StoredStates};
 use crate::function::effects::StateValue;
 use crate::limits::ID_BYTES_MAX;
@@ -316,7 +317,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     /// Counts a page of ids by function type. Only a program declares its states, so only the names of its
     /// functions' states are counted too. The cursor leads on to the key groups of the next worker.
     pub(super) fn count_stored(&self, application: &Application, after: &[u8]) -> Result<AdminReply, String> {
-        let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
+        let mut counts = SmallMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
         let mut is_in_program = false;
         let end = self.visit_states(&Wanted::default(), after, EndsAfter::Address, &mut |key, _| {

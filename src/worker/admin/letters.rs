@@ -1,11 +1,11 @@
 //! Lists, finds and groups a worker's dead letters.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::decode_hex;
+use crate::small_map::SmallMap;
 use crate::admin::{AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup};
 use crate::module::Application;
 use crate::state::key::{Key, Kind, group_of, kind_prefix};
@@ -56,7 +56,7 @@ impl<B: BaseRead> Letters<'_, B> {
     }
 
     pub(super) fn group(&self) -> Result<AdminReply, String> {
-        let mut groups = BTreeMap::<u64, DeadLetterGroup>::new();
+        let mut groups = SmallMap::<u64, DeadLetterGroup>::new();
         self.visit(&DeadLetterFilter::default(), &[], &mut |_, [function_type, id], dead| {
             let number = cause_of(self.application, function_type, id, &dead);
             let topic = topic_of(&dead.letter);

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
+use crate::small_map::SmallMap;
 use crate::connector::io::{IdPage, IdQuery, Ids, SessionIndex};
 use crate::state::key::{Kind, group_of, kind_prefix};
 use crate::store::BaseRead;
@@ -32,7 +33,7 @@ pub(in crate::worker) struct Listings {
     pending: Vec<Pending>,
     /// For each list, the addresses that may still have its message, with an arrival number that is not
     /// before that message's. Fewer than two pages.
-    listed: BTreeMap<(SessionIndex, usize), BTreeMap<Address, Option<u64>>>,
+    listed: SmallMap<(SessionIndex, usize), BTreeMap<Address, Option<u64>>>,
 }
 
 struct Pending {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use embassy_time::Instant;
 use prost::Message as _;
 
+use crate::small_map::SmallMap;
 use crate::admin::{AdminReply, AdminRequest, WorkerStatus};
 use crate::compute::Mode;
 use crate::compute::helper::Helper;
@@ -56,7 +57,7 @@ pub(super) struct Bench {
     pub(super) limits: WorkerLimits,
     pub(super) base: SimBase,
     log: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    channels: BTreeMap<(usize, usize), VecDeque<ChannelItem>>,
+    channels: SmallMap<(usize, usize), VecDeque<ChannelItem>>,
     sections: Vec<Option<Vec<u8>>>,
     answers: Vec<AdminReply>,
     pub(super) broadcasts: Vec<Broadcast>,
@@ -110,7 +111,7 @@ impl Bench {
             limits,
             base: SimBase::new(&SimDisk::default()),
             log: Vec::new(),
-            channels: BTreeMap::new(),
+            channels: SmallMap::new(),
             sections: Vec::new(),
             answers: Vec::new(),
             broadcasts: Vec::new(),

@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::disk::{Disk, at};
 use super::*;
+use crate::small_map::SmallMap;
 
 /// How many events of each limited kind may still happen.
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,7 +54,7 @@ struct State {
     links: [[VecDeque<Message>; 3]; 3],
     /// The entries that any board has reported as committed, from index 2 on.
     committed: Vec<Entry>,
-    leaders: BTreeMap<u64, usize>,
+    leaders: SmallMap<u64, usize>,
     left: Budget,
     steps: Vec<Step>,
 }
@@ -86,7 +87,7 @@ impl State {
         };
         let boards = [0, 1, 2].map(|index| Board::start(index, disk.clone()));
         let links = Default::default();
-        let leaders = BTreeMap::new();
+        let leaders = SmallMap::new();
         Self { boards, links, committed: Vec::new(), leaders, left, steps: Vec::new() }
     }
 

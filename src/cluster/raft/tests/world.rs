@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::disk::{Disk, add, at};
 use super::*;
+use crate::small_map::SmallMap;
 
 mod plan;
 mod scenes;
@@ -79,7 +80,7 @@ pub(super) struct World {
     is_repaired: bool,
     /// The committed entries from index 2 on, each with the checksum of the log up to it.
     pub(super) history: Vec<(Entry, u64)>,
-    leaders: BTreeMap<u64, usize>,
+    leaders: SmallMap<u64, usize>,
     led: u64,
     pub(super) counts: Counts,
     pub(super) wrong: Option<String>,
@@ -132,7 +133,7 @@ impl World {
             arrived: vec![vec![now; count]; count],
             is_repaired: false,
             history: Vec::new(),
-            leaders: BTreeMap::new(),
+            leaders: SmallMap::new(),
             led: 0,
             counts: Counts::default(),
             wrong: None,

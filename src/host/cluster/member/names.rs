@@ -2,16 +2,16 @@
 //!
 //! They are kept in a file, which is never synced. Each line has a board's id in hexadecimal, and its name.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::small_map::SmallMap;
 use crate::cluster::BoardId;
 use crate::host::process::detach;
 
 pub struct Names {
-    known: BTreeMap<BoardId, String>,
+    known: SmallMap<BoardId, String>,
     file: PathBuf,
     texts: Sender<String>,
     /// Locked during a write, so that the newest text is written last.
@@ -36,7 +36,7 @@ impl Names {
     }
 
     /// Replaces all names. Another thread saves a change, because the disk may hang.
-    pub(super) fn replace(&mut self, known: BTreeMap<BoardId, String>) {
+    pub(super) fn replace(&mut self, known: SmallMap<BoardId, String>) {
         if known == self.known {
             return;
         }

@@ -1,10 +1,11 @@
 //! The cluster's status: which board is active, how current each copy is, and what this board waits for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::Names;
+use crate::small_map::SmallMap;
 use crate::admin::reasons::Exclusion;
 use crate::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
 use crate::cluster::checkpoint::Whole;
@@ -244,7 +245,7 @@ impl<'m> View<'m> {
     }
 
     /// The names of the other members and of the connected boards.
-    pub(super) fn known_names(&self) -> BTreeMap<BoardId, String> {
+    pub(super) fn known_names(&self) -> SmallMap<BoardId, String> {
         let members = self.membership.member().into_iter().flat_map(|member| member.members().all());
         let boards = members.chain(self.membership.connected().iter().copied());
         let others = boards.filter(|board| *board != self.own());

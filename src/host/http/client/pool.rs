@@ -1,11 +1,11 @@
 //! Idle connections, per endpoint and origin. The most recent is reused first, so that surplus ones expire.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
+use crate::small_map::SmallMap;
 use crate::remote::call::EndpointIndex;
 use crate::remote::url::{Server, Url};
 
@@ -26,7 +26,7 @@ impl Origin {
 /// The idle connections, and the number of those in use.
 #[derive(Default)]
 pub(super) struct Pool {
-    origins: RefCell<BTreeMap<Origin, Connections>>,
+    origins: RefCell<SmallMap<Origin, Connections>>,
 }
 
 /// The connections of one origin. Removed when it has none.

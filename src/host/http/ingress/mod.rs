@@ -18,7 +18,6 @@ mod exchange;
 mod refusals;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener};
 use std::rc::{Rc, Weak};
@@ -28,6 +27,7 @@ use smol::{Async, LocalExecutor, Task};
 
 use self::refusals::Refusals;
 use super::server::{HttpServer, RequestsPerConnection, ResponseBody};
+use crate::small_map::SmallMap;
 use crate::admin::EventText;
 use crate::admin::status::{HostStatus, HttpServerStatus};
 use crate::connector::REPLY_TYPE;
@@ -80,7 +80,7 @@ impl HttpPorts {
             inbox,
             counters: RefCell::default(),
             records: Cell::new(0),
-            under_way: RefCell::new(BTreeMap::new()),
+            under_way: RefCell::new(SmallMap::new()),
             queues: RefCell::new(queues),
         };
         Self { shared: Rc::new(shared), listeners: Vec::new() }
@@ -178,7 +178,7 @@ struct Shared {
     /// The number of records passed to workers since the start, which is also the next record's number.
     records: Cell<u64>,
     /// The requests in flight, by record number.
-    under_way: RefCell<BTreeMap<u64, exchange::UnderWay>>,
+    under_way: RefCell<SmallMap<u64, exchange::UnderWay>>,
     queues: RefCell<Queues>,
 }
 

@@ -1,11 +1,11 @@
 //! Dispatches admin requests to the workers, and assembles the node's status.
 
-use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
 use embassy_time::Instant;
 
 use super::{PendingAction, Question, Shell};
+use crate::small_map::SmallMap;
 use crate::admin::status::{ClusterStatus, HostStatus, StoreSummary};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status, WorkerStatus};
 use crate::connector::io::Notice;
@@ -73,7 +73,7 @@ impl Shell {
             let input = WorkerInput::Admin { request, question: question.clone() };
             self.deliver(now, Delivery::Worker(worker, input));
         }
-        let answers = BTreeMap::new();
+        let answers = SmallMap::new();
         self.questions.insert(request, Question { question, answers, answers_due, answer, cluster });
     }
 

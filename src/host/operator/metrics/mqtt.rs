@@ -17,7 +17,6 @@
 //!   before that choice is durable.
 //! - A new connection publishes every value once, then only changes.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,6 +25,7 @@ use std::time::{Duration, Instant};
 use smol::{LocalExecutor, Timer};
 
 use super::topics::remember_plain;
+use crate::small_map::SmallMap;
 use crate::admin::metrics;
 use crate::backoff::Decorrelated;
 use crate::connector::io::Notice;
@@ -136,7 +136,7 @@ impl Publisher {
     }
 
     /// Publishes the values that `read` returns, until it returns `None`.
-    async fn run(mut self, read: impl AsyncFn() -> Option<BTreeMap<String, f64>>) {
+    async fn run(mut self, read: impl AsyncFn() -> Option<SmallMap<String, f64>>) {
         while self.config.root == MetricsRoot::Dollar
             && let Err(failure) = self.choose_root().await
         {
@@ -180,7 +180,7 @@ impl Publisher {
     /// Publishes on one connection, until it fails or `read` returns `None`.
     async fn publish(
         &mut self,
-        read: &impl AsyncFn() -> Option<BTreeMap<String, f64>>,
+        read: &impl AsyncFn() -> Option<SmallMap<String, f64>>,
     ) -> Result<(), ClientError> {
         let topic = self.status_topic();
         let prefix = self.prefix();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Sabotage;
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;
 use crate::worker::io::{ChannelItem, WorkerIndex};
@@ -10,13 +11,13 @@ use crate::worker::io::{ChannelItem, WorkerIndex};
 #[derive(Default)]
 pub(in crate::sim) struct ChannelMistakes {
     /// The last barrier that came, by receiver and sender.
-    barriers: BTreeMap<(WorkerIndex, WorkerIndex), Epoch>,
+    barriers: SmallMap<(WorkerIndex, WorkerIndex), Epoch>,
     /// Messages that came late and are in no section yet: by receiver, then type and id.
-    late: BTreeMap<WorkerIndex, BTreeMap<(String, String), usize>>,
+    late: SmallMap<WorkerIndex, SmallMap<(String, String), usize>>,
     /// Channels whose first credit has arrived. The mistake lets it pass, since no message could precede it.
     invited: BTreeSet<(WorkerIndex, WorkerIndex)>,
     /// Credit that waits, by sender and receiver.
-    credit: BTreeMap<(WorkerIndex, WorkerIndex), u32>,
+    credit: SmallMap<(WorkerIndex, WorkerIndex), u32>,
 }
 
 impl ChannelMistakes {

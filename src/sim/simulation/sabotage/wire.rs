@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 
 use super::Sabotage;
+use crate::small_map::SmallMap;
 use crate::mqtt::codec::{Packet, read, write};
 use crate::mqtt::config::{Protocol, Qos};
 use crate::worker::io::SessionIndex;
@@ -12,7 +13,7 @@ use crate::worker::io::SessionIndex;
 #[derive(Default)]
 pub(in crate::sim) struct WireMistakes {
     /// Topic and payload of the last record under a packet id.
-    last: BTreeMap<(SessionIndex, u16), (Bytes, Bytes)>,
+    last: SmallMap<(SessionIndex, u16), (Bytes, Bytes)>,
     /// Packet ids of records that were not passed on.
     swallowed: BTreeSet<(SessionIndex, u16)>,
     /// By packet id, topic and payload: the link on which a record was first sent with QoS 2.

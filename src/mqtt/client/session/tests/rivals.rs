@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::bench::out;
 use super::*;
+use crate::small_map::SmallMap;
 use crate::sim::broker::{Broker, BrokerInput, BrokerOutput, BrokerSettings};
 
 const LATENCY: Duration = Duration::from_millis(20);
@@ -27,7 +28,7 @@ struct Town {
     nodes: Vec<Vec<Member>>,
     events: BTreeMap<(Instant, u64), Event>,
     sequence: u64,
-    links: BTreeMap<u64, (usize, usize, ConnectionNumber)>,
+    links: SmallMap<u64, (usize, usize, ConnectionNumber)>,
     next_link: u64,
     refused: Vec<String>,
     told: Vec<String>,
@@ -42,7 +43,7 @@ impl Town {
             nodes: Vec::new(),
             events: BTreeMap::new(),
             sequence: 0,
-            links: BTreeMap::new(),
+            links: SmallMap::new(),
             next_link: 0,
             refused: Vec::new(),
             told: Vec::new(),

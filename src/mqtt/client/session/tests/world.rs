@@ -1,11 +1,12 @@
 //! A seeded, single-threaded simulation of a relay (ingress, function, egress), its store and a broker.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
 use super::super::*;
 use super::{egress, ingress};
+use crate::small_map::SmallMap;
 use crate::mqtt::codec::{self, Publish};
 use crate::sim::broker::{Broker, BrokerInput, BrokerOutput, BrokerSettings};
 use crate::state::frame;
@@ -40,7 +41,7 @@ pub(super) struct World {
     pub(super) broker: Broker,
     configs: [Arc<SessionConfig>; 2],
     sessions: Vec<Session>,
-    pipes: BTreeMap<u64, Pipe>,
+    pipes: SmallMap<u64, Pipe>,
     next_pipe: u64,
     log: Vec<Logged>,
     durable: usize,
@@ -51,7 +52,7 @@ pub(super) struct World {
     seen: Vec<String>,
     next_message: u64,
     qos: Qos,
-    pub(super) events: BTreeMap<&'static str, u64>,
+    pub(super) events: SmallMap<&'static str, u64>,
 }
 
 const PUBLISHER: u64 = 1;
@@ -78,7 +79,7 @@ impl World {
             broker: Broker::new(settings),
             configs,
             sessions: Vec::new(),
-            pipes: BTreeMap::new(),
+            pipes: SmallMap::new(),
             next_pipe: 10,
             log: Vec::new(),
             durable: 0,
@@ -89,7 +90,7 @@ impl World {
             seen: Vec::new(),
             next_message: 0,
             qos,
-            events: BTreeMap::new(),
+            events: SmallMap::new(),
         };
         world.build();
         world

@@ -1,0 +1,297 @@
+//! A map in a sorted vector, for entries that the configuration or a small bound counts: boards, functions,
+//! partitions, or the filters of one session. It iterates in the order of a `BTreeMap`.
+//!
+//! A `BTreeMap` allocates room for eleven entries at once, and the compiler builds all of its algorithms
+//! again for each type of key and value. Use one where the number of entries grows with the data, because an
+//! insertion into a `SmallMap` moves all later entries.
+
+use std::borrow::Borrow;
+use std::iter::Map;
+use std::ops::Index;
+use std::{fmt, slice, vec};
+
+type Items<'a, K, V, Item> = Map<slice::Iter<'a, (K, V)>, fn(&'a (K, V)) -> Item>;
+type ItemsMut<'a, K, V, Item> = Map<slice::IterMut<'a, (K, V)>, fn(&'a mut (K, V)) -> Item>;
+
+/// Its methods do what those of a `BTreeMap` do.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SmallMap<K, V>(Vec<(K, V)>);
+
+impl<K, V> SmallMap<K, V> {
+    pub(crate) const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(crate) fn retain(&mut self, mut is_kept: impl FnMut(&K, &mut V) -> bool) {
+        self.0.retain_mut(|(key, value)| is_kept(key, value));
+    }
+
+    pub(crate) fn as_slice(&self) -> &[(K, V)] {
+        &self.0
+    }
+
+    pub(crate) fn iter(&self) -> Items<'_, K, V, (&K, &V)> {
+        self.0.iter().map(|(key, value)| (key, value))
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> ItemsMut<'_, K, V, (&K, &mut V)> {
+        self.0.iter_mut().map(|(key, value)| (key, value))
+    }
+
+    pub(crate) fn keys(&self) -> Items<'_, K, V, &K> {
+        self.0.iter().map(|(key, _)| key)
+    }
+
+    pub(crate) fn values(&self) -> Items<'_, K, V, &V> {
+        self.0.iter().map(|(_, value)| value)
+    }
+
+    pub(crate) fn values_mut(&mut self) -> ItemsMut<'_, K, V, &mut V> {
+        self.0.iter_mut().map(|(_, value)| value)
+    }
+
+    pub(crate) fn into_keys(self) -> impl Iterator<Item = K> {
+        self.0.into_iter().map(|(key, _)| key)
+    }
+
+    pub(crate) fn into_values(self) -> impl Iterator<Item = V> {
+        self.0.into_iter().map(|(_, value)| value)
+    }
+
+    fn insert_at(&mut self, place: usize, key: K, value: V) {
+        // Most maps in the listener's tree of filters have one entry, and its bound on memory counts on that.
+        if self.0.is_empty() {
+            self.0.reserve_exact(1);
+        }
+        self.0.insert(place, (key, value));
+    }
+}
+
+impl<K: Ord, V> SmallMap<K, V> {
+    pub(crate) fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        self.find(key).is_ok()
+    }
+
+    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        let place = self.find(key).ok()?;
+        Some(&self.0[place].1)
+    }
+
+    pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
+        let place = self.find(key).ok()?;
+        Some(&mut self.0[place].1)
+    }
+
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+        match self.find(&key) {
+            Ok(place) => Some(std::mem::replace(&mut self.0[place].1, value)),
+            Err(place) => {
+                self.insert_at(place, key, value);
+                None
+            }
+        }
+    }
+
+    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
+        let place = self.find(key).ok()?;
+        let (_, value) = self.0.remove(place);
+        if self.0.len() < self.0.capacity() / 8 {
+            self.0.shrink_to(2 * self.0.len());
+        }
+        Some(value)
+    }
+
+    pub(crate) fn entry(&mut self, key: K) -> Entry<'_, K, V> {
+        Entry { map: self, key }
+    }
+
+    /// Returns the place of the key, or as an error the place where it belongs.
+    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
+    where
+        K: Borrow<Q>,
+    {
+        self.0.binary_search_by(|(own, _)| own.borrow().cmp(key))
+    }
+}
+
+/// A key that may not have a value yet.
+pub(crate) struct Entry<'a, K, V> {
+    map: &'a mut SmallMap<K, V>,
+    key: K,
+}
+
+impl<'a, K: Ord, V> Entry<'a, K, V> {
+    pub(crate) fn and_modify(self, change: impl FnOnce(&mut V)) -> Self {
+        if let Some(value) = self.map.get_mut(&self.key) {
+            change(value);
+        }
+        self
+    }
+
+    pub(crate) fn or_insert_with(self, make: impl FnOnce() -> V) -> &'a mut V {
+        let place = match self.map.find(&self.key) {
+            Ok(place) => place,
+            Err(place) => {
+                self.map.insert_at(place, self.key, make());
+                place
+            }
+        };
+        &mut self.map.0[place].1
+    }
+
+    pub(crate) fn or_insert(self, value: V) -> &'a mut V {
+        self.or_insert_with(|| value)
+    }
+
+    pub(crate) fn or_default(self) -> &'a mut V
+    where
+        V: Default,
+    {
+        self.or_insert_with(V::default)
+    }
+}
+
+impl<K, V> Default for SmallMap<K, V> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SmallMap<K, V> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_map().entries(self).finish()
+    }
+}
+
+impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> Index<&Q> for SmallMap<K, V> {
+    type Output = V;
+
+    #[expect(clippy::expect_used, reason = "indexing panics, as it does for every collection")]
+    fn index(&self, key: &Q) -> &V {
+        self.get(key).expect("the map has no such key")
+    }
+}
+
+impl<K: Ord, V> Extend<(K, V)> for SmallMap<K, V> {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
+        for (key, value) in entries {
+            self.insert(key, value);
+        }
+    }
+}
+
+impl<K: Ord, V> FromIterator<(K, V)> for SmallMap<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
+        let mut map = Self::new();
+        map.extend(entries);
+        map
+    }
+}
+
+impl<K: Ord, V, const N: usize> From<[(K, V); N]> for SmallMap<K, V> {
+    fn from(entries: [(K, V); N]) -> Self {
+        Self::from_iter(entries)
+    }
+}
+
+impl<K, V> IntoIterator for SmallMap<K, V> {
+    type Item = (K, V);
+    type IntoIter = vec::IntoIter<(K, V)>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<'a, K, V> IntoIterator for &'a SmallMap<K, V> {
+    type Item = (&'a K, &'a V);
+    type IntoIter = Items<'a, K, V, Self::Item>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
+impl<'a, K, V> IntoIterator for &'a mut SmallMap<K, V> {
+    type Item = (&'a K, &'a mut V);
+    type IntoIter = ItemsMut<'a, K, V, Self::Item>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter_mut()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::hint::black_box;
+
+    use allocation_counter::measure;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn one_entry_takes_a_tenth_of_its_memory_in_a_b_tree() {
+        let in_vector = measure(|| {
+            let mut map = SmallMap::new();
+            map.insert(1_u64, [0_u64; 8]);
+            black_box(&map);
+        });
+        let in_tree = measure(|| {
+            let mut tree = BTreeMap::new();
+            tree.insert(1_u64, [0_u64; 8]);
+            black_box(&tree);
+        });
+        assert_eq!(in_vector.bytes_max, size_of::<(u64, [u64; 8])>() as u64);
+        assert!(10 * in_vector.bytes_max <= in_tree.bytes_max, "{in_tree:?}");
+    }
+
+    proptest! {
+        #[test]
+        fn it_does_what_a_b_tree_does(
+            first in prop::collection::vec((0..24_u64, 0..100_u64), 0..40),
+            steps in prop::collection::vec((0..4_u8, 0..24_u64, 0..100_u64), 0..100),
+        ) {
+            let mut ours = SmallMap::from_iter(first.clone());
+            let mut theirs = BTreeMap::from_iter(first);
+            for (step, key, value) in steps {
+                match step {
+                    0 => prop_assert_eq!(ours.insert(key, value), theirs.insert(key, value)),
+                    1 => prop_assert_eq!(ours.remove(&key), theirs.remove(&key)),
+                    2 => prop_assert_eq!(ours.entry(key).or_insert(value), theirs.entry(key).or_insert(value)),
+                    _ => {
+                        ours.retain(|_, own| *own != value);
+                        theirs.retain(|_, own| *own != value);
+                    }
+                }
+                prop_assert_eq!(ours.get(&key), theirs.get(&key));
+                prop_assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
+            }
+        }
+    }
+}
