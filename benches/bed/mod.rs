@@ -26,7 +26,7 @@ use fogfun::engine::{Delivery, Engine};
 use fogfun::host::storage::base::{LmdbBase, LmdbReader};
 use fogfun::host::storage::files::FileDisk;
 use fogfun::module::{self, Application, Specification};
-use fogfun::mqtt::client::session::{ConnectionNumber, SessionInput};
+use fogfun::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun::mqtt::codec::{ConnAck, Packet, PublishRef, write, write_publish};
 use fogfun::mqtt::config::{Protocol, Qos};
 use fogfun::remote::call::{Call, CallNumber, CallOutcome};
@@ -34,7 +34,7 @@ use fogfun::sim::simulation::NoNotes;
 use fogfun::store::{Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun::value::key_group::Placement;
 use fogfun::worker::WorkerLimits;
-use fogfun::worker::io::{Broadcast, SessionIndex, ShellRequest, WorkerIndex, WorkerInput};
+use fogfun::worker::io::{Broadcast, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput};
 
 pub struct Plan {
     pub workers: usize,
@@ -192,8 +192,8 @@ impl Bed {
         let Some(connection) = self.connections[session] else {
             return;
         };
-        let input = SessionInput::Received { connection, bytes };
-        let input = WorkerInput::Session { session: SessionIndex(session), input };
+        let input = ConnectorInput::Received { connection, bytes };
+        let input = WorkerInput::Connector { session: ConnectorIndex(session), input };
         let name = &self.application.sessions[session].name;
         let owner = Placement::new(self.board.workers.len()).owner_of(name.as_str());
         self.tell(owner, input);
@@ -242,8 +242,8 @@ impl Bed {
         match shell_request {
             ShellRequest::Socket { session, request: SocketRequest::Connect { connection } } => {
                 self.connections[session.0] = Some(connection);
-                let input = SessionInput::Connected { connection };
-                self.tell(worker, WorkerInput::Session { session, input });
+                let input = ConnectorInput::Connected { connection };
+                self.tell(worker, WorkerInput::Connector { session, input });
             }
             ShellRequest::Socket { session, request: SocketRequest::Transmit { bytes, .. } } => {
                 answer(&bytes, &mut self.answers[session.0], &mut self.counts);

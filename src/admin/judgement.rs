@@ -440,7 +440,7 @@ mod tests {
 
     use super::*;
     use crate::admin::{
-        EndpointStatus, FunctionStatus, NewestDeadLetter, NodeStatus, SessionStatus, WorkerStatus,
+        EndpointStatus, FunctionStatus, NewestDeadLetter, NodeStatus, ConnectorStatus, WorkerStatus,
     };
 
     const WALL_MS: u64 = 1_700_000_000_000;
@@ -465,14 +465,14 @@ mod tests {
         assert_eq!(headline, "Running, and waiting for a/f to retry a failed message");
     }
 
-    fn session(name: &str, connection: &str, away_since_ms: Option<u64>) -> SessionStatus {
-        SessionStatus {
+    fn session(name: &str, connection: &str, away_since_ms: Option<u64>) -> ConnectorStatus {
+        ConnectorStatus {
             name: name.to_owned(),
             broker: "attic:1883".to_owned(),
             connection: connection.into(),
             away_since_ms,
             last_error: Some("10.0.0.7:1883: Connection refused (os error 111)".to_owned()),
-            ..SessionStatus::default()
+            ..ConnectorStatus::default()
         }
     }
 
@@ -527,7 +527,7 @@ mod tests {
     fn a_broker_that_is_connected_and_silent_is_not_well() {
         let silent = |since| {
             let session =
-                SessionStatus { silent_since_ms: Some(since), ..session("a/out", "connected", None) };
+                ConnectorStatus { silent_since_ms: Some(since), ..session("a/out", "connected", None) };
             judged(
                 NodeStatus::default(),
                 vec![WorkerStatus { sessions: vec![session], ..Default::default() }],
@@ -559,12 +559,12 @@ mod tests {
 
     #[test]
     fn a_broker_that_refuses_is_not_one_that_is_away() {
-        let refused = SessionStatus {
+        let refused = ConnectorStatus {
             last_error: Some("the broker says 0x87, not authorized".to_owned()),
             is_refused: true,
             ..session("a/in", "waiting", Some(0))
         };
-        let deaf = SessionStatus {
+        let deaf = ConnectorStatus {
             subscriptions_refused: vec!["home/+/door".to_owned()],
             ..session("a/doors", "connected", None)
         };
@@ -587,9 +587,9 @@ mod tests {
             judged(NodeStatus::default(), vec![worker]).needs[0].advice
         };
         let away = session("a/in", "waiting", Some(0));
-        assert!(advice(SessionStatus { has_tls_failed: true, ..away.clone() }).contains("certificate"));
+        assert!(advice(ConnectorStatus { has_tls_failed: true, ..away.clone() }).contains("certificate"));
         let last_error = Some("the broker says TLS: no".to_owned());
-        assert_eq!(advice(SessionStatus { last_error, ..away.clone() }), advice(away));
+        assert_eq!(advice(ConnectorStatus { last_error, ..away.clone() }), advice(away));
     }
 
     #[test]

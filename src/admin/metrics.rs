@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::copies::{BoardCopy, copies};
 use super::status::{HostStatus, StoreSummary};
 use super::{
-    EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, SessionStatus, Status, WorkerStatus,
+    EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, ConnectorStatus, Status, WorkerStatus,
 };
 use crate::small_map::SmallMap;
 
@@ -159,7 +159,7 @@ const WORKER: &[Row<WorkerStatus>] = &[
 ];
 
 #[rustfmt::skip]
-const SESSION: &[Row<SessionStatus>] = &[
+const SESSION: &[Row<ConnectorStatus>] = &[
     ("fogfun_session_connected", |of| of.is_connected().into(), "1 if the session is connected to its broker."),
     ("fogfun_session_received_total", |of| of.received, "Records received."),
     ("fogfun_session_published_total", |of| of.published, "Records published."),
@@ -413,7 +413,7 @@ mod tests {
             remote_invocation_latency: commit_latency,
             ..FunctionStatus::default()
         };
-        let session = SessionStatus { name: "a\"b\\".to_owned(), ..SessionStatus::default() };
+        let session = ConnectorStatus { name: "a\"b\\".to_owned(), ..ConnectorStatus::default() };
         let worker = WorkerStatus {
             worker: 1,
             sessions: vec![session],

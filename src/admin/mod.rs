@@ -345,7 +345,7 @@ pub struct WorkerStatus {
     /// Set on the worker that coordinates a migration, until that ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub migration: Option<MigrationStatus>,
-    pub sessions: Vec<SessionStatus>,
+    pub sessions: Vec<ConnectorStatus>,
     pub functions: Vec<FunctionStatus>,
     /// Message counts by source and destination.
     pub flows: Vec<FlowStatus>,
@@ -491,7 +491,7 @@ pub struct FailingFunction {
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
-pub struct SessionStatus {
+pub struct ConnectorStatus {
     pub name: String,
     /// The MQTT broker's `host:port`.
     pub broker: String,
@@ -540,7 +540,7 @@ pub struct SessionStatus {
     pub flink: Option<FlinkStatus>,
     /// What is wrong with single topics, although the peer may be connected.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub problems: Vec<SessionProblem>,
+    pub problems: Vec<ConnectorProblem>,
     /// Set in the entry of the listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listener: Option<Box<ListenerStatus>>,
@@ -548,7 +548,7 @@ pub struct SessionStatus {
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
-pub struct SessionProblem {
+pub struct ConnectorProblem {
     /// The keyword under which docs/reference/alarms.md explains it.
     pub kind: String,
     pub text: String,
@@ -561,7 +561,7 @@ pub const LISTENER_NAME: &str = "fogfun/listener";
 /// The kind of problem that makes a node degraded: Kafka has deleted records that the node had not read.
 pub const KAFKA_GAP: &str = "kafka-gap";
 
-impl SessionProblem {
+impl ConnectorProblem {
     /// The problem of an egress under whose id one of another kind has stored `count` results, if any.
     pub(crate) fn of_other_kind(count: u64, since_ms: u64) -> Option<Self> {
         let text = format!("{count} results under its id were stored by an egress of another kind");
@@ -569,7 +569,7 @@ impl SessionProblem {
     }
 }
 
-impl SessionStatus {
+impl ConnectorStatus {
     pub fn is_connected(&self) -> bool {
         self.connection == ConnectionStatus::Connected
     }

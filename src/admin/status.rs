@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::reasons::{Exclusion, LinkFailure};
 use super::{
     ClockState, DeadLetterSummary, FaultKind, FunctionStatus, ListenerStatus, MigrationStatus, NodeStatus,
-    ProgramState, SessionStatus, UnusedStates, WorkerStatus, lenient,
+    ProgramState, ConnectorStatus, UnusedStates, WorkerStatus, lenient,
 };
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -53,7 +53,7 @@ impl Status {
         self.workers.iter().map(value).sum()
     }
 
-    pub fn sessions(&self) -> impl Iterator<Item = &SessionStatus> {
+    pub fn sessions(&self) -> impl Iterator<Item = &ConnectorStatus> {
         self.workers.iter().flat_map(|worker| &worker.sessions)
     }
 

@@ -19,7 +19,7 @@ use super::terminal::put;
 use super::{Exit, Failure, load, print, status};
 use crate::admin::judgement::{AlarmKind, Judgement, judge};
 use crate::admin::wording::quoted;
-use crate::admin::{SessionStatus, Status};
+use crate::admin::{ConnectorStatus, Status};
 use crate::host::process::clock::wall_ms;
 use crate::module::{LoadErrors, Specification};
 
@@ -106,7 +106,7 @@ fn report(data: &Path) -> Result<Exit, Failure> {
     let begin = Instant::now();
     let (status, is_connected) = loop {
         let status = status::of_running(data);
-        let is_connected = status.as_ref().is_ok_and(|it| it.sessions().all(SessionStatus::is_connected));
+        let is_connected = status.as_ref().is_ok_and(|it| it.sessions().all(ConnectorStatus::is_connected));
         let is_looking = status.as_ref().is_ok_and(is_still_looking);
         if is_connected && !is_looking || CONNECT_TIME_MAX < begin.elapsed() {
             break (status?, is_connected);

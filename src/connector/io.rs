@@ -14,11 +14,11 @@ use crate::value::{Address, TypeName};
 
 /// The position of an ingress or egress among all connectors of the module.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct SessionIndex(pub usize);
+pub struct ConnectorIndex(pub usize);
 
 /// An input for a connector, from its worker or from the shell. A connector ignores what it has no use for.
 #[derive(Debug)]
-pub enum SessionInput {
+pub enum ConnectorInput {
     /// The shell opened a socket (and finished TLS) for a [`SocketRequest::Connect`] or `Open`.
     Connected {
         connection: ConnectionNumber,
@@ -103,7 +103,7 @@ pub struct Peer {
     pub host: String,
     pub port: u16,
     pub tls: Option<TlsFiles>,
-    /// Read for each connection, and passed on as [`SessionInput::Password`].
+    /// Read for each connection, and passed on as [`ConnectorInput::Password`].
     pub password_file: Option<PathBuf>,
 }
 
@@ -147,7 +147,7 @@ pub enum Notice {
     /// The operator has run `doctor --accept`.
     LossAccepted,
     /// The intake has closed or opened for the records that connectors post to an ingress, or from an egress.
-    Intake { of: SessionIndex, is_closed: bool },
+    Intake { of: ConnectorIndex, is_closed: bool },
     /// The [exchange](super::ConnectorRole::Exchange) has begun to admit clients.
     ExchangeServes,
     /// The engine to which the functions have moved has fallen silent, or answers again.

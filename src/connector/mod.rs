@@ -37,13 +37,13 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 
-use crate::admin::{SessionStatus, WorkerStatus};
+use crate::admin::{ConnectorStatus, WorkerStatus};
 use crate::remote::config::Served;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
 use crate::value::TypeName;
-use io::{Parcel, SessionInput, SessionStart};
+use io::{Parcel, ConnectorInput, SessionStart};
 
 pub use leftover::{KeptKeys, Leftover, Retired};
 pub use message_id::MessageId;
@@ -159,7 +159,7 @@ pub type Stored = Vec<(Vec<u8>, Vec<u8>)>;
 /// has a default, so a kind implements only those that it needs.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub trait Connector {
-    fn handle_input(&mut self, now: Instant, input: SessionInput) {}
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {}
 
     /// Handles a parcel from the kind's server in the shell.
     fn handle_parcel(&mut self, parcel: &Parcel, port: &mut dyn Port) {}
@@ -215,7 +215,7 @@ pub trait Connector {
     }
 
     /// The entry under `sessions` in `status`. `general` has what the worker knows of every connector.
-    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         Some(general)
     }
 }

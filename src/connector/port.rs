@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 
 use super::format::DecodeError;
 use super::id::RepeatKey;
-use super::io::{IdQuery, Notice, Parcel, SessionIndex, SocketRequest};
+use super::io::{IdQuery, Notice, Parcel, ConnectorIndex, SocketRequest};
 use super::moving::Query;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;
@@ -105,7 +105,7 @@ pub trait FunctionPort {
 pub trait ExchangePort: Port {
     /// Sends a value to another connector with a home, as a message without a caller. That one gets it in
     /// `handle_posted`; on this worker perhaps before this call returns.
-    fn post(&mut self, to: SessionIndex, value: TypedValue);
+    fn post(&mut self, to: ConnectorIndex, value: TypedValue);
 
     /// Passes news to all connectors of the node. A crash loses it.
     fn notify(&mut self, notice: Notice);

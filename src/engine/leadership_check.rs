@@ -12,29 +12,29 @@
 use std::collections::VecDeque;
 
 use crate::small_map::SmallMap;
-use crate::connector::io::{ConnectionNumber, SessionInput};
-use crate::worker::io::SessionIndex;
+use crate::connector::io::{ConnectionNumber, ConnectorInput};
+use crate::worker::io::ConnectorIndex;
 
 /// The queue of held actions. `T` is an action that the shell runs once leadership is confirmed.
 pub struct LeadershipCheck<T> {
     questions: u64,
     held: VecDeque<Unconfirmed<T>>,
     /// For each session, the last connection that has received bytes.
-    met: SmallMap<SessionIndex, ConnectionNumber>,
+    met: SmallMap<ConnectorIndex, ConnectionNumber>,
 }
 
 struct Unconfirmed<T> {
     question: u64,
     /// The session that this action is input for, if any.
-    session: Option<SessionIndex>,
+    session: Option<ConnectorIndex>,
     what: T,
 }
 
 impl<T> LeadershipCheck<T> {
     /// Whether this input must be held. Input behind held input is held too, to keep the order.
-    pub fn holds(&mut self, session: SessionIndex, input: &SessionInput) -> bool {
+    pub fn holds(&mut self, session: ConnectorIndex, input: &ConnectorInput) -> bool {
         let is_first = match input {
-            SessionInput::Received { connection, .. } => {
+            ConnectorInput::Received { connection, .. } => {
                 self.met.insert(session, *connection) != Some(*connection)
             }
             _ => false,
@@ -43,7 +43,7 @@ impl<T> LeadershipCheck<T> {
     }
 
     /// Holds `what` until the returned check number, or a later one, is confirmed.
-    pub fn hold(&mut self, session: Option<SessionIndex>, what: T) -> u64 {
+    pub fn hold(&mut self, session: Option<ConnectorIndex>, what: T) -> u64 {
         self.questions += 1;
         self.held.push_back(Unconfirmed { question: self.questions, session, what });
         self.questions
@@ -68,9 +68,9 @@ mod tests {
     #[test]
     fn the_first_bytes_of_a_connection_wait_and_so_does_what_comes_behind_them() {
         let mut leadership_check = LeadershipCheck::default();
-        let one = SessionIndex(0);
-        let other = SessionIndex(1);
-        let bytes = |connection| SessionInput::Received {
+        let one = ConnectorIndex(0);
+        let other = ConnectorIndex(1);
+        let bytes = |connection| ConnectorInput::Received {
             connection: ConnectionNumber(connection),
             bytes: bytes::Bytes::from_static(b"CONNACK"),
         };

@@ -28,7 +28,7 @@ use crate::admin::{ClockState, NodeStatus};
 use crate::backoff::Backoff;
 use crate::state::epoch::{Epoch, TimeStamp};
 use crate::store::{LogEntry, LogFill, StoreCommand, StoreEvent};
-use crate::worker::io::{Activity, Broadcast, SessionIndex, WorkerIndex};
+use crate::worker::io::{Activity, Broadcast, ConnectorIndex, WorkerIndex};
 
 pub use io::{NodeInput, NodeOutput};
 
@@ -108,13 +108,13 @@ struct Proposed {
     /// The index of the append's last entry.
     entry: u64,
     has_frame: bool,
-    records: Vec<(WorkerIndex, SessionIndex, u64)>,
+    records: Vec<(WorkerIndex, ConnectorIndex, u64)>,
 }
 
 #[derive(Debug)]
 struct PendingRecord {
     worker: WorkerIndex,
-    session: SessionIndex,
+    session: ConnectorIndex,
     number: u64,
     deadline: Instant,
     value: Vec<u8>,

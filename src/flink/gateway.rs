@@ -10,9 +10,9 @@ use embassy_time::Instant;
 
 use super::parcel::{Parcel, key_of};
 use super::{FlinkConfig, FunctionsLeft, LaggingBoards};
-use crate::admin::SessionStatus;
+use crate::admin::ConnectorStatus;
 use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
-use crate::connector::io::{self, Intake, Notice, SessionInput, SessionStart};
+use crate::connector::io::{self, Intake, Notice, ConnectorInput, SessionStart};
 use crate::connector::moving::{FAILED, GATEWAY, OPERATION, PHASE_KEY, RELAYED, TIMER};
 use crate::connector::{
     Condition, Connector, MessageId, Opening, Outgoing, Port, REPLY_TYPE, Reason, SendError, Stored,
@@ -163,14 +163,14 @@ fn for_node(bytes: &[u8]) -> Option<Message> {
 }
 
 impl Connector for Gateway {
-    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match &input {
-            SessionInput::Trigger(order) => return self.steps.on_order(now, order),
-            SessionInput::Intake(intake) => {
+            ConnectorInput::Trigger(order) => return self.steps.on_order(now, order),
+            ConnectorInput::Intake(intake) => {
                 self.intake = *intake;
                 return;
             }
-            SessionInput::Stop { .. } => self.is_stopping = true,
+            ConnectorInput::Stop { .. } => self.is_stopping = true,
             _ => {}
         }
         if let Some(kafka) = &mut self.kafka {
@@ -201,7 +201,7 @@ impl Connector for Gateway {
         let steps = &mut self.steps;
         if let Some(kafka) = &mut self.kafka {
             let intake = if steps.is_held() { Intake::Closed } else { self.intake };
-            kafka.handle_input(now, SessionInput::Intake(intake));
+            kafka.handle_input(now, ConnectorInput::Intake(intake));
             kafka.read(now, port, &mut |record, is_transactional, port| {
                 take(now, steps, record.value.as_deref().unwrap_or_default(), is_transactional, port)
             });
@@ -277,14 +277,14 @@ impl Connector for Gateway {
     }
 
     /// Parcels do not count as records: those count at their ingress and their egress.
-    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let status = match self.pair().filter(|_| !self.steps.is_outdated()) {
             Some(kafka) => kafka.status(general)?,
             None => general,
         };
         let mut flink = self.steps.status();
         flink.round_trip_ms.take_if(|_| !status.is_connected());
-        Some(SessionStatus { flink: Some(flink), published: 0, outbox_in_flight: 0, ..status })
+        Some(ConnectorStatus { flink: Some(flink), published: 0, outbox_in_flight: 0, ..status })
     }
 }
 

@@ -7,11 +7,11 @@ use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminAnswer, AdminRequest, EventText};
 use crate::cluster::MemberOutput;
 use crate::compute::message::Outcome;
-use crate::connector::io::{ConnectionNumber, Parcel, SessionInput};
+use crate::connector::io::{ConnectionNumber, Parcel, ConnectorInput};
 use crate::engine::Delivery;
 use crate::host::process::inbox::Inbox;
 use crate::value::key_group::KeyGroup;
-use crate::worker::io::{SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 #[derive(Debug)]
 pub enum Event {
@@ -20,7 +20,7 @@ pub enum Event {
         /// The worker's outputs in order, except those that it sent directly to other workers.
         deliveries: Vec<Delivery>,
         /// The number of bytes that the worker's sessions consumed, per connection.
-        taken: Vec<(SessionIndex, ConnectionNumber, usize)>,
+        taken: Vec<(ConnectorIndex, ConnectionNumber, usize)>,
     },
     /// A worker could not start.
     WorkerFailed {
@@ -33,21 +33,21 @@ pub enum Event {
     Member(MemberOutput),
     /// A broker connection was opened or closed.
     Network {
-        session: SessionIndex,
-        input: SessionInput,
+        session: ConnectorIndex,
+        input: ConnectorInput,
     },
     /// Helpers have answered requests: worker, number of the request, outcome.
     Computed(Vec<(WorkerIndex, u64, Outcome)>),
     /// A server's parcel for the connector `session`, on the worker that owns `group`. That is the key group
     /// of the connector's name, or of the record's id if the connector runs on every worker.
     Parcel {
-        session: SessionIndex,
+        session: ConnectorIndex,
         group: KeyGroup,
         parcel: Parcel,
     },
     /// A server's parcel for a connector on worker 0, which waits until a majority has confirmed the leader.
     Confirm {
-        session: SessionIndex,
+        session: ConnectorIndex,
         parcel: Parcel,
     },
     /// A server has finished with a client. Sent only while the node is stopping.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use embassy_time::Instant;
 
 use super::config::{HttpConfig, HttpIngress, HttpRole, Targets};
-use crate::admin::SessionStatus;
+use crate::admin::ConnectorStatus;
 use crate::connector::id::RepeatKey;
 use crate::connector::io::Parcel;
 use crate::connector::{
@@ -100,7 +100,7 @@ impl Connector for HttpConnector {
     }
 
     /// The server reports its own counts, under `http`.
-    fn status(&self, _: SessionStatus) -> Option<SessionStatus> {
+    fn status(&self, _: ConnectorStatus) -> Option<ConnectorStatus> {
         None
     }
 }

@@ -15,10 +15,10 @@ use super::config::{BrokerAddress, KafkaConfig, Role};
 use super::wire::{Action, Part, Request, Response, TopicMetadata, TopicPartition, code, describe};
 use crate::small_map::SmallMap;
 use crate::admin::wording::without_error_number;
-use crate::admin::{ConnectionStatus, SessionProblem, SessionStatus};
+use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use crate::backoff::Backoff;
 use crate::connector::Port;
-use crate::connector::io::{ConnectionNumber, SessionInput, SocketRequest};
+use crate::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 
 pub(super) struct Brokers {
     pub(super) sockets: Sockets,
@@ -40,7 +40,7 @@ pub(super) struct Brokers {
     /// What the shell was last told: whether there is no [`failure`](Self::failure).
     is_reached: bool,
     /// Each with whether it is logged. A topic's has the partition -1, and the cluster's has no topic.
-    problems: SmallMap<TopicPartition, (SessionProblem, bool)>,
+    problems: SmallMap<TopicPartition, (ConnectorProblem, bool)>,
     answers: VecDeque<Answer>,
     events: Vec<(&'static str, String)>,
 }
@@ -93,15 +93,15 @@ impl Brokers {
         brokers
     }
 
-    pub(super) fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    pub(super) fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            SessionInput::Password(password) => self.sockets.password = Some(password),
-            SessionInput::Connected { connection } => {
+            ConnectorInput::Password(password) => self.sockets.password = Some(password),
+            ConnectorInput::Connected { connection } => {
                 if let Some(id) = self.id_of(connection) {
                     self.ask(now, id, Request::ApiVersions);
                 }
             }
-            SessionInput::Received { connection, bytes } => {
+            ConnectorInput::Received { connection, bytes } => {
                 let Some(id) = self.id_of(connection) else { return };
                 match self
                     .channels
@@ -113,7 +113,7 @@ impl Brokers {
                     _ => {}
                 }
             }
-            SessionInput::Disconnected { connection, cause } => {
+            ConnectorInput::Disconnected { connection, cause } => {
                 let Some(id) = self.id_of(connection) else { return };
                 match self.channels.get_mut(&id) {
                     // Brokers close idle connections. The request for metadata shows whether more is wrong.
@@ -261,7 +261,7 @@ impl Brokers {
     /// logged only if it lasts: a new topic or a moving leader is no news.
     pub(super) fn report(&mut self, now: Instant, of: &TopicPartition, kind: &'static str, text: String) {
         let since_ms = now.as_millis();
-        let new = || (SessionProblem { since_ms, ..SessionProblem::default() }, false);
+        let new = || (ConnectorProblem { since_ms, ..ConnectorProblem::default() }, false);
         let (problem, is_logged) = self.problems.entry(of.clone()).or_insert_with(new);
         *is_logged &= problem.text == text;
         if !*is_logged && (kind != WAITS || problem.since_ms + QUIET_MS <= since_ms) {
@@ -282,7 +282,7 @@ impl Brokers {
     }
 
     /// The error of a whole topic stands for the problems of its partitions.
-    pub(super) fn problems(&self) -> impl Iterator<Item = &SessionProblem> {
+    pub(super) fn problems(&self) -> impl Iterator<Item = &ConnectorProblem> {
         let is_shown = |of: &TopicPartition| {
             of.partition < 0 || self.topics.get(&of.topic).is_none_or(|topic| topic.error == 0)
         };
@@ -301,10 +301,10 @@ impl Brokers {
         self.channels.values().map(BrokerChannel::memory_bytes).sum()
     }
 
-    pub(super) fn status(&self, general: SessionStatus) -> SessionStatus {
+    pub(super) fn status(&self, general: ConnectorStatus) -> ConnectorStatus {
         let failure = self.failure();
         let silent_since = self.channels.range(0..).filter_map(|(_, channel)| channel.silent_since()).min();
-        SessionStatus {
+        ConnectorStatus {
             silent_since_ms: silent_since.filter(|_| failure.is_none()).map(|since| since.as_millis()),
             connection: if failure.is_some() {
                 ConnectionStatus::Waiting

@@ -20,8 +20,8 @@ use super::offsets::describe_gap;
 use super::values::{Position, partition_key, position_of, topic_number};
 use super::wire::{Action, Part, TopicPartition, code};
 use crate::small_map::SmallMap;
-use crate::admin::{KAFKA_GAP, SessionProblem, SessionStatus};
-use crate::connector::io::{Intake, Notice, SessionInput};
+use crate::admin::{KAFKA_GAP, ConnectorProblem, ConnectorStatus};
+use crate::connector::io::{Intake, Notice, ConnectorInput};
 use crate::connector::{Condition, Connector, MemoryUse, Port, Stored};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
@@ -63,9 +63,9 @@ pub(super) struct Consumer {
     random: fastrand::Rng,
     stop_deadline: Option<Instant>,
     /// The last report of records that Kafka deleted before they were read.
-    gap: Option<SessionProblem>,
+    gap: Option<ConnectorProblem>,
     /// The last report of a partition that has lost records which the ingress had read.
-    shrinkage: Option<SessionProblem>,
+    shrinkage: Option<ConnectorProblem>,
 }
 
 #[derive(Default)]
@@ -144,7 +144,7 @@ impl Consumer {
         }
         let gap = missed(&partitions).map(describe_gap);
         let gap =
-            gap.map(|text| SessionProblem { kind: KAFKA_GAP.to_owned(), text, since_ms: now.as_millis() });
+            gap.map(|text| ConnectorProblem { kind: KAFKA_GAP.to_owned(), text, since_ms: now.as_millis() });
         let intake = Intake::Open;
         let random = fastrand::Rng::with_seed(0);
         Self {
@@ -381,7 +381,7 @@ impl Consumer {
             );
             port.event(SHRUNK, &text);
             self.shrinkage =
-                Some(SessionProblem { kind: SHRUNK.to_owned(), text, since_ms: self.now.as_millis() });
+                Some(ConnectorProblem { kind: SHRUNK.to_owned(), text, since_ms: self.now.as_millis() });
         } else if 0 <= from && from < offset {
             partition.missed = Some(partition.missed.unwrap_or(0).saturating_add(offset - from));
             let place = if has_skipped {
@@ -399,7 +399,7 @@ impl Consumer {
                 of.partition, of.topic
             );
             port.event(KAFKA_GAP, &text);
-            self.gap = Some(SessionProblem { kind: KAFKA_GAP.to_owned(), text, since_ms });
+            self.gap = Some(ConnectorProblem { kind: KAFKA_GAP.to_owned(), text, since_ms });
         }
         if is_new {
             self.store_starts();
@@ -593,20 +593,20 @@ fn start_of(config: &Ingress, of: &TopicPartition) -> Partition {
 }
 
 impl Connector for Consumer {
-    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            SessionInput::Committed { epoch } => {
+            ConnectorInput::Committed { epoch } => {
                 while let Some((_, of, next)) = self.cuts.pop_front_if(|(cut, ..)| *cut <= epoch) {
                     self.partitions.entry(of).and_modify(|partition| partition.committed = Some(next));
                 }
             }
-            SessionInput::Notice(Notice::LossAccepted) => {
+            ConnectorInput::Notice(Notice::LossAccepted) => {
                 self.partitions.values_mut().for_each(|it| it.is_dirty |= it.missed.take().is_some());
                 self.gap = None;
                 self.shrinkage = None;
             }
-            SessionInput::Intake(intake) => self.intake = intake,
-            SessionInput::Stop { deadline } => {
+            ConnectorInput::Intake(intake) => self.intake = intake,
+            ConnectorInput::Stop { deadline } => {
                 self.stop_deadline = Some(deadline);
                 self.report_at = None;
             }
@@ -682,8 +682,8 @@ impl Connector for Consumer {
         (!self.has_caught_up()).then_some("the records in Kafka")
     }
 
-    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
-        let mut status = self.brokers.status(SessionStatus { lag: self.lag(), ..general });
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
+        let mut status = self.brokers.status(ConnectorStatus { lag: self.lag(), ..general });
         status.problems.extend(self.gap.iter().chain(&self.shrinkage).cloned());
         Some(status)
     }

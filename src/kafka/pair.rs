@@ -15,9 +15,9 @@ use super::consumer::Consumer;
 use super::producer::Producer;
 use super::values::topic_number;
 use super::{BATCH_BYTES_LEAST, BATCH_BYTES_MOST};
-use crate::admin::SessionStatus;
+use crate::admin::ConnectorStatus;
 use crate::connector::format::Format;
-use crate::connector::io::SessionInput;
+use crate::connector::io::ConnectorInput;
 use crate::connector::{Condition, Connector, MemoryUse, MessageId, Port, Stored};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
@@ -81,8 +81,8 @@ impl Pair {
         }
     }
 
-    pub(crate) fn handle_input(&mut self, now: Instant, input: SessionInput) {
-        use SessionInput::*;
+    pub(crate) fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
+        use ConnectorInput::*;
         let copy = match &input {
             Connected { connection } | Received { connection, .. } | Disconnected { connection, .. } => {
                 if connection.0 & CONSUMER == 0 {
@@ -155,11 +155,11 @@ impl Pair {
         self.producer.unsent()
     }
 
-    pub(crate) fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+    pub(crate) fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let reading = self.consumer.status(general.clone())?;
         let mut status = self.producer.status(general)?;
         status.problems.extend(reading.problems);
-        Some(SessionStatus { lag: reading.lag, ..status })
+        Some(ConnectorStatus { lag: reading.lag, ..status })
     }
 
     /// Closes all connections, and returns the keys that the pair may have stored.

@@ -8,7 +8,7 @@ use embassy_time::Instant;
 use super::BATCH_BYTES_MOST;
 use super::brokers::Brokers;
 use super::config::KafkaConfig;
-use crate::connector::io::{ConnectionNumber, SessionInput, SocketRequest};
+use crate::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 
 /// Asks for the metadata, and logs in at each broker. Time stands still, so nothing is tried twice.
 pub struct Probe(Brokers);
@@ -22,7 +22,7 @@ impl Probe {
         Self(brokers)
     }
 
-    pub fn handle_input(&mut self, input: SessionInput) {
+    pub fn handle_input(&mut self, input: ConnectorInput) {
         self.0.handle_input(NOW, input);
     }
 

@@ -20,8 +20,8 @@ use super::config::{Egress, LATEST};
 use super::values::{OUTBOX, StoredBatch, partition_key};
 use super::wire::{Action, Part, TopicPartition, code, describe};
 use crate::small_map::SmallMap;
-use crate::admin::{SessionProblem, SessionStatus};
-use crate::connector::io::{ClockSource, Notice, SessionInput, WallClock};
+use crate::admin::{ConnectorProblem, ConnectorStatus};
+use crate::connector::io::{ClockSource, Notice, ConnectorInput, WallClock};
 use crate::connector::{
     Condition, Connector, MemoryUse, MessageId, Outgoing, Port, Reason, SendError, Stored,
 };
@@ -65,7 +65,7 @@ pub(super) struct Producer {
     has_lane_changes: bool,
     stop_deadline: Option<Instant>,
     /// Stored results that this egress cannot read.
-    stranded: Option<SessionProblem>,
+    stranded: Option<ConnectorProblem>,
 }
 
 impl Producer {
@@ -134,7 +134,7 @@ impl Producer {
             self.unsorted.entry(topic).or_default().push_back(record);
         }
         self.cut = self.next;
-        self.stranded = SessionProblem::of_other_kind(stranded, self.now.as_millis());
+        self.stranded = ConnectorProblem::of_other_kind(stranded, self.now.as_millis());
     }
 
     /// Adds a record that no function has made.
@@ -363,14 +363,14 @@ impl Producer {
 }
 
 impl Connector for Producer {
-    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            SessionInput::Committed { epoch } => self.lanes.values_mut().for_each(|lane| lane.commit(epoch)),
-            SessionInput::Notice(Notice::Clock(WallClock { at, unix_ms, source })) => {
+            ConnectorInput::Committed { epoch } => self.lanes.values_mut().for_each(|lane| lane.commit(epoch)),
+            ConnectorInput::Notice(Notice::Clock(WallClock { at, unix_ms, source })) => {
                 let clock_ms = unix_ms.cast_signed() - at.as_millis().cast_signed();
                 self.clock_ms = (source != ClockSource::Guess).then_some(clock_ms);
             }
-            SessionInput::Stop { deadline } => self.stop_deadline = Some(deadline),
+            ConnectorInput::Stop { deadline } => self.stop_deadline = Some(deadline),
             input => self.brokers.handle_input(now, input),
         }
     }
@@ -458,9 +458,9 @@ impl Connector for Producer {
         self.count
     }
 
-    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let outbox_in_flight = self.lanes.values().map(|lane| lane.in_batch() as u64).sum();
-        let mut status = self.brokers.status(SessionStatus { outbox_in_flight, ..general });
+        let mut status = self.brokers.status(ConnectorStatus { outbox_in_flight, ..general });
         status.problems.extend(self.stranded.clone());
         Some(status)
     }

@@ -10,8 +10,8 @@ use super::config::{Qos, Role, SessionConfig};
 use super::format::outbox_of;
 use super::home_assistant::BIRTH;
 use super::listener::record::{POSTED_TYPES, Record};
-use crate::admin::SessionStatus;
-use crate::connector::io::{Notice, Parcel, SessionInput, SocketRequest};
+use crate::admin::ConnectorStatus;
+use crate::connector::io::{Notice, Parcel, ConnectorInput, SocketRequest};
 use crate::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing, Port,
     SendError,
@@ -96,9 +96,9 @@ struct MqttConnector {
 }
 
 impl Connector for MqttConnector {
-    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            SessionInput::Notice(Notice::PlainMetrics) => {
+            ConnectorInput::Notice(Notice::PlainMetrics) => {
                 if let Some(announcer) = &mut self.announcer {
                     announcer.move_availability();
                 }
@@ -237,7 +237,7 @@ impl Connector for MqttConnector {
         self.session.awaits_queue().then_some("the broker's queue")
     }
 
-    fn status(&self, _: SessionStatus) -> Option<SessionStatus> {
+    fn status(&self, _: ConnectorStatus) -> Option<ConnectorStatus> {
         Some(self.session.status())
     }
 }

@@ -14,9 +14,9 @@ use super::lateness::Lateness;
 use super::rule::Rule;
 use super::ticks::{Moment, Progress, Sending, Tick, Ticks};
 use super::{Schedule, SchedulesConfig};
-use crate::admin::{ScheduleStatus, SessionStatus};
+use crate::admin::{ScheduleStatus, ConnectorStatus};
 use crate::connector::format::JSON_TYPENAME;
-use crate::connector::io::{IdPage, IdQuery, Ids, Intake, Notice, SessionInput};
+use crate::connector::io::{IdPage, IdQuery, Ids, Intake, Notice, ConnectorInput};
 use crate::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Port, Reason, UNDECODED_TYPENAME,
 };
@@ -213,28 +213,28 @@ impl Lane {
 }
 
 impl Connector for Schedules {
-    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         let schedules = &self.config.schedules;
         match input {
-            SessionInput::Notice(Notice::Clock(reading)) => {
+            ConnectorInput::Notice(Notice::Clock(reading)) => {
                 let intervals =
                     self.lanes.iter().filter(|it| matches!(schedules[it.schedule].rule, Rule::Every(_)));
                 let reached_ms = intervals.map(|lane| lane.ticks.progress.last_ms).max().unwrap_or(0);
                 self.clock = Some(Clock::follow(self.clock, reading, self.config.trust, reached_ms));
             }
-            SessionInput::Notice(Notice::Functions { are_away }) => self.are_functions_away = are_away,
-            SessionInput::Notice(Notice::Hold(hold)) => self.lateness.set_hold(now, hold),
-            SessionInput::Trigger(name) => {
+            ConnectorInput::Notice(Notice::Functions { are_away }) => self.are_functions_away = are_away,
+            ConnectorInput::Notice(Notice::Hold(hold)) => self.lateness.set_hold(now, hold),
+            ConnectorInput::Trigger(name) => {
                 for lane in self.lanes.iter_mut().filter(|lane| schedules[lane.schedule].name == name) {
                     lane.ticks.request();
                 }
             }
-            SessionInput::Ids(page) => {
+            ConnectorInput::Ids(page) => {
                 let number = page.number;
                 self.lanes[number].query = Query::Answered(page);
             }
-            SessionInput::Intake(intake) => self.is_intake_open = intake == Intake::Open,
-            SessionInput::Stop { .. } => self.is_stopping = true,
+            ConnectorInput::Intake(intake) => self.is_intake_open = intake == Intake::Open,
+            ConnectorInput::Stop { .. } => self.is_stopping = true,
             _ => {}
         }
     }
@@ -306,7 +306,7 @@ impl Connector for Schedules {
         Some(moment.clock.runtime_ms(first_ms))
     }
 
-    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let Some(clock) = self.clock else { return Some(general) };
         let zone = &self.config.zone;
         let now_ms = clock.last_reading_ms();
@@ -328,7 +328,7 @@ impl Connector for Schedules {
             }
         };
         let schedules = self.lanes.iter().map(status).collect();
-        Some(SessionStatus { clock: Some(clock.describe().to_owned()), schedules, ..general })
+        Some(ConnectorStatus { clock: Some(clock.describe().to_owned()), schedules, ..general })
     }
 }
 

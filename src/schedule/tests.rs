@@ -9,7 +9,7 @@ use super::SchedulesConfig;
 use super::zone::Zone;
 use crate::admin::ScheduleStatus;
 use crate::connector::io::{
-    ClockSource, IdPage, IdQuery, Ids, Intake, Notice, Parcel, SessionInput, SessionStart, WallClock,
+    ClockSource, IdPage, IdQuery, Ids, Intake, Notice, Parcel, ConnectorInput, SessionStart, WallClock,
 };
 use crate::connector::{
     Connector, ConnectorConfig, Decoded, ExchangePort, FunctionPort, GatewayPort, KeyPort, Opening, PeerPort,
@@ -144,7 +144,7 @@ impl Bench {
 
     fn set(&mut self, time: &str, source: ClockSource) -> &mut Self {
         self.wall_ms = unix_ms(time);
-        self.input(SessionInput::Notice(Notice::Clock(WallClock {
+        self.input(ConnectorInput::Notice(Notice::Clock(WallClock {
             at: self.now,
             unix_ms: self.wall_ms,
             source,
@@ -152,7 +152,7 @@ impl Bench {
     }
 
     /// Passes an input, and commits.
-    fn input(&mut self, input: SessionInput) -> &mut Self {
+    fn input(&mut self, input: ConnectorInput) -> &mut Self {
         self.connector.handle_input(self.now, input);
         self.connector.flush(self.now, &mut self.port);
         let is_taken =
@@ -160,7 +160,7 @@ impl Bench {
         while let Some(at) = self.port.queries.iter().position(|query| is_taken(query, self.port.down)) {
             let number = self.port.queries.remove(at).number;
             let page = IdPage { number, addresses: Vec::new(), damaged: Vec::new(), next: None };
-            self.connector.handle_input(self.now, SessionInput::Ids(page));
+            self.connector.handle_input(self.now, ConnectorInput::Ids(page));
             self.connector.flush(self.now, &mut self.port);
         }
         let mut frame = FrameBuilder::default();
@@ -181,7 +181,7 @@ impl Bench {
         let end = self.now + Duration::from_secs(seconds);
         while let Some(due) = self.connector.poll_timeout().filter(|due| *due <= end) {
             self.now = due;
-            self.input(SessionInput::Left);
+            self.input(ConnectorInput::Left);
         }
         self.now = end;
         self.wall_ms += 1000 * seconds;
@@ -218,7 +218,7 @@ impl Bench {
             ids.iter().map(|id| Address::new(TypeName::from_static("a/f"), id).unwrap()).collect();
         let number = self.port.queries.pop().unwrap().number;
         let next = next.map(<[u8]>::to_vec);
-        self.input(SessionInput::Ids(IdPage { number, addresses, damaged: Vec::new(), next }))
+        self.input(ConnectorInput::Ids(IdPage { number, addresses, damaged: Vec::new(), next }))
     }
 }
 
@@ -360,9 +360,9 @@ fn a_long_downtime_is_counted_exactly() {
 #[test]
 fn a_closed_intake_delays_ticks_and_then_counts_them_as_missed() {
     let mut bench = Bench::at(&berlin("every: 2 s"), NOON);
-    bench.input(SessionInput::Intake(Intake::Closed)).wait(5).input(SessionInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(Intake::Closed)).wait(5).input(ConnectorInput::Intake(Intake::Open));
     assert_eq!(bench.wait(1).short(), "10T12:00:02+0 10T12:00:04+0 10T12:00:06+0");
-    bench.input(SessionInput::Intake(Intake::Closed)).wait(60).input(SessionInput::Intake(Intake::Open));
+    bench.input(ConnectorInput::Intake(Intake::Closed)).wait(60).input(ConnectorInput::Intake(Intake::Open));
     assert!(bench.short().starts_with("10T12:00:54+23"));
 }
 
@@ -372,7 +372,7 @@ fn a_function_that_is_down_misses_ticks_and_holds_up_no_other_target() {
     bench.port.down = "a/f";
     assert_eq!(bench.wait(210).short(), "10T12:01:00+0 10T12:01:00+0 10T12:02:00+0 10T12:03:00+0");
     bench.port.down = "";
-    assert_eq!(bench.input(SessionInput::Left).short(), "10T12:03:00+1");
+    assert_eq!(bench.input(ConnectorInput::Left).short(), "10T12:03:00+1");
 }
 
 #[test]
@@ -443,8 +443,8 @@ fn a_start_fires_once_and_the_operator_fires_by_name() {
     let mut bench = Bench::new(&berlin("at: start"));
     assert_eq!(bench.set(NOON, ClockSource::Guess).wait(60).set(NOON, SYNCHRONISED).short(), "10T12:00:00+0");
     assert_eq!(bench.restart(NOON, SYNCHRONISED).wait(5).short(), "10T12:00:00+0");
-    assert_eq!(bench.input(SessionInput::Trigger("other".into())).short(), "");
-    assert_eq!(bench.input(SessionInput::Trigger("start".into())).short(), "10T12:00:05+0");
+    assert_eq!(bench.input(ConnectorInput::Trigger("other".into())).short(), "");
+    assert_eq!(bench.input(ConnectorInput::Trigger("start".into())).short(), "10T12:00:05+0");
 }
 
 #[test]

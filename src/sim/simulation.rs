@@ -62,7 +62,7 @@ use crate::sim::endpoint::Endpoint;
 use crate::store::StoreLimits;
 use crate::value::key_group::Placement;
 use crate::worker::WorkerLimits;
-use crate::worker::io::{SessionIndex, WorkerIndex};
+use crate::worker::io::{ConnectorIndex, WorkerIndex};
 use boards::SimBoard;
 use cables::Cables;
 use copies::Copy;
@@ -179,7 +179,7 @@ pub struct Counts {
 
 struct BrokerConnection {
     board: BoardIndex,
-    session: SessionIndex,
+    session: ConnectorIndex,
     connection: ConnectionNumber,
     /// Bytes that arrived while the session has paused reading; `None` while it reads.
     unread: Option<Vec<Bytes>>,
@@ -463,13 +463,13 @@ impl Simulation {
         self.next_link
     }
 
-    fn link_of(&self, of: BoardIndex, session: SessionIndex, connection: ConnectionNumber) -> Option<u64> {
+    fn link_of(&self, of: BoardIndex, session: ConnectorIndex, connection: ConnectionNumber) -> Option<u64> {
         let wanted = (of, session, connection);
         let mut links = self.links.iter();
         links.find(|(_, link)| (link.board, link.session, link.connection) == wanted).map(|(&at, _)| at)
     }
 
-    fn owner(&self, board: BoardIndex, session: SessionIndex) -> WorkerIndex {
+    fn owner(&self, board: BoardIndex, session: ConnectorIndex) -> WorkerIndex {
         let workers = self.boards[board.0].workers();
         let placement = Placement::new(workers.max(1));
         match self.application.sessions.get(session.0) {

@@ -16,7 +16,7 @@ use crate::state::epoch::Epoch;
 use crate::state::frame::read_sections;
 use crate::state::key::Key;
 use crate::store::LogEntry;
-use crate::worker::io::SessionIndex;
+use crate::worker::io::ConnectorIndex;
 
 /// Tracks the durable entries that acknowledgements and records depend on, and collects violations.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub struct Watch {
     /// For each epoch: how many workers have sent their sections, and whether any section is non-empty.
     sections: SmallMap<Epoch, (usize, bool)>,
     /// The epoch in which each QoS 1 PUBLISH first arrived, by packet id.
-    received: SmallMap<(SessionIndex, u16), Epoch>,
+    received: SmallMap<(ConnectorIndex, u16), Epoch>,
     violations: BTreeSet<String>,
 }
 
@@ -91,7 +91,7 @@ impl Watch {
     }
 
     /// Observes bytes from the broker that the board reads during epoch `working`.
-    pub(super) fn received(&mut self, of: SessionIndex, working: Epoch, protocol: Protocol, bytes: &Bytes) {
+    pub(super) fn received(&mut self, of: ConnectorIndex, working: Epoch, protocol: Protocol, bytes: &Bytes) {
         let mut stream = BytesMut::from(&bytes[..]);
         while let Ok(Some(packet)) = read(&mut stream, protocol, u32::MAX) {
             match packet {
@@ -106,7 +106,7 @@ impl Watch {
         }
     }
 
-    pub(super) fn transmitted(&mut self, of: SessionIndex, session: &str, protocol: Protocol, bytes: &Bytes) {
+    pub(super) fn transmitted(&mut self, of: ConnectorIndex, session: &str, protocol: Protocol, bytes: &Bytes) {
         let mut stream = BytesMut::from(&bytes[..]);
         while let Ok(Some(packet)) = read(&mut stream, protocol, u32::MAX) {
             let early = match packet {

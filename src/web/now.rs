@@ -172,11 +172,11 @@ const TIMERS_SHOWN: usize = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::{FlowStatus, FunctionStatus, SessionStatus, WorkerStatus};
+    use crate::admin::{FlowStatus, FunctionStatus, ConnectorStatus, WorkerStatus};
 
     /// The status of two workers that have each received `received` messages.
     fn status(received: u64) -> Status {
-        let session = SessionStatus { name: "a/in".to_owned(), received, ..SessionStatus::default() };
+        let session = ConnectorStatus { name: "a/in".to_owned(), received, ..ConnectorStatus::default() };
         let way =
             |from: &str, to: &str, count| FlowStatus { from: from.to_owned(), to: to.to_owned(), count };
         let flows = vec![way("in:a/in", "fn:a/f", received), way("in:http", "fn:a/f", 1)];

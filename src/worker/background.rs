@@ -6,7 +6,7 @@
 use embassy_time::{Duration, Instant};
 
 use crate::admin::EventText;
-use crate::connector::io::{Notice, SessionInput, WallClock};
+use crate::connector::io::{Notice, ConnectorInput, WallClock};
 use crate::connector::moving::Phase;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;
@@ -116,7 +116,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Some(hold) = self.lifecycle.catch_up_mut().and_then(CatchUp::take_new_hold) else { return };
         self.timers.set_hold(hold);
         self.fire_timers(now);
-        self.notify_connectors(now, || SessionInput::Notice(Notice::Hold(hold)));
+        self.notify_connectors(now, || ConnectorInput::Notice(Notice::Hold(hold)));
     }
 
     /// Continues the sweep for expired entries: after each commit, and when its timeout is due.

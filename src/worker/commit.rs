@@ -14,7 +14,7 @@
 use embassy_time::Instant;
 
 use crate::connector::REPLY_TYPE;
-use crate::connector::io::SessionInput;
+use crate::connector::io::ConnectorInput;
 use crate::state::epoch::Epoch;
 use crate::state::value::encode_envelope;
 use crate::store::BaseRead;
@@ -64,7 +64,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 ChannelItem::IdQuery(asked) => {
                     self.connectors.listings().receive(now, from, asked.0, asked.1)
                 }
-                ChannelItem::IdPage(page) => self.handle_session(now, page.0, SessionInput::Ids(page.1)),
+                ChannelItem::IdPage(page) => self.handle_connector_input(now, page.0, ConnectorInput::Ids(page.1)),
                 ChannelItem::CatchUp(item) => {
                     if let Some(catch_up) = self.lifecycle.catch_up_mut() {
                         catch_up.receive(now, from, *item);
@@ -122,7 +122,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.notes.committed();
         self.operations.committed(epoch, &mut self.outputs);
         self.outputs.committed(epoch);
-        self.notify_connectors(now, || SessionInput::Committed { epoch });
+        self.notify_connectors(now, || ConnectorInput::Committed { epoch });
         self.sweep(now);
     }
 }

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 
 use super::SESSION_TYPE;
-use super::io::SessionIndex;
-use crate::admin::{ConnectionStatus, SessionStatus, Stopped, WorkerStatus};
+use super::io::ConnectorIndex;
+use crate::admin::{ConnectionStatus, ConnectorStatus, Stopped, WorkerStatus};
 use crate::connector::moving::Phase;
 use crate::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, KeptKeys, MemoryUse, MessageId, Residence, Stored,
@@ -45,7 +45,7 @@ use outflow::{Counts, Outflow};
 pub(super) use stored::StoredSessions;
 
 pub(super) struct Connectors {
-    /// One per connector of the module, by [`SessionIndex`].
+    /// One per connector of the module, by [`ConnectorIndex`].
     slots: Vec<Slot>,
     /// The slots whose connector runs here.
     open: Vec<usize>,
@@ -117,7 +117,7 @@ impl Connectors {
                 outflow: Outflow::default(),
             }
         };
-        let find = |role| module.iter().position(|config| config.role() == role).map(SessionIndex);
+        let find = |role| module.iter().position(|config| config.role() == role).map(ConnectorIndex);
         Self {
             slots: module.iter().map(slot).collect(),
             open: Vec::new(),
@@ -172,7 +172,7 @@ impl Connectors {
         }
     }
 
-    pub(super) fn is_open(&self, session: SessionIndex) -> bool {
+    pub(super) fn is_open(&self, session: ConnectorIndex) -> bool {
         self.slots[session.0].connector.is_some()
     }
 
@@ -221,7 +221,7 @@ impl Connectors {
         self.open.iter().filter_map(|&index| self.slots[index].connector.as_ref()?.overdue_ms(now)).min()
     }
 
-    pub(super) fn flow_of(&self, session: SessionIndex) -> usize {
+    pub(super) fn flow_of(&self, session: ConnectorIndex) -> usize {
         self.slots[session.0].flow
     }
 
@@ -339,9 +339,9 @@ impl Slot {
         self.home.as_ref().is_some_and(|home| home.address.id() == name)
     }
 
-    fn status(&self, worker: &WorkerStatus) -> Option<SessionStatus> {
+    fn status(&self, worker: &WorkerStatus) -> Option<ConnectorStatus> {
         let connector = self.connector.as_ref()?;
-        let mut general = SessionStatus {
+        let mut general = ConnectorStatus {
             name: self.config.name().to_string(),
             peer: Some(self.config.place()),
             connection: if self.away_since.is_some() {
@@ -352,7 +352,7 @@ impl Slot {
             away_since_ms: self.away_since.map(|since| since.as_millis()),
             intake_open: worker.intake_closed.is_none(),
             outbox_entries: connector.unsent(),
-            ..SessionStatus::default()
+            ..ConnectorStatus::default()
         };
         if self.is_ingress() {
             general.received = self.records;

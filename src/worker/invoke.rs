@@ -26,7 +26,7 @@ use super::connectors::stand_in;
 use super::delayed::{Delayed, TimerKey};
 use super::functions::Bound;
 use super::instances::{Instance, InstanceIndex, Status};
-use super::io::SessionIndex;
+use super::io::ConnectorIndex;
 use super::mailbox::{Waiting, key_of};
 use super::operations::{Operation, OperationKey};
 use super::states::Deletes;
@@ -215,7 +215,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         for EgressRecord { egress, value } in effects.egress.drain(..) {
-            let Some(egress) = self.config.application.egress(&egress).map(SessionIndex) else {
+            let Some(egress) = self.config.application.egress(&egress).map(ConnectorIndex) else {
                 unreachable!("a context accepts only the module's egresses")
             };
             if let Some(from) = function {

@@ -5,7 +5,7 @@ use smol_str::SmolStr;
 
 use crate::admin::{AdminReply, AdminRequest, EventText, Migration, MigrationCounts};
 use crate::compute::message::Outcome;
-use crate::connector::io::{Hold, IdPage, IdQuery, Notice, Parcel, SessionInput, SocketRequest};
+use crate::connector::io::{Hold, IdPage, IdQuery, Notice, Parcel, ConnectorInput, SocketRequest};
 use crate::connector::moving::{Query, Report};
 use crate::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use crate::state::epoch::Epoch;
@@ -14,7 +14,7 @@ pub use crate::value::key_group::WorkerIndex;
 use crate::value::message::Message;
 use crate::value::{TypeName, TypedValue};
 
-pub use crate::connector::io::SessionIndex;
+pub use crate::connector::io::ConnectorIndex;
 
 /// Identifies an operation among those that its worker has begun since the start.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -29,9 +29,9 @@ pub enum WorkerInput {
     /// A broadcast from the node or from a worker.
     Broadcast(Broadcast),
     /// Entries of this worker's session are durable up to and including `record`.
-    Synced { session: SessionIndex, record: u64 },
-    /// Something happened to a session's socket: `Connected`, `Received` or `Disconnected`.
-    Session { session: SessionIndex, input: SessionInput },
+    Synced { session: ConnectorIndex, record: u64 },
+    /// Something happened to a connector's socket: `Connected`, `Received` or `Disconnected`.
+    Connector { session: ConnectorIndex, input: ConnectorInput },
     /// Answers [`ShellRequest::Call`].
     Called { call: CallNumber, outcome: CallOutcome },
     /// Answers [`ShellRequest::Compute`].
@@ -39,7 +39,7 @@ pub enum WorkerInput {
     /// Answers [`ShellRequest::Leave`], once the peers have ended the sessions.
     Left(Box<Leaving>),
     /// A parcel for a connector, from its kind's server.
-    Parcel { session: SessionIndex, parcel: Parcel },
+    Parcel { session: ConnectorIndex, parcel: Parcel },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
@@ -57,7 +57,7 @@ pub enum Broadcast {
     LogFull(bool),
     /// Another client keeps taking over this session's connection. All equally new sessions
     /// [at its peer](crate::module::Application::sessions_beside) stay disconnected until this time.
-    GiveWay(SessionIndex, Instant),
+    GiveWay(ConnectorIndex, Instant),
     /// The board was off for this long before the start, and runtime time does not include that.
     Downtime(Duration),
     /// News for every connector.
@@ -85,7 +85,7 @@ pub enum WorkerOutput {
     /// Notify every worker, including this one.
     Broadcast(Broadcast),
     /// A session entry for the node to append, and to sync by `deadline`; an empty value deletes.
-    SessionEntry { session: SessionIndex, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8> },
+    SessionEntry { session: ConnectorIndex, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8> },
     /// Memory is short: the worker needs a fold before it can evict.
     FoldWanted,
     /// Answers [`Broadcast::Stop`]. The deadline has passed, or the sessions have stopped, nothing can run
@@ -100,13 +100,13 @@ pub enum WorkerOutput {
 #[derive(Debug)]
 pub enum ShellRequest {
     Socket {
-        session: SessionIndex,
+        session: ConnectorIndex,
         request: SocketRequest,
     },
     /// A connector's parcel for its kind's server. It has waited for the commit if it comes from
     /// [`promise`](crate::connector::Port::promise).
     Parcel {
-        session: SessionIndex,
+        session: ConnectorIndex,
         parcel: Parcel,
     },
     /// End sessions that the module no longer names. Answered by [`WorkerInput::Left`] on success.
@@ -152,7 +152,7 @@ pub struct Leaving {
 #[derive(Debug)]
 pub(super) enum LeftBy {
     /// A connector of the module, which has moved to another peer.
-    Session(SessionIndex),
+    Session(ConnectorIndex),
     /// A session that the module no longer names. This entry records that it has ended.
     Unnamed { key: Vec<u8>, value: Vec<u8> },
 }
@@ -167,9 +167,9 @@ pub enum ChannelItem {
     /// Allows the receiver to send this many more bytes in the other direction; needs no credit.
     Credit(u32),
     /// A connector of the sender asks for addresses of the receiver; needs no credit.
-    IdQuery(Box<(SessionIndex, IdQuery)>),
+    IdQuery(Box<(ConnectorIndex, IdQuery)>),
     /// Answers `IdQuery`; needs no credit.
-    IdPage(Box<(SessionIndex, IdPage)>),
+    IdPage(Box<(ConnectorIndex, IdPage)>),
     /// Needs no credit.
     Move(Box<MoveItem>),
     /// Needs no credit.

@@ -74,7 +74,7 @@ use embassy_time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::compute::Mode;
-use crate::connector::io::{SessionInput, SessionStart};
+use crate::connector::io::{ConnectorInput, SessionStart};
 use crate::connector::{REPLIES_COUNTER, REPLY_TYPE};
 use crate::function::OperationOutcome;
 use crate::limits::{DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_MAX, KEY_GROUPS};
@@ -411,12 +411,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             WorkerInput::Broadcast(Broadcast::Reloaded) => self.remote.outdate_specs(),
             WorkerInput::Broadcast(Broadcast::Stop(deadline)) => {
                 self.lifecycle.stop(deadline);
-                self.notify_connectors(now, || SessionInput::Stop { deadline });
+                self.notify_connectors(now, || ConnectorInput::Stop { deadline });
             }
             WorkerInput::Synced { session, record } => {
-                self.handle_session(now, session, SessionInput::Synced { record });
+                self.handle_connector_input(now, session, ConnectorInput::Synced { record });
             }
-            WorkerInput::Session { session, input } => self.handle_session(now, session, input),
+            WorkerInput::Connector { session, input } => self.handle_connector_input(now, session, input),
             WorkerInput::Called { call, outcome } => self.handle_called(now, call, &outcome),
             WorkerInput::Computed { number, outcome } => {
                 self.offload.handle_outcome(number, outcome, &mut self.instances)

@@ -16,7 +16,7 @@ use crate::support::wait_until;
 use bytes::{Bytes, BytesMut};
 use embassy_time::Instant;
 use fogfun::mqtt::client::session::{
-    ConnectionNumber, MessageId, OutboxRecord, RecoveredSession, Session, SessionInput, SessionOutput,
+    ConnectionNumber, MessageId, OutboxRecord, RecoveredSession, Session, ConnectorInput, SessionOutput,
     SessionStart,
 };
 use fogfun::mqtt::codec::{self, Connect, Filter, Packet, Publish, RetainHandling};
@@ -154,7 +154,7 @@ impl Relay {
         self.drain();
     }
 
-    fn input(&mut self, place: usize, input: SessionInput) {
+    fn input(&mut self, place: usize, input: ConnectorInput) {
         let now = self.now();
         self.sessions[place].handle_input(now, input);
         self.drain();
@@ -166,7 +166,7 @@ impl Relay {
                 match output {
                     SessionOutput::Connect { connection } => {
                         self.sockets[place] = Some((connection, Client::open(self.port)));
-                        self.input(place, SessionInput::Connected { connection });
+                        self.input(place, ConnectorInput::Connected { connection });
                     }
                     SessionOutput::Transmit { connection, bytes } => {
                         if let Some((current, client)) = &mut self.sockets[place]
@@ -216,10 +216,10 @@ impl Relay {
                 None => {
                     self.sockets[place] = None;
                     let cause = "closed".to_owned();
-                    self.input(place, SessionInput::Disconnected { connection, cause });
+                    self.input(place, ConnectorInput::Disconnected { connection, cause });
                 }
                 Some(bytes) if bytes.is_empty() => {}
-                Some(bytes) => self.input(place, SessionInput::Received { connection, bytes: bytes.into() }),
+                Some(bytes) => self.input(place, ConnectorInput::Received { connection, bytes: bytes.into() }),
             }
         }
         let now = self.now();
@@ -253,11 +253,11 @@ impl Relay {
         let records = self.records;
         self.log.append(&mut self.tail);
         for (place, record) in records.into_iter().enumerate() {
-            self.input(place, SessionInput::Synced { record });
+            self.input(place, ConnectorInput::Synced { record });
         }
         if let Some(epoch) = epoch {
             for place in 0..2 {
-                self.input(place, SessionInput::Committed { epoch });
+                self.input(place, ConnectorInput::Committed { epoch });
             }
         }
     }

@@ -5,7 +5,7 @@ use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, e
 use crate::small_map::SmallMap;
 use crate::admin::sentences::connection_cause;
 use crate::admin::wording::without_error_number;
-use crate::admin::{ConnectionStatus, SessionStatus};
+use crate::admin::{ConnectionStatus, ConnectorStatus};
 
 /// Returns one need per broker or other peer, however many sessions it has.
 pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
@@ -62,14 +62,14 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
 }
 
 /// The first released version does not name its brokers.
-pub(super) fn place_of(session: &SessionStatus) -> &String {
+pub(super) fn place_of(session: &ConnectorStatus) -> &String {
     let broker = Some(&session.broker).filter(|broker| !broker.is_empty());
     session.peer.as_ref().or(broker).unwrap_or(&session.name)
 }
 
 /// Reports ingresses that are connected, but whose subscriptions were refused.
 pub(super) fn of_subscriptions(status: &Status) -> Vec<Need> {
-    let need = |session: &SessionStatus| {
+    let need = |session: &ConnectorStatus| {
         let place = &session.broker;
         let topics = session.subscriptions_refused.join(", ");
         let text = format!("The broker {place} does not let {} subscribe to {topics}", session.name);

@@ -16,7 +16,7 @@
 //! - A stall that another need explains is not reported twice.
 
 use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Need, Status, because};
-use crate::admin::SessionStatus;
+use crate::admin::ConnectorStatus;
 
 /// Reports a stall that none of the `reported` needs explains.
 pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Need]) -> Vec<Need> {
@@ -82,7 +82,7 @@ fn of_clients(status: &Status, clock: &Clock) -> Option<Need> {
     Some(Need { since_ms, ..need })
 }
 
-fn of_results(session: &SessionStatus, clock: &Clock) -> Option<Need> {
+fn of_results(session: &ConnectorStatus, clock: &Clock) -> Option<Need> {
     let since = session.unmoved_since_ms.filter(|since| RESULTS_STUCK_AFTER_MS <= clock.age_ms(*since))?;
     if has_need_of_its_own(session, clock) {
         return None;
@@ -98,7 +98,7 @@ fn of_results(session: &SessionStatus, clock: &Clock) -> Option<Need> {
 }
 
 /// Whether the rules for brokers and for Flink say why the results of this session wait.
-fn has_need_of_its_own(session: &SessionStatus, clock: &Clock) -> bool {
+fn has_need_of_its_own(session: &ConnectorStatus, clock: &Clock) -> bool {
     let is_away =
         !session.is_connected() && session.away_since_ms.is_none_or(|since| GRACE_MS <= clock.age_ms(since));
     let is_silent = session.silent_since_ms.is_some_and(|since| HANGS_AFTER_MS <= clock.age_ms(since));

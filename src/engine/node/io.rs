@@ -4,7 +4,7 @@ use embassy_time::Instant;
 
 use crate::state::epoch::Epoch;
 use crate::store::{StoreCommand, StoreEvent};
-use crate::worker::io::{Activity, Broadcast, SessionIndex, WorkerIndex};
+use crate::worker::io::{Activity, Broadcast, ConnectorIndex, WorkerIndex};
 
 #[derive(Debug)]
 pub enum NodeInput {
@@ -15,7 +15,7 @@ pub enum NodeInput {
     /// A session entry, to be synced by `deadline`; an empty value deletes.
     SessionEntry {
         worker: WorkerIndex,
-        session: SessionIndex,
+        session: ConnectorIndex,
         number: u64,
         deadline: Instant,
         key: Vec<u8>,
@@ -41,7 +41,7 @@ pub enum NodeOutput {
     /// To every worker.
     Broadcast(Broadcast),
     /// Entries of this worker's session are durable up to and including `record`.
-    Synced { worker: WorkerIndex, session: SessionIndex, record: u64 },
+    Synced { worker: WorkerIndex, session: ConnectorIndex, record: u64 },
     /// To the store's thread.
     Store(StoreCommand),
     /// An event to count under `kind` and to log.

@@ -76,7 +76,7 @@ impl Bench {
 
     fn record_of(&mut self, key: &[u8], number: u64, deadline: Instant) -> Vec<NodeOutput> {
         let worker = WorkerIndex(0);
-        let session = SessionIndex(3);
+        let session = ConnectorIndex(3);
         let key = key.to_vec();
         let value = number.to_string().into_bytes();
         self.tell(NodeInput::SessionEntry { worker, session, number, deadline, key, value })

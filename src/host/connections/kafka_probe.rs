@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::small_map::SmallMap;
-use crate::connector::io::{SessionInput, SocketRequest};
+use crate::connector::io::{ConnectorInput, SocketRequest};
 use crate::host::connections::network::{open_peer, read_password};
 use crate::host::connections::stream::Stream;
 use crate::host::connections::timeout::timeout;
@@ -24,20 +24,20 @@ pub fn run(config: &Arc<KafkaConfig>) -> Probe {
         let (connection, result) = match request {
             SocketRequest::Open { connection, peer } => {
                 if let Some(password) = smol::block_on(read_password(peer.password_file.clone())) {
-                    probe.handle_input(SessionInput::Password(password));
+                    probe.handle_input(ConnectorInput::Password(password));
                 }
                 let opened =
                     smol::block_on(open_peer(&peer)).map(|stream| streams.insert(connection, stream));
-                (connection, opened.map(|_| SessionInput::Connected { connection }))
+                (connection, opened.map(|_| ConnectorInput::Connected { connection }))
             }
             SocketRequest::Transmit { connection, bytes } if streams.contains_key(&connection) => {
                 let answer = smol::block_on(timeout(ANSWER_TIME_MAX, exchange(&streams[&connection], bytes)));
                 let answer = answer.unwrap_or_else(|| Err(io::Error::other("the broker does not answer")));
-                (connection, answer.map(|bytes| SessionInput::Received { connection, bytes }))
+                (connection, answer.map(|bytes| ConnectorInput::Received { connection, bytes }))
             }
             _ => continue,
         };
-        let ended = |error: io::Error| SessionInput::Disconnected { connection, cause: error.to_string() };
+        let ended = |error: io::Error| ConnectorInput::Disconnected { connection, cause: error.to_string() };
         probe.handle_input(result.unwrap_or_else(ended));
         let next = probe.take_requests();
         let is_answered = |it: &SocketRequest| matches!(it, SocketRequest::Transmit { connection: of, .. } if *of == connection);

@@ -28,7 +28,7 @@ use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::mqtt::client::session::ConnectionNumber;
 use crate::mqtt::config::Broker;
-use crate::worker::io::SessionIndex;
+use crate::worker::io::ConnectorIndex;
 
 /// The most bytes that may wait for a broker to read them. Beyond that, the connection is closed and counted.
 pub const OUTGOING_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -40,11 +40,11 @@ pub struct Network {
     inbox: Arc<Inbox<Event>>,
     /// The shared read buffer. It holds no data between calls.
     buffer: Vec<u8>,
-    entries: BTreeMap<(SessionIndex, ConnectionNumber), Entry>,
+    entries: BTreeMap<(ConnectorIndex, ConnectionNumber), Entry>,
     /// Entries that [`receive`](Self::receive) reads next.
-    readable: VecDeque<(SessionIndex, ConnectionNumber)>,
+    readable: VecDeque<(ConnectorIndex, ConnectionNumber)>,
     /// Entries with bytes that [`flush`](Self::flush) has not yet written or acknowledged.
-    touched: Vec<(SessionIndex, ConnectionNumber)>,
+    touched: Vec<(ConnectorIndex, ConnectionNumber)>,
     /// Connections closed because they exceeded [`OUTGOING_BYTES_MAX`].
     pub closed_for_not_reading: u64,
 }
@@ -73,14 +73,14 @@ impl Network {
         }
     }
 
-    pub fn connect(&mut self, session: SessionIndex, number: ConnectionNumber) {
+    pub fn connect(&mut self, session: ConnectorIndex, number: ConnectionNumber) {
         let Some((broker, password_file)) = self.brokers.get(session.0) else {
             unreachable!("a worker knows only sessions of the module")
         };
         self.open(session, number, Peer { password_file: password_file.clone(), ..peer_of(broker) });
     }
 
-    pub fn open(&mut self, session: SessionIndex, number: ConnectionNumber, peer: Peer) {
+    pub fn open(&mut self, session: ConnectorIndex, number: ConnectionNumber, peer: Peer) {
         let connection = Rc::new(Connection::default());
         let inbox = Arc::clone(&self.inbox);
         let post = move |input| inbox.push(Event::Network { session, input });
@@ -101,7 +101,7 @@ impl Network {
     }
 
     /// Returns the next input that [`poll_readable`](Self::poll_readable) has found: one read per connection.
-    pub fn receive(&mut self) -> Option<(SessionIndex, ConnectionNumber, Bytes)> {
+    pub fn receive(&mut self) -> Option<(ConnectorIndex, ConnectionNumber, Bytes)> {
         loop {
             let name = self.readable.pop_front()?;
             let Some(Entry { connection, .. }) = self.entries.get(&name) else { continue };
@@ -114,7 +114,7 @@ impl Network {
     }
 
     /// Queues bytes for [`flush`](Self::flush). Does nothing if the connection is closed.
-    pub fn transmit(&mut self, session: SessionIndex, number: ConnectionNumber, bytes: Bytes) {
+    pub fn transmit(&mut self, session: ConnectorIndex, number: ConnectionNumber, bytes: Bytes) {
         if let Some(entry) = self.entries.get(&(session, number)) {
             if entry.connection.queue(bytes) {
                 self.touched.push((session, number));
@@ -126,28 +126,28 @@ impl Network {
     }
 
     /// Closes the connection once all queued bytes are written.
-    pub fn close(&mut self, session: SessionIndex, number: ConnectionNumber) {
+    pub fn close(&mut self, session: ConnectorIndex, number: ConnectionNumber) {
         if let Some(entry) = self.entries.get(&(session, number)) {
             entry.connection.close();
         }
     }
 
     /// Notes that the worker has processed this many received bytes.
-    pub fn taken(&mut self, session: SessionIndex, number: ConnectionNumber, bytes: usize) {
+    pub fn taken(&mut self, session: ConnectorIndex, number: ConnectionNumber, bytes: usize) {
         if let Some(entry) = self.entries.get(&(session, number)) {
             entry.connection.taken(bytes);
         }
     }
 
     /// Pauses or resumes reading from a session's sockets.
-    pub fn read(&mut self, session: SessionIndex, is_wanted: bool) {
+    pub fn read(&mut self, session: ConnectorIndex, is_wanted: bool) {
         for ((_, _), entry) in self.entries.iter().filter(|((of, _), _)| *of == session) {
             entry.connection.hold(!is_wanted);
         }
     }
 
     /// Removes a connection after its `Disconnected` was posted.
-    pub fn forget(&mut self, session: SessionIndex, number: ConnectionNumber) {
+    pub fn forget(&mut self, session: ConnectorIndex, number: ConnectionNumber) {
         self.entries.remove(&(session, number));
     }
 

@@ -17,7 +17,7 @@ use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::module::Application;
 use crate::value::TypedValue;
-use crate::worker::io::SessionIndex;
+use crate::worker::io::ConnectorIndex;
 
 /// What a server is created with.
 pub struct ServerStart<'a> {
@@ -38,7 +38,7 @@ pub trait Server {
 
     /// Handles a parcel of the connector `session`. Each server sees all parcels, and ignores those of other
     /// types than its own.
-    fn handle_parcel(&mut self, session: SessionIndex, parcel: &Parcel);
+    fn handle_parcel(&mut self, session: ConnectorIndex, parcel: &Parcel);
 
     /// Handles a function's committed reply to the client that waits under the id `waiter`.
     fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {}
@@ -50,7 +50,7 @@ pub trait Server {
     }
 
     /// Reads the sockets once a turn. Returns a parcel for a connector on worker 0.
-    fn receive(&mut self) -> Option<(SessionIndex, Parcel)> {
+    fn receive(&mut self) -> Option<(ConnectorIndex, Parcel)> {
         None
     }
 

@@ -24,7 +24,7 @@ use crate::admin::{AdminAnswer, AdminReply, AdminRequest, EventText};
 use crate::backoff::ticks;
 use crate::cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
 use crate::compute::io::{ComputeInput, Job};
-use crate::connector::io::{ClockSource, ConnectionNumber, Notice, Parcel, SessionInput, SocketRequest};
+use crate::connector::io::{ClockSource, ConnectionNumber, Notice, Parcel, ConnectorInput, SocketRequest};
 use crate::engine::leadership_check::LeadershipCheck;
 use crate::engine::node::NodeInput;
 use crate::engine::{Delivery, Engine};
@@ -58,7 +58,7 @@ use crate::module::Application;
 use crate::value::key_group::Placement;
 use crate::value::{TypeName, TypedValue};
 use crate::worker::Suspect;
-use crate::worker::io::{Broadcast, OperationNumber, SessionIndex, ShellRequest, WorkerIndex, WorkerInput};
+use crate::worker::io::{Broadcast, OperationNumber, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput};
 
 /// The time that sessions get to end cleanly after SIGTERM. More lets more handshakes finish, but delays a
 /// shutdown.
@@ -165,9 +165,9 @@ struct Question {
 
 /// An action that waits for the leadership check.
 enum PendingAction {
-    Connect { session: SessionIndex, connection: ConnectionNumber },
-    Input { session: SessionIndex, input: SessionInput },
-    Parcel { session: SessionIndex, parcel: Parcel },
+    Connect { session: ConnectorIndex, connection: ConnectionNumber },
+    Input { session: ConnectorIndex, input: ConnectorInput },
+    Parcel { session: ConnectorIndex, parcel: Parcel },
     Question { question: AdminRequest, answer: Sender<AdminAnswer> },
     Operate { worker: WorkerIndex, number: OperationNumber, operation: TypeName, request: TypedValue },
 }
@@ -325,7 +325,7 @@ impl Shell {
                 self.drain(now);
             }
             while let Some((session, connection, bytes)) = self.network.receive() {
-                self.on_network(now, session, SessionInput::Received { connection, bytes });
+                self.on_network(now, session, ConnectorInput::Received { connection, bytes });
                 self.drain(now);
             }
             for at in 0..self.servers.len() {
@@ -438,7 +438,7 @@ impl Shell {
         }
     }
 
-    fn on_network(&mut self, now: Instant, session: SessionIndex, input: SessionInput) {
+    fn on_network(&mut self, now: Instant, session: ConnectorIndex, input: ConnectorInput) {
         let is_mqtt = session.0 < self.config.application.sessions.len();
         if self.config.member.is_some() && is_mqtt && self.leadership_check.holds(session, &input) {
             return self.confirm(now, Some(session), PendingAction::Input { session, input });
@@ -447,7 +447,7 @@ impl Shell {
     }
 
     /// Executes `action` once a majority has confirmed this board's leadership, or at once on a single board.
-    fn confirm(&mut self, now: Instant, session: Option<SessionIndex>, action: PendingAction) {
+    fn confirm(&mut self, now: Instant, session: Option<ConnectorIndex>, action: PendingAction) {
         match &self.config.member {
             Some(member) => {
                 let question = self.leadership_check.hold(session, action);
@@ -476,21 +476,21 @@ impl Shell {
         }
     }
 
-    fn take_from_network(&mut self, now: Instant, session: SessionIndex, input: SessionInput) {
+    fn take_from_network(&mut self, now: Instant, session: ConnectorIndex, input: ConnectorInput) {
         let received = match &input {
-            SessionInput::Received { connection, bytes } => Some((*connection, bytes.len())),
+            ConnectorInput::Received { connection, bytes } => Some((*connection, bytes.len())),
             _ => None,
         };
         if let Some(attempt) = self.attempts.as_mut().and_then(|attempts| attempts.get_mut(session.0)) {
             attempt.on_input(now, &input);
         }
-        if let SessionInput::Disconnected { connection, .. } = input {
+        if let ConnectorInput::Disconnected { connection, .. } = input {
             self.network.forget(session, connection);
         }
         let Some(&worker) = self.config.session_workers.get(session.0) else {
             unreachable!("every session has a worker")
         };
-        self.deliver(now, Delivery::Worker(worker, WorkerInput::Session { session, input }));
+        self.deliver(now, Delivery::Worker(worker, WorkerInput::Connector { session, input }));
         // Workers on other threads report the consumed bytes themselves.
         if let (WorkerIndex(0), Some((connection, bytes))) = (worker, received) {
             self.network.taken(session, connection, bytes);
@@ -565,7 +565,7 @@ impl Shell {
         }
     }
 
-    fn run_socket_request(&mut self, now: Instant, session: SessionIndex, request: SocketRequest) {
+    fn run_socket_request(&mut self, now: Instant, session: ConnectorIndex, request: SocketRequest) {
         match request {
             SocketRequest::Connect { connection } if self.config.data.is_some() => {
                 self.confirm(now, None, PendingAction::Connect { session, connection });

@@ -24,11 +24,11 @@ use crate::host::process::inbox::Inbox;
 use crate::host::process::{AbortOnPanic, allocator, spawn_thread};
 use crate::host::storage::base::LmdbReader;
 use crate::host::storage::notes::WorkerNotes;
-use crate::mqtt::client::session::{ConnectionNumber, SessionInput};
+use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use crate::store::{Base, BaseError, Disk, Recovered, Store, StoreCommand, StoreEvent, StoreStatus};
 use crate::value::key_group::Placement;
 use crate::worker::Worker;
-use crate::worker::io::{SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 /// The maximum number of invocations between two polls of the inbox. More starves the sockets; fewer wastes
 /// polls.
@@ -76,7 +76,7 @@ struct WorkerThread {
     /// The outputs of this turn.
     deliveries: Vec<Delivery>,
     /// The bytes that the sessions have consumed in this turn, per connection.
-    taken: Vec<(SessionIndex, ConnectionNumber, usize)>,
+    taken: Vec<(ConnectorIndex, ConnectionNumber, usize)>,
 }
 
 impl WorkerThread {
@@ -94,7 +94,7 @@ impl WorkerThread {
             }
             let now = self.clock.now();
             for input in inputs.drain(..) {
-                if let WorkerInput::Session { session, input: SessionInput::Received { connection, bytes } } =
+                if let WorkerInput::Connector { session, input: ConnectorInput::Received { connection, bytes } } =
                     &input
                 {
                     self.taken.push((*session, *connection, bytes.len()));

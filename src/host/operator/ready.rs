@@ -5,7 +5,7 @@ use embassy_time::{Duration, Instant};
 
 use crate::small_map::SmallMap;
 use crate::module::Application;
-use crate::mqtt::client::session::SessionInput;
+use crate::mqtt::client::session::ConnectorInput;
 
 /// The outcome of a session's first attempt to connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,12 +21,12 @@ pub(in crate::host) enum Attempt {
 }
 
 impl Attempt {
-    pub(in crate::host) fn on_input(&mut self, now: Instant, input: &SessionInput) {
+    pub(in crate::host) fn on_input(&mut self, now: Instant, input: &ConnectorInput) {
         match input {
-            SessionInput::Connected { .. } if *self == Self::UnderWay => {
+            ConnectorInput::Connected { .. } if *self == Self::UnderWay => {
                 *self = Self::Unanswered { until: now + ANSWER_PATIENCE };
             }
-            SessionInput::Disconnected { .. } => *self = Self::Failed,
+            ConnectorInput::Disconnected { .. } => *self = Self::Failed,
             _ => {}
         }
     }
@@ -92,7 +92,7 @@ mod tests {
         let now = Instant::from_secs(1);
         let connection = crate::connector::io::ConnectionNumber(1);
         let mut attempt = Attempt::UnderWay;
-        attempt.on_input(now, &SessionInput::Connected { connection });
+        attempt.on_input(now, &ConnectorInput::Connected { connection });
         attempt.handle_timeout(now);
         assert!(!attempt.is_over());
         attempt.handle_timeout(attempt.poll_timeout().unwrap());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::declared::Declared;
 use super::error::{LoadError, Report, Source, Span};
 use super::yaml::Yaml;
-use crate::connector::io::SessionIndex;
+use crate::connector::io::ConnectorIndex;
 use crate::connector::{ConnectorConfig, ConnectorRole, Leftover, Retired};
 use crate::flink::FlinkConfig;
 use crate::http::config::HttpConfig;
@@ -141,7 +141,7 @@ pub struct Specification {
 }
 
 impl Specification {
-    /// The settings of all ingresses and egresses. Their order gives each its `SessionIndex`.
+    /// The settings of all ingresses and egresses. Their order gives each its `ConnectorIndex`.
     pub fn connectors(&self) -> Vec<Arc<dyn ConnectorConfig>> {
         let sessions = self.sessions.iter().map(|session| Arc::clone(&session.config) as _);
         let others = self.others.iter().map(|other| Arc::clone(&other.config));
@@ -183,17 +183,17 @@ impl Specification {
     }
 
     /// The position of a connector among those that have brokers.
-    pub fn brokered_position(&self, SessionIndex(index): SessionIndex) -> Option<usize> {
+    pub fn brokered_position(&self, ConnectorIndex(index): ConnectorIndex) -> Option<usize> {
         let Some(other) = index.checked_sub(self.sessions.len()) else { return Some(index) };
         let name = self.others.get(other)?.name();
         Some(self.sessions.len() + self.kafka.iter().position(|kafka| kafka.name == *name)?)
     }
 
     /// The ingresses and egresses whose settings have this type, each with its index.
-    pub fn of_kind<T: ConnectorConfig>(&self) -> Vec<(SessionIndex, Arc<T>)> {
+    pub fn of_kind<T: ConnectorConfig>(&self) -> Vec<(ConnectorIndex, Arc<T>)> {
         let all = self.connectors().into_iter().map(|config| config as Arc<dyn Any + Send + Sync>);
         all.enumerate()
-            .filter_map(|(index, config)| Some((SessionIndex(index), config.downcast().ok()?)))
+            .filter_map(|(index, config)| Some((ConnectorIndex(index), config.downcast().ok()?)))
             .collect()
     }
 

@@ -5,7 +5,7 @@ use embassy_time::Instant;
 
 pub use super::location::Location;
 pub use crate::connector::MessageId;
-pub use crate::connector::io::{ConnectionNumber, Intake, SessionInput, SessionStart};
+pub use crate::connector::io::{ConnectionNumber, Intake, ConnectorInput, SessionStart};
 pub use crate::mqtt::publish::{OutboxRecord, ReceivedPublish};
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub enum SessionOutput {
     /// Append this session entry to the log and sync it by `deadline`. It replaces any entry with the same
     /// key.
     SessionEntry {
-        /// An increasing number, which [`SessionInput::Synced`] refers to.
+        /// An increasing number, which [`ConnectorInput::Synced`] refers to.
         number: u64,
         deadline: Instant,
         /// A key of kind `Session` or `Progress`.
@@ -41,7 +41,7 @@ pub enum SessionOutput {
     Leave { locations: Vec<Location> },
     /// An event to count and possibly log.
     Event(SessionEvent),
-    /// Answers [`SessionInput::Stop`]: the session has disconnected and has no further output.
+    /// Answers [`ConnectorInput::Stop`]: the session has disconnected and has no further output.
     Stopped,
 }
 

@@ -26,7 +26,7 @@ use embassy_time::{Duration, Instant};
 
 use super::inbound::{Inbound, Verdict};
 pub use super::io::{
-    ConnectionNumber, Intake, Location, MessageId, OutboxRecord, ReceivedPublish, SessionEvent, SessionInput,
+    ConnectionNumber, Intake, Location, MessageId, OutboxRecord, ReceivedPublish, SessionEvent, ConnectorInput,
     SessionOutput, SessionStart,
 };
 use super::outbound::{Outbound, Peer};
@@ -35,7 +35,7 @@ use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
 use super::subscriptions::Subscriptions;
 pub use super::values::{Abandoned, RecoveredSession, outdated};
 use super::wire::{ErrorKind, Wire};
-use crate::admin::{ConnectionStatus, SessionProblem, SessionStatus};
+use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use crate::backoff::Decorrelated;
 use crate::backoff::ticks;
 use crate::connector::io::{Hold, Notice};
@@ -69,7 +69,7 @@ use reader::Reader;
 /// - *Events*: call [`start`](Self::start) once, then [`handle_input`](Self::handle_input), and
 ///   [`handle_timeout`](Self::handle_timeout) at the time that [`poll_timeout`](Self::poll_timeout) returns.
 /// - *The end of an epoch*: [`cut`](Self::cut) writes the changes into the epoch's frame. The session
-///   publishes and acknowledges nothing of an epoch before [`SessionInput::Committed`].
+///   publishes and acknowledges nothing of an epoch before [`ConnectorInput::Committed`].
 /// - *Queries*, whose results change only through the other two groups. Drain the outputs first, because
 ///   executing them may produce the next input.
 ///
@@ -109,7 +109,7 @@ pub struct Session {
     /// The time since which the session has not been ready.
     away_since: Option<Instant>,
     /// Stored results that an egress of another kind must send.
-    stranded: Option<SessionProblem>,
+    stranded: Option<ConnectorProblem>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -172,7 +172,7 @@ impl Session {
             stopping: None,
             received_by_qos: [0; 3],
             away_since: None,
-            stranded: SessionProblem::of_other_kind(recovered.of_other_kind, 0),
+            stranded: ConnectorProblem::of_other_kind(recovered.of_other_kind, 0),
             config,
         }
     }
@@ -182,36 +182,36 @@ impl Session {
         self.settle(now);
     }
 
-    pub fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    pub fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            SessionInput::Connected { connection } => self.on_connected(now, connection),
-            SessionInput::Received { connection, bytes } => {
+            ConnectorInput::Connected { connection } => self.on_connected(now, connection),
+            ConnectorInput::Received { connection, bytes } => {
                 if self.connection() == Some(connection) {
                     self.reader.push(&bytes);
                     self.read_packets(now);
                 }
             }
-            SessionInput::Disconnected { connection, cause } => {
+            ConnectorInput::Disconnected { connection, cause } => {
                 if self.connection() == Some(connection) {
                     self.wire.error("disconnected", cause);
                     self.on_connection_lost(now, false);
                 }
             }
-            SessionInput::TlsFailed => self.wire.last_error_kind = ErrorKind::TlsHandshake,
-            SessionInput::Committed { epoch } => self.on_committed(now, epoch),
-            SessionInput::Synced { record } => self.on_synced(now, record),
-            SessionInput::Notice(Notice::Hold(hold)) => {
+            ConnectorInput::TlsFailed => self.wire.last_error_kind = ErrorKind::TlsHandshake,
+            ConnectorInput::Committed { epoch } => self.on_committed(now, epoch),
+            ConnectorInput::Synced { record } => self.on_synced(now, record),
+            ConnectorInput::Notice(Notice::Hold(hold)) => {
                 return match hold {
                     Hold::Everything if !self.config.is_egress() => self.catch_up.begin(),
                     _ => self.catch_up.end(),
                 };
             }
-            SessionInput::Notice(_) | SessionInput::Ids(_) | SessionInput::Trigger(_) => return,
-            SessionInput::Intake(intake) => self.on_intake(now, intake),
-            SessionInput::GiveWay { until } => self.on_give_way(now, until),
-            SessionInput::Password(password) => self.password = Some(password),
-            SessionInput::Left => self.identity.on_left(now),
-            SessionInput::Stop { deadline } => {
+            ConnectorInput::Notice(_) | ConnectorInput::Ids(_) | ConnectorInput::Trigger(_) => return,
+            ConnectorInput::Intake(intake) => self.on_intake(now, intake),
+            ConnectorInput::GiveWay { until } => self.on_give_way(now, until),
+            ConnectorInput::Password(password) => self.password = Some(password),
+            ConnectorInput::Left => self.identity.on_left(now),
+            ConnectorInput::Stop { deadline } => {
                 self.stopping = Some(deadline);
                 self.catch_up.end();
                 self.drop_held();
@@ -335,7 +335,7 @@ impl Session {
         self.catch_up.is_searching() && !self.tenure.has_given_way
     }
 
-    pub fn status(&self) -> SessionStatus {
+    pub fn status(&self) -> ConnectorStatus {
         let connection = match self.state {
             ConnectionState::Ready { .. } => ConnectionStatus::Connected,
             ConnectionState::Stopped => ConnectionStatus::Stopped,
@@ -350,7 +350,7 @@ impl Session {
         // An answer may be waiting in a socket that is not read.
         let silent_since =
             self.keep_alive.silent_since().filter(|_| self.away_since.is_none() && self.wants_bytes());
-        SessionStatus {
+        ConnectorStatus {
             name: self.config.name.as_str().to_owned(),
             broker: self.config.broker.place(),
             connection,
@@ -371,7 +371,7 @@ impl Session {
             is_refused: self.wire.last_error_kind == ErrorKind::Refused,
             has_tls_failed: self.wire.last_error_kind == ErrorKind::TlsHandshake,
             problems: self.stranded.iter().cloned().collect(),
-            ..SessionStatus::default()
+            ..ConnectorStatus::default()
         }
     }
 

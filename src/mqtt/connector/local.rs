@@ -14,8 +14,8 @@ use embassy_time::{Duration, Instant};
 use super::announced::Announcer;
 use super::former::CurrentSessions;
 use super::records::{accept_again, accept_posted};
-use crate::admin::{ConnectionStatus, SessionProblem, SessionStatus};
-use crate::connector::io::{Intake, Notice, SessionIndex, SessionInput};
+use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
+use crate::connector::io::{Intake, Notice, ConnectorIndex, ConnectorInput};
 use crate::connector::{
     Condition, Connector, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing, Port, Retired, SendError,
 };
@@ -32,7 +32,7 @@ use crate::state::value::Envelope;
 
 pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn Connector> {
     let Opening { stored, identity, module, .. } = opening;
-    let index_of = |name| SessionIndex(module.iter().take_while(|other| other.name() != name).count());
+    let index_of = |name| ConnectorIndex(module.iter().take_while(|other| other.name() != name).count());
     let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
     let had_session = stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. })));
     let recovered = RecoveredSession::of(stored);
@@ -66,8 +66,8 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
 
 struct Local {
     config: Arc<SessionConfig>,
-    own: SessionIndex,
-    listener: SessionIndex,
+    own: ConnectorIndex,
+    listener: ConnectorIndex,
     announcer: Option<Box<Announcer>>,
     /// What a session at a broker has left, and its outbox, until the first flush that does not hold them.
     /// Values wait meanwhile, so they overtake no record that the start finds.
@@ -99,17 +99,17 @@ struct Local {
 }
 
 impl Connector for Local {
-    fn handle_input(&mut self, _: Instant, input: SessionInput) {
+    fn handle_input(&mut self, _: Instant, input: ConnectorInput) {
         match input {
-            SessionInput::Intake(intake) if !self.config.is_egress() => {
+            ConnectorInput::Intake(intake) if !self.config.is_egress() => {
                 self.is_closed = intake == Intake::Closed
             }
-            SessionInput::Notice(Notice::Intake { of, is_closed: false }) if of == self.own => {
+            ConnectorInput::Notice(Notice::Intake { of, is_closed: false }) if of == self.own => {
                 self.held_until = self.held_until.and(Some(Instant::MIN));
             }
-            SessionInput::Notice(Notice::ExchangeServes) => self.awaits_listener = false,
-            SessionInput::Committed { epoch } => self.uncommitted.retain(|(later, _)| epoch < *later),
-            SessionInput::Left => self.has_left = true,
+            ConnectorInput::Notice(Notice::ExchangeServes) => self.awaits_listener = false,
+            ConnectorInput::Committed { epoch } => self.uncommitted.retain(|(later, _)| epoch < *later),
+            ConnectorInput::Left => self.has_left = true,
             _ => {}
         }
     }
@@ -218,13 +218,13 @@ impl Connector for Local {
         self.held().len() as u64
     }
 
-    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
-        let mut problems = Vec::from_iter(SessionProblem::of_other_kind(self.of_other_kind, 0));
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
+        let mut problems = Vec::from_iter(ConnectorProblem::of_other_kind(self.of_other_kind, 0));
         if let Some(first) = self.held().first().filter(|_| !self.awaits_listener) {
             let text = format!("its results wait for a subscriber of `{}`", first.topic.escape_debug());
-            problems.push(SessionProblem { kind: "results-held".to_owned(), text, since_ms: 0 });
+            problems.push(ConnectorProblem { kind: "results-held".to_owned(), text, since_ms: 0 });
         }
-        Some(SessionStatus {
+        Some(ConnectorStatus {
             connection: ConnectionStatus::Connected,
             away_since_ms: None,
             published: general.published.saturating_sub(self.births),

@@ -23,7 +23,7 @@ use super::routes::Routes;
 use super::stored::{EXCHANGE, StoredClient, client_key, incarnation_of, number_of};
 use super::turn::{Turn, advance, quoted};
 use super::writer::turn_away;
-use crate::connector::io::{Notice, SessionIndex};
+use crate::connector::io::{Notice, ConnectorIndex};
 use crate::state::epoch::Epoch;
 use crate::state::key::{Kind, PREFIX_BYTES, listener_key};
 
@@ -242,7 +242,7 @@ impl Hub {
             self.exchange.tree.find(Some(parts.topic), &mut found);
             let is_heard = is_heard(parts.qos(), &found);
             if let Some(of) = parts.origin.and_then(|it| it.try_into().ok()).filter(|_| is_heard) {
-                turn.port.notify(Notice::Intake { of: SessionIndex(of), is_closed: false });
+                turn.port.notify(Notice::Intake { of: ConnectorIndex(of), is_closed: false });
             }
             !is_heard
         });

@@ -53,8 +53,8 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 
-use crate::admin::{ClientStatus, ConnectionStatus, ListenerStatus, SessionStatus};
-use crate::connector::io::{Hold, Notice, Parcel, SessionInput, SessionStart};
+use crate::admin::{ClientStatus, ConnectionStatus, ListenerStatus, ConnectorStatus};
+use crate::connector::io::{Hold, Notice, Parcel, ConnectorInput, SessionStart};
 use crate::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening, Outgoing, Port, SendError,
 };
@@ -132,18 +132,18 @@ enum Phase {
 }
 
 impl Connector for Listener {
-    fn handle_input(&mut self, now: Instant, input: SessionInput) {
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            SessionInput::Committed { epoch } => {
+            ConnectorInput::Committed { epoch } => {
                 self.common.committed = epoch;
                 self.hub.exchange.on_committed();
                 self.hub.clients.touch_awaiting();
             }
-            SessionInput::Notice(Notice::Intake { of, is_closed }) => {
+            ConnectorInput::Notice(Notice::Intake { of, is_closed }) => {
                 self.hub.exchange.routes.on_intake(of, is_closed)
             }
-            SessionInput::Notice(Notice::Hold(Hold::After(_) | Hold::Nothing)) => self.hub.catch_up.end(),
-            SessionInput::Stop { deadline } => {
+            ConnectorInput::Notice(Notice::Hold(Hold::After(_) | Hold::Nothing)) => self.hub.catch_up.end(),
+            ConnectorInput::Stop { deadline } => {
                 self.hub.begin_stop();
                 self.phase = match self.is_open() {
                     true => Phase::Stopping { patience: Some(deadline.min(now + PATIENCE)), deadline },
@@ -234,9 +234,9 @@ impl Connector for Listener {
         self.hub.exchange.waiting() as u64
     }
 
-    fn status(&self, general: SessionStatus) -> Option<SessionStatus> {
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let listener = Some(Box::new(self.listener_status()));
-        Some(SessionStatus {
+        Some(ConnectorStatus {
             connection: ConnectionStatus::Connected,
             away_since_ms: None,
             published: 0,

@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 
 use super::cursor::Cursor;
 use crate::connector::MessageId;
-use crate::connector::io::SessionIndex;
+use crate::connector::io::ConnectorIndex;
 use crate::mqtt::codec::MESSAGE_ID_PROPERTY;
 use crate::mqtt::codec::fields::{property, put_binary};
 use crate::mqtt::config::Qos;
@@ -91,7 +91,7 @@ impl Record {
     }
 
     /// A subscriber with QoS 0 may only be watching, so it does not do for a result that it would use up.
-    pub(in crate::mqtt) fn awaiting(result: &OutboxRecord, egress: SessionIndex) -> Self {
+    pub(in crate::mqtt) fn awaiting(result: &OutboxRecord, egress: ConnectorIndex) -> Self {
         let qos = u8::from(result.qos != Qos::AtMostOnce && !result.retain);
         Self::new(&Parts { topic: &result.topic, qos, origin: Some(egress.0 as u64), ..Parts::default() })
     }

@@ -12,7 +12,7 @@ use super::retained;
 use super::stored::{EXCHANGE, StoredFilter, filter_key, session_prefix};
 use super::turn::Turn;
 use crate::connector::ConnectorConfig;
-use crate::connector::io::SessionIndex;
+use crate::connector::io::ConnectorIndex;
 use crate::mqtt::config::{Retained, Role, SessionConfig, Subscription};
 use crate::mqtt::home_assistant::{BIRTH, birth_topics};
 use crate::state::key::Kind;
@@ -20,17 +20,17 @@ use crate::state::value::to_cbor;
 
 #[derive(Default)]
 pub(super) struct Routes {
-    ingresses: Vec<(SessionIndex, Arc<SessionConfig>)>,
+    ingresses: Vec<(ConnectorIndex, Arc<SessionConfig>)>,
     /// The topics of Home Assistant's birth message, each with an egress that has entities.
-    births: Vec<(String, SessionIndex)>,
+    births: Vec<(String, ConnectorIndex)>,
     /// The ingresses on whose workers the intake is closed.
-    closed: Vec<SessionIndex>,
+    closed: Vec<ConnectorIndex>,
     readings: Vec<Reading>,
 }
 
 /// A filter of an ingress that still gets retained values.
 struct Reading {
-    ingress: SessionIndex,
+    ingress: ConnectorIndex,
     key: Vec<u8>,
     filter: String,
     after: Vec<u8>,
@@ -43,11 +43,11 @@ impl Routes {
             let config = (Arc::clone(config) as Arc<dyn Any + Send + Sync>).downcast::<SessionConfig>();
             let Some(config) = config.ok().filter(|config| config.broker.is_listener()) else { continue };
             match &config.role {
-                Role::Ingress { .. } => routes.ingresses.push((SessionIndex(index), config)),
+                Role::Ingress { .. } => routes.ingresses.push((ConnectorIndex(index), config)),
                 Role::Egress(egress) => {
                     routes
                         .births
-                        .extend(birth_topics(egress).into_iter().map(|it| (it, SessionIndex(index))));
+                        .extend(birth_topics(egress).into_iter().map(|it| (it, ConnectorIndex(index))));
                 }
             }
         }
@@ -121,7 +121,7 @@ impl Routes {
         is_taken
     }
 
-    pub(super) fn on_intake(&mut self, ingress: SessionIndex, is_closed: bool) {
+    pub(super) fn on_intake(&mut self, ingress: ConnectorIndex, is_closed: bool) {
         self.closed.retain(|other| *other != ingress);
         self.closed.extend(is_closed.then_some(ingress));
     }

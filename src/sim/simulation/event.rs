@@ -6,7 +6,7 @@ use crate::compute::message::Message;
 use crate::engine::node::NodeInput;
 use crate::store::part::Part;
 use crate::store::{Mark, StoreCommand};
-use crate::worker::io::{SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 /// The index of a board in the simulation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -94,9 +94,9 @@ pub(super) enum ProgramEvent {
 
 impl BoardEvent {
     /// The session that this event is for, if any.
-    pub(super) fn session(&self) -> Option<SessionIndex> {
+    pub(super) fn session(&self) -> Option<ConnectorIndex> {
         match self {
-            Self::Worker { input: WorkerInput::Session { session, .. }, .. } => Some(*session),
+            Self::Worker { input: WorkerInput::Connector { session, .. }, .. } => Some(*session),
             _ => None,
         }
     }

@@ -13,7 +13,7 @@ use crate::sim::disk::Fault;
 use crate::sim::endpoint::{answered, messages_in};
 use crate::store::{LogFill, StoreCommand, StoreEvent};
 use crate::worker::Worker;
-use crate::worker::io::{ChannelItem, SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
 use super::sabotage::Sabotage;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation};
@@ -318,7 +318,7 @@ impl Simulation {
         &mut self,
         board: BoardIndex,
         link: u64,
-        session: SessionIndex,
+        session: ConnectorIndex,
         bytes: Bytes,
     ) -> Bytes {
         let wire = &mut self.boards[board.0].sabotaged.wire;
@@ -349,7 +349,7 @@ impl Simulation {
         &mut self,
         board: BoardIndex,
         link: u64,
-        session: SessionIndex,
+        session: ConnectorIndex,
         bytes: &[u8],
     ) {
         if self.plan.sabotage == Sabotage::ResendsWithDup {

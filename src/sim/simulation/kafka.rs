@@ -10,7 +10,7 @@ use embassy_time::{Duration, Instant};
 use super::WALL_MS;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
 use crate::small_map::SmallMap;
-use crate::connector::io::{ConnectionNumber, Intake, Parcel, SessionIndex, SessionInput, SocketRequest};
+use crate::connector::io::{ConnectionNumber, Intake, Parcel, ConnectorIndex, ConnectorInput, SocketRequest};
 use crate::connector::moving::GATEWAY;
 use crate::flink::{FlinkConfig, LaggingBoards};
 use crate::sim::kafka::{BROKERS, Caller, Kafka, Mistake, PORT, PRODUCE};
@@ -29,7 +29,7 @@ struct KafkaLink {
     board: BoardIndex,
     /// The start of the board's process. A link of an earlier one is dead.
     start: u64,
-    session: SessionIndex,
+    session: ConnectorIndex,
     connection: ConnectionNumber,
     broker: i32,
 }
@@ -84,14 +84,14 @@ impl Simulation {
     }
 
     /// Whether the session is Kafka's. MQTT's come first, and no other kind has connections.
-    pub(super) fn is_kafkas(&self, session: SessionIndex) -> bool {
+    pub(super) fn is_kafkas(&self, session: ConnectorIndex) -> bool {
         self.application.sessions.len() <= session.0
     }
 
     pub(super) fn run_kafka_request(
         &mut self,
         board: BoardIndex,
-        session: SessionIndex,
+        session: ConnectorIndex,
         request: SocketRequest,
     ) {
         let start = self.boards[board.0].start;
@@ -110,7 +110,7 @@ impl Simulation {
                 if Some(self.now) < self.kafka.down_until {
                     return self.close_kafka_link(link);
                 }
-                self.pass_from_kafka(link, |connection| SessionInput::Connected { connection });
+                self.pass_from_kafka(link, |connection| ConnectorInput::Connected { connection });
             }
             SocketRequest::Transmit { connection, bytes } => {
                 let Some((link, broker)) = find(connection) else { return };
@@ -158,10 +158,10 @@ impl Simulation {
         while !answer.frame.is_empty() {
             let count = answer.frame.len().min(1 + below(&mut self.random, 2_000));
             let bytes = answer.frame.split_to(count);
-            self.pass_from_kafka(link, |connection| SessionInput::Received { connection, bytes });
+            self.pass_from_kafka(link, |connection| ConnectorInput::Received { connection, bytes });
         }
         if self.kafka.kafka.mistake == Some(Mistake::IgnoresIntake) && answer.wait_ms == 0 {
-            (0..100).for_each(|_| self.pass_from_kafka(link, |_| SessionInput::Intake(Intake::Open)));
+            (0..100).for_each(|_| self.pass_from_kafka(link, |_| ConnectorInput::Intake(Intake::Open)));
         }
     }
 
@@ -193,25 +193,25 @@ impl Simulation {
         empty.topic("out").iter_mut().for_each(|log| log.leader = request.broker);
         let caller = Caller { broker: request.broker, link: request.link, wall_ms: u64::MAX / 2 };
         let bytes = empty.answer(caller, request.bytes.clone()).frame;
-        self.pass_from_kafka(request.link, |connection| SessionInput::Received { connection, bytes });
+        self.pass_from_kafka(request.link, |connection| ConnectorInput::Received { connection, bytes });
     }
 
     fn close_kafka_link(&mut self, link: u64) {
-        self.pass_from_kafka(link, |connection| SessionInput::Disconnected {
+        self.pass_from_kafka(link, |connection| ConnectorInput::Disconnected {
             connection,
             cause: "closed".to_owned(),
         });
         self.kafka.links.remove(&link);
     }
 
-    fn pass_from_kafka(&mut self, link: u64, input: impl FnOnce(ConnectionNumber) -> SessionInput) {
+    fn pass_from_kafka(&mut self, link: u64, input: impl FnOnce(ConnectionNumber) -> ConnectorInput) {
         let Some(&KafkaLink { board, start, session, connection, .. }) = self.kafka.links.get(&link) else {
             return;
         };
         if start == self.boards[board.0].start {
             let at = self.arrival(Pipe::FromBroker(link));
             let worker = self.owner(board, session);
-            let input = WorkerInput::Session { session, input: input(connection) };
+            let input = WorkerInput::Connector { session, input: input(connection) };
             self.schedule_for(board, at, BoardEvent::Worker { worker, input });
         }
     }

@@ -25,13 +25,13 @@ use crate::cluster::{
 use crate::compute::io::ComputeInput;
 use crate::engine::leadership_check::LeadershipCheck;
 use crate::engine::node::NodeInput;
-use crate::mqtt::client::session::{ConnectionNumber, SessionInput};
+use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use crate::sim::base::SimBase;
 use crate::sim::disk::SimDisk;
 use crate::store::part::truncate_contradicted;
 use crate::store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 use crate::value::{TypeName, TypedValue};
-use crate::worker::io::{OperationNumber, SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{OperationNumber, ConnectorIndex, WorkerIndex, WorkerInput};
 
 /// The state machines that a board's process runs only in a cluster.
 pub(super) struct ClusterMachines {
@@ -58,7 +58,7 @@ struct Waiting {
 
 pub(super) enum LeaderAction {
     Connect {
-        session: SessionIndex,
+        session: ConnectorIndex,
         connection: ConnectionNumber,
     },
     Event(Box<BoardEvent>),
@@ -376,7 +376,7 @@ impl Simulation {
         let Some(cluster_machines) = &mut self.boards[board.0].member else { return false };
         match event {
             // Two mistakes that may be planted.
-            BoardEvent::Worker { input: WorkerInput::Session { .. }, .. }
+            BoardEvent::Worker { input: WorkerInput::Connector { .. }, .. }
                 if self.plan.sabotage == Sabotage::ConnectsLate =>
             {
                 false
@@ -386,7 +386,7 @@ impl Simulation {
             {
                 false
             }
-            BoardEvent::Worker { input: WorkerInput::Session { session, input }, .. } => {
+            BoardEvent::Worker { input: WorkerInput::Connector { session, input }, .. } => {
                 session.0 < self.application.sessions.len()
                     && cluster_machines.leadership_check.holds(*session, input)
             }
@@ -434,8 +434,8 @@ impl Simulation {
             // The isolated board cannot reach the broker either. If it reached the broker some seconds before
             // its peers, it would take over their sessions.
             LeaderAction::Connect { session, connection } if self.is_mistaken(board) => {
-                let input = SessionInput::Disconnected { connection, cause: "no network".to_owned() };
-                let input = WorkerInput::Session { session, input };
+                let input = ConnectorInput::Disconnected { connection, cause: "no network".to_owned() };
+                let input = WorkerInput::Connector { session, input };
                 let event = BoardEvent::Worker { worker: self.owner(board, session), input };
                 self.schedule_for(board, self.now, event);
             }

@@ -12,15 +12,15 @@ use crate::small_map::SmallMap;
 use crate::admin::FaultKind;
 use crate::cluster::MemberInput;
 use crate::cluster::peer_info::Fault;
-use crate::mqtt::client::session::{ConnectionNumber, SessionInput};
-use crate::worker::io::{SessionIndex, WorkerInput};
+use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
+use crate::worker::io::{ConnectorIndex, WorkerInput};
 
 #[derive(Default)]
 pub(super) struct Outages {
     /// The time until which each board cannot reach the broker.
     lost_routes: SmallMap<BoardIndex, Instant>,
     /// A session that no board can connect, as if it had a broker of its own that is down.
-    pub(super) absent: Option<SessionIndex>,
+    pub(super) absent: Option<ConnectorIndex>,
     /// The board that cannot reach the remote functions.
     pub(super) without_endpoint: Option<BoardIndex>,
 }
@@ -28,7 +28,7 @@ pub(super) struct Outages {
 impl Simulation {
     /// Takes the broker away from one session, by its index in the module. `None` brings it back.
     pub fn set_absent_broker(&mut self, session: Option<usize>) {
-        self.outages.absent = session.map(SessionIndex);
+        self.outages.absent = session.map(ConnectorIndex);
         let absent = self.links.iter().filter(|(_, link)| Some(link.session) == self.outages.absent);
         for link in absent.map(|(link, _)| *link).collect::<Vec<_>>() {
             self.close_link(link, "the broker is down");
@@ -71,12 +71,12 @@ impl Simulation {
     pub(super) fn fail_to_open(
         &mut self,
         board: BoardIndex,
-        session: SessionIndex,
+        session: ConnectorIndex,
         connection: ConnectionNumber,
     ) {
         let after = Duration::from_micros(self.random.u64(0..CONNECT_US_MAX));
-        let input = SessionInput::Disconnected { connection, cause: "no way to the broker".to_owned() };
-        let input = WorkerInput::Session { session, input };
+        let input = ConnectorInput::Disconnected { connection, cause: "no way to the broker".to_owned() };
+        let input = WorkerInput::Connector { session, input };
         let worker = self.owner(board, session);
         self.schedule_for(board, self.now + after, BoardEvent::Worker { worker, input });
     }
@@ -117,7 +117,7 @@ impl Simulation {
     }
 
     /// A session has reached the broker, or lost it.
-    pub(super) fn note_reached(&mut self, index: BoardIndex, session: SessionIndex, is_reached: bool) {
+    pub(super) fn note_reached(&mut self, index: BoardIndex, session: ConnectorIndex, is_reached: bool) {
         // All boards reach the simulated Kafka alike.
         if !self.is_kafkas(session) {
             self.handle_member(index, MemberInput::Session { session: session.0, is_reached });

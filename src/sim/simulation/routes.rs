@@ -9,11 +9,11 @@ use crate::connector::io::SocketRequest;
 use crate::engine::Delivery;
 use crate::engine::node::NodeInput;
 use crate::flink::FunctionsLeft;
-use crate::mqtt::client::session::{ConnectionNumber, SessionInput};
+use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use crate::mqtt::listener::io::Output;
 use crate::sim::broker::{BrokerInput, BrokerOutput};
 use crate::value::{TypeName, TypedValue};
-use crate::worker::io::{Broadcast, OperationNumber, SessionIndex, ShellRequest, WorkerIndex, WorkerInput};
+use crate::worker::io::{Broadcast, OperationNumber, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
 use super::sabotage::Sabotage;
@@ -181,7 +181,7 @@ impl Simulation {
     pub(super) fn open_link(
         &mut self,
         board: BoardIndex,
-        session: SessionIndex,
+        session: ConnectorIndex,
         connection: ConnectionNumber,
     ) {
         if !self.reaches_broker(board) || self.outages.absent == Some(session) {
@@ -192,7 +192,7 @@ impl Simulation {
         let at = self.arrival(Pipe::ToBroker(link));
         self.schedule_at(at, Event::Broker(BrokerInput::Accepted { connection: link }));
         let worker = self.owner(board, session);
-        let input = WorkerInput::Session { session, input: SessionInput::Connected { connection } };
+        let input = WorkerInput::Connector { session, input: ConnectorInput::Connected { connection } };
         self.schedule_for(board, at, BoardEvent::Worker { worker, input });
         if 1 < self.boards.len() && self.chance(self.plan.faults.hangs_one_in) {
             self.hang(Pipe::ToBroker(link), HANG_MAX);
@@ -210,9 +210,9 @@ impl Simulation {
         };
         self.lose_tail(link);
         self.hang_up(link);
-        let input = SessionInput::Disconnected { connection, cause: cause.to_owned() };
+        let input = ConnectorInput::Disconnected { connection, cause: cause.to_owned() };
         let worker = self.owner(board, session);
-        let input = WorkerInput::Session { session, input };
+        let input = WorkerInput::Connector { session, input };
         let at = self.arrival(Pipe::FromBroker(link));
         self.schedule_for(board, at, BoardEvent::Worker { worker, input });
     }
@@ -238,7 +238,7 @@ impl Simulation {
             let protocol = self.application.sessions[session.0].broker.protocol;
             watch.received(session, running.machines.workers[worker.0].working_epoch(), protocol, &bytes);
         }
-        let input = WorkerInput::Session { session, input: SessionInput::Received { connection, bytes } };
+        let input = WorkerInput::Connector { session, input: ConnectorInput::Received { connection, bytes } };
         self.handle_board(board, BoardEvent::Worker { worker, input });
         if self.chance(self.plan.disconnect_one_in) {
             self.counts.disconnects += 1;
@@ -250,7 +250,7 @@ impl Simulation {
     }
 
     /// Resumes or pauses reading from a session's socket.
-    fn read(&mut self, board: BoardIndex, session: SessionIndex, is_wanted: bool) {
+    fn read(&mut self, board: BoardIndex, session: ConnectorIndex, is_wanted: bool) {
         let is_wanted_link = |link: &BrokerConnection| (link.board, link.session) == (board, session);
         let Some((&number, link)) = self.links.iter_mut().find(|(_, link)| is_wanted_link(link)) else {
             return;

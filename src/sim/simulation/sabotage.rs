@@ -12,7 +12,7 @@ use crate::sim::kafka::Mistake;
 use crate::state::epoch::Epoch;
 use crate::state::frame::{FrameBuilder, read_sections};
 use crate::state::key::{Key, Kind};
-use crate::worker::io::{CatchUpItem, ChannelItem, SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
 mod channels;
 mod wire;
@@ -379,7 +379,7 @@ pub(super) struct Sabotaged {
     /// Whether the latest step of a fold completed it.
     pub(super) has_folded: bool,
     /// Session entries that the mistake has not reported as synced yet.
-    pub(super) records: Vec<(WorkerIndex, SessionIndex, u64)>,
+    pub(super) records: Vec<(WorkerIndex, ConnectorIndex, u64)>,
 }
 
 impl Sabotaged {

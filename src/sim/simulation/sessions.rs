@@ -11,7 +11,7 @@ use super::{Event, Simulation};
 use crate::module::Application;
 use crate::mqtt::client::farewell::Former;
 use crate::mqtt::codec::{Packet, read, write};
-use crate::worker::io::{Leaving, SessionIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{Leaving, ConnectorIndex, WorkerIndex, WorkerInput};
 
 impl Simulation {
     /// Restarts the broker, which keeps the session with this index but forgets its subscriptions.
@@ -79,7 +79,7 @@ impl Simulation {
     }
 
     /// Applies a planted mistake to the bytes that a session sends.
-    pub(super) fn sabotage_session(&mut self, link: u64, session: SessionIndex, bytes: Bytes) -> Bytes {
+    pub(super) fn sabotage_session(&mut self, link: u64, session: ConnectorIndex, bytes: Bytes) -> Bytes {
         let config = &self.application.sessions[session.0];
         let is_believed = match self.plan.sabotage {
             Sabotage::TrustsFormer => true,

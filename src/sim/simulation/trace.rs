@@ -14,7 +14,7 @@ use embassy_time::Instant;
 use super::{BoardEvent, BoardIndex, Event};
 use crate::cluster::{MemberInput, RaftInput, ReplicatedInput};
 use crate::engine::node::NodeInput;
-use crate::mqtt::client::session::SessionInput;
+use crate::mqtt::client::session::ConnectorInput;
 use crate::sim::broker::BrokerInput;
 use crate::store::{StoreCommand, StoreEvent};
 use crate::value::message::Message;
@@ -225,7 +225,7 @@ impl Scratch {
             WorkerInput::Broadcast(Broadcast::Committed(epoch)) => self.numbers([2, epoch.0]),
             WorkerInput::Broadcast(Broadcast::Folded(epoch)) => self.numbers([3, epoch.0]),
             WorkerInput::Synced { session, record } => self.numbers([4, session.0 as u64, *record]),
-            WorkerInput::Session { session, input: SessionInput::Received { connection, bytes } } => {
+            WorkerInput::Connector { session, input: ConnectorInput::Received { connection, bytes } } => {
                 self.numbers([5, session.0 as u64, connection.0]);
                 self.bytes(bytes);
             }

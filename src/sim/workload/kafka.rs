@@ -10,7 +10,7 @@ use embassy_time::Duration;
 
 use super::books::status;
 use super::{Case, Manner, settle};
-use crate::admin::{AdminReply, SessionStatus};
+use crate::admin::{AdminReply, ConnectorStatus};
 use crate::function::{Context, FunctionError, PersistedValue};
 use crate::module::{Application, Module};
 use crate::sim::counting::linked;
@@ -103,7 +103,7 @@ impl Books {
         Err("the ingress never begins to read".to_owned())
     }
 
-    fn sessions(&mut self) -> Vec<SessionStatus> {
+    fn sessions(&mut self) -> Vec<ConnectorStatus> {
         let sessions =
             |reply| if let AdminReply::Status(status) = reply { status.sessions } else { Vec::new() };
         status(&mut self.simulation).into_iter().flat_map(sessions).collect()

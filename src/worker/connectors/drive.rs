@@ -11,7 +11,7 @@ use super::listings::Parts;
 use super::records::{Via, WorkerPort};
 
 use crate::admin::EventText;
-use crate::connector::io::{Intake, Notice, SessionInput, SessionStart, SocketRequest};
+use crate::connector::io::{Intake, Notice, ConnectorInput, SessionStart, SocketRequest};
 
 use crate::connector::{
     Connector, MessageId, Opening, Outgoing, Port, Reason, Retired, SendError, Stored, UNDECODED_TYPENAME,
@@ -25,7 +25,7 @@ use crate::worker::mailbox::key_of;
 use crate::value::{Address, TypedValue};
 use crate::worker::channels::join;
 use crate::worker::damage::unless_damaged;
-use crate::worker::io::{Leaving, LeftBy, SessionIndex, ShellRequest};
+use crate::worker::io::{Leaving, LeftBy, ConnectorIndex, ShellRequest};
 use crate::worker::memory::{Share, Stage};
 use crate::worker::{Notes, Worker, WorkerStart};
 
@@ -54,7 +54,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if !self.storage.is_sound(group) {
                     self.connectors.slots[index].backlog = Backlog::read_surviving(&self.storage, &address);
                     let request = SocketRequest::Reached { is_reached: false };
-                    self.outputs.request(ShellRequest::Socket { session: SessionIndex(index), request });
+                    self.outputs.request(ShellRequest::Socket { session: ConnectorIndex(index), request });
                     continue;
                 }
                 if homes.iter().all(|(id, _)| *id != name) {
@@ -179,7 +179,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     pub(in crate::worker) fn handle_left(&mut self, now: Instant, of: LeftBy) {
         match of {
-            LeftBy::Session(session) => self.handle_session(now, session, SessionInput::Left),
+            LeftBy::Session(session) => self.handle_connector_input(now, session, ConnectorInput::Left),
             LeftBy::Unnamed { key, value } => {
                 self.storage.write(key, Some(value));
                 self.epochs.mark_dirty(now);
@@ -198,22 +198,22 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
             }
         }
-        self.notify_connectors(now, || SessionInput::Notice(notice));
+        self.notify_connectors(now, || ConnectorInput::Notice(notice));
     }
 
-    pub(in crate::worker) fn handle_session(
+    pub(in crate::worker) fn handle_connector_input(
         &mut self,
         now: Instant,
-        session: SessionIndex,
-        input: SessionInput,
+        session: ConnectorIndex,
+        input: ConnectorInput,
     ) {
         self.drive(now, session, |connector, _| connector.handle_input(now, input));
     }
 
     /// Passes an input to every connector of this worker.
-    pub(in crate::worker) fn notify_connectors(&mut self, now: Instant, input: impl Fn() -> SessionInput) {
+    pub(in crate::worker) fn notify_connectors(&mut self, now: Instant, input: impl Fn() -> ConnectorInput) {
         for position in 0..self.connectors.open.len() {
-            self.handle_session(now, SessionIndex(self.connectors.open[position]), input());
+            self.handle_connector_input(now, ConnectorIndex(self.connectors.open[position]), input());
         }
     }
 
@@ -223,15 +223,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let index = self.connectors.open[position];
             let is_closed = self.connectors.is_closed_by_move(index);
             let intake = if is_closed { Intake::Closed } else { self.account.intake() };
-            self.handle_session(now, SessionIndex(index), SessionInput::Intake(intake));
+            self.handle_connector_input(now, ConnectorIndex(index), ConnectorInput::Intake(intake));
         }
     }
 
     /// Makes a connector give way to another node, together with this worker's connectors at the same peer.
-    pub(in crate::worker) fn give_way(&mut self, now: Instant, session: SessionIndex, until: Instant) {
+    pub(in crate::worker) fn give_way(&mut self, now: Instant, session: ConnectorIndex, until: Instant) {
         for beside in self.config.application.clone().sessions_beside(session.0) {
             if self.connectors.open.contains(&beside) {
-                self.handle_session(now, SessionIndex(beside), SessionInput::GiveWay { until });
+                self.handle_connector_input(now, ConnectorIndex(beside), ConnectorInput::GiveWay { until });
             }
         }
     }
@@ -240,7 +240,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for index in 0..self.connectors.slots.len() {
             let connector = self.connectors.slots[index].connector.as_deref();
             if connector.and_then(Connector::poll_timeout).is_some_and(|due| due <= now) {
-                self.drive(now, SessionIndex(index), |connector, _| connector.handle_timeout(now));
+                self.drive(now, ConnectorIndex(index), |connector, _| connector.handle_timeout(now));
             }
         }
         let own = self.config.index;
@@ -249,15 +249,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Self { storage, instances, channels, outputs, .. } = self;
         let parts = Parts { own, storage, instances, channels, outputs, page_bytes, has_room };
         if let Some((session, page)) = self.connectors.listings.step(now, parts) {
-            self.handle_session(now, session, SessionInput::Ids(page));
+            self.handle_connector_input(now, session, ConnectorInput::Ids(page));
         }
         self.advance_move(now);
     }
 
     /// Asks an ingress for the record of this name. Returns whether the ingress runs here.
     pub(in crate::worker) fn trigger(&mut self, now: Instant, ingress: &str, name: String) -> bool {
-        let session = self.connectors.find(ingress).map(SessionIndex);
-        session.map(|session| self.handle_session(now, session, SessionInput::Trigger(name))).is_some()
+        let session = self.connectors.find(ingress).map(ConnectorIndex);
+        session.map(|session| self.handle_connector_input(now, session, ConnectorInput::Trigger(name))).is_some()
     }
 
     /// Flushes the connectors that have taken values.
@@ -265,7 +265,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut next = 0;
         while let Some(&index) = self.connectors.unflushed.get(next) {
             self.connectors.slots[index].is_unflushed = false;
-            self.drive(now, SessionIndex(index), |_, _| ());
+            self.drive(now, ConnectorIndex(index), |_, _| ());
             next += 1;
         }
         self.connectors.unflushed.clear();
@@ -275,7 +275,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(in crate::worker) fn drive(
         &mut self,
         now: Instant,
-        SessionIndex(index): SessionIndex,
+        ConnectorIndex(index): ConnectorIndex,
         call: impl FnOnce(&mut dyn Connector, &mut dyn Port),
     ) {
         self.call_connector(now, index, Via::Peer, |connector, port| {
@@ -311,7 +311,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(in crate::worker) fn egress(
         &mut self,
         now: Instant,
-        SessionIndex(index): SessionIndex,
+        ConnectorIndex(index): ConnectorIndex,
         from: KeyGroup,
         caller: Option<Address>,
         argument: TypedValue,

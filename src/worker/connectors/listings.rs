@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use embassy_time::{Duration, Instant};
 
 use crate::small_map::SmallMap;
-use crate::connector::io::{IdPage, IdQuery, Ids, SessionIndex};
+use crate::connector::io::{IdPage, IdQuery, Ids, ConnectorIndex};
 use crate::state::key::{Kind, group_of, kind_prefix};
 use crate::store::BaseRead;
 use crate::value::Address;
@@ -33,11 +33,11 @@ pub(in crate::worker) struct Listings {
     pending: Vec<Pending>,
     /// For each list, the addresses that may still have its message, with an arrival number that is not
     /// before that message's. Fewer than two pages.
-    listed: SmallMap<(SessionIndex, usize), BTreeMap<Address, Option<u64>>>,
+    listed: SmallMap<(ConnectorIndex, usize), BTreeMap<Address, Option<u64>>>,
 }
 
 struct Pending {
-    session: SessionIndex,
+    session: ConnectorIndex,
     query: IdQuery,
     stage: Stage,
     since: Instant,
@@ -69,7 +69,7 @@ impl Listings {
     pub(super) fn ask(
         &mut self,
         now: Instant,
-        (session, query): (SessionIndex, IdQuery),
+        (session, query): (ConnectorIndex, IdQuery),
         (own, placement): (WorkerIndex, Placement),
         channels: &mut Channels,
     ) {
@@ -88,7 +88,7 @@ impl Listings {
         &mut self,
         now: Instant,
         from: WorkerIndex,
-        session: SessionIndex,
+        session: ConnectorIndex,
         query: IdQuery,
     ) {
         self.pending.push(Pending { session, query, stage: Stage::Arrived { from }, since: now, due: now });
@@ -108,7 +108,7 @@ impl Listings {
         &mut self,
         now: Instant,
         mut parts: Parts<'_, impl BaseRead>,
-    ) -> Option<(SessionIndex, IdPage)> {
+    ) -> Option<(ConnectorIndex, IdPage)> {
         let first = self.poll_timeout().filter(|due| *due <= now)?;
         let mut pending = self.pending.remove(self.pending.iter().position(|pending| pending.due == first)?);
         let session = pending.session;
@@ -137,7 +137,7 @@ impl Listings {
     fn list(
         &mut self,
         now: Instant,
-        session: SessionIndex,
+        session: ConnectorIndex,
         query: &IdQuery,
         Parts { storage, instances, outputs, page_bytes, .. }: &mut Parts<'_, impl BaseRead>,
     ) -> Option<IdPage> {

@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 
-use crate::connector::io::SessionIndex;
+use crate::connector::io::ConnectorIndex;
 use crate::connector::moving::{
     Census, FAILED, GATEWAY, OPERATION, PHASE_KEY, Phase, Query, RELAYED, Report, TIMER, is_phase_key,
 };
@@ -40,7 +40,7 @@ mod drive;
 
 #[derive(Default)]
 pub(in crate::worker) struct Moving {
-    gateway: Option<SessionIndex>,
+    gateway: Option<ConnectorIndex>,
     phase: Phase,
     /// Whether the log has the phase, so that the base's is outdated.
     is_replayed: bool,
@@ -54,11 +54,11 @@ pub(in crate::worker) struct Moving {
 }
 
 impl Moving {
-    pub(super) fn new(gateway: Option<SessionIndex>) -> Self {
+    pub(super) fn new(gateway: Option<ConnectorIndex>) -> Self {
         Self { gateway, ..Self::default() }
     }
 
-    fn gateway(&self) -> Option<SessionIndex> {
+    fn gateway(&self) -> Option<ConnectorIndex> {
         self.gateway
     }
 

@@ -31,7 +31,7 @@ use crate::value::key_group::KeyGroup;
 use crate::value::message::{Headers, IngressRecord, Message};
 use crate::value::{Address, TypedValue};
 use crate::worker::channels::credit_of;
-use crate::worker::io::{Broadcast, Leaving, LeftBy, SessionIndex, ShellRequest, WorkerOutput};
+use crate::worker::io::{Broadcast, Leaving, LeftBy, ConnectorIndex, ShellRequest, WorkerOutput};
 use crate::worker::remembered::Remembered;
 use crate::worker::{Notes, Worker};
 
@@ -140,12 +140,12 @@ impl<B: BaseRead, N: Notes> Port for WorkerPort<'_, B, N> {
     }
 
     fn promise(&mut self, parcel: Parcel) {
-        let request = ShellRequest::Parcel { session: SessionIndex(self.index), parcel };
+        let request = ShellRequest::Parcel { session: ConnectorIndex(self.index), parcel };
         self.worker.outputs.promise(self.worker.epochs.uncommitted(), request);
     }
 
     fn tell(&mut self, parcel: Parcel) {
-        self.worker.outputs.request(ShellRequest::Parcel { session: SessionIndex(self.index), parcel });
+        self.worker.outputs.request(ShellRequest::Parcel { session: ConnectorIndex(self.index), parcel });
     }
 
     fn peer(&mut self) -> &mut dyn PeerPort {
@@ -171,21 +171,21 @@ impl<B: BaseRead, N: Notes> Port for WorkerPort<'_, B, N> {
 
 impl<B: BaseRead, N: Notes> PeerPort for WorkerPort<'_, B, N> {
     fn request(&mut self, request: SocketRequest) {
-        self.worker.outputs.request(ShellRequest::Socket { session: SessionIndex(self.index), request });
+        self.worker.outputs.request(ShellRequest::Socket { session: ConnectorIndex(self.index), request });
     }
 
     fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>) {
-        let session = SessionIndex(self.index);
+        let session = ConnectorIndex(self.index);
         self.worker.outputs.push(WorkerOutput::SessionEntry { session, number, deadline, key, value });
     }
 
     fn give_way(&mut self, until: Instant) {
-        let broadcast = Broadcast::GiveWay(SessionIndex(self.index), until);
+        let broadcast = Broadcast::GiveWay(ConnectorIndex(self.index), until);
         self.worker.outputs.push(WorkerOutput::Broadcast(broadcast));
     }
 
     fn leave(&mut self, formers: Parcel) {
-        let of = LeftBy::Session(SessionIndex(self.index));
+        let of = LeftBy::Session(ConnectorIndex(self.index));
         self.worker.outputs.request(ShellRequest::Leave(Box::new(Leaving { formers, of })));
     }
 }
@@ -226,7 +226,7 @@ impl<B: BaseRead, N: Notes> KeyPort for WorkerPort<'_, B, N> {
 impl<B: BaseRead, N: Notes> FunctionPort for WorkerPort<'_, B, N> {
     fn list_ids(&mut self, query: IdQuery) {
         let Worker { config, connectors, channels, .. } = &mut *self.worker;
-        let asked = (SessionIndex(self.index), query);
+        let asked = (ConnectorIndex(self.index), query);
         connectors.listings.ask(self.now, asked, (config.index, config.placement), channels);
     }
 
@@ -236,7 +236,7 @@ impl<B: BaseRead, N: Notes> FunctionPort for WorkerPort<'_, B, N> {
 }
 
 impl<B: BaseRead, N: Notes> ExchangePort for WorkerPort<'_, B, N> {
-    fn post(&mut self, to: SessionIndex, value: TypedValue) {
+    fn post(&mut self, to: ConnectorIndex, value: TypedValue) {
         let from = self.worker.connectors.slots[self.index].home().group;
         self.worker.egress(self.now, to, from, None, value);
     }

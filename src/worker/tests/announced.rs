@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::bench::*;
-use crate::connector::io::{ConnectionNumber, Notice, SessionInput};
+use crate::connector::io::{ConnectionNumber, Notice, ConnectorInput};
 use crate::mqtt::codec::{self, Packet, Publish};
 use crate::mqtt::config::{Entity, Protocol, Qos};
 use crate::state::key::Key;
 use crate::value::TypeName;
-use crate::worker::io::{Broadcast, SessionIndex, WorkerInput};
+use crate::worker::io::{Broadcast, ConnectorIndex, WorkerInput};
 
 /// Sends a record to `id`, and returns how many announcements and records its frame puts.
 fn put(bench: &mut Bench, id: &str) -> (usize, usize) {
@@ -77,7 +77,7 @@ fn an_entity_is_announced_again_when_no_other_egress_overwrites_it_any_more() {
     assert_eq!(put(&mut bench, "x"), (1, 2));
 }
 
-const EGRESS: SessionIndex = SessionIndex(1);
+const EGRESS: ConnectorIndex = ConnectorIndex(1);
 
 /// A worker whose egress has announced this many topics, and is connected.
 fn with_topics(count: usize) -> Bench {
@@ -103,8 +103,8 @@ fn hear(bench: &mut Bench, status: &'static str, retain: bool) {
     };
     let mut bytes = BytesMut::new();
     codec::write(&Packet::Publish(publish), Protocol::V5, &mut bytes);
-    let input = SessionInput::Received { connection: ConnectionNumber(1), bytes: bytes.freeze() };
-    bench.tell(0, WorkerInput::Session { session: EGRESS, input });
+    let input = ConnectorInput::Received { connection: ConnectionNumber(1), bytes: bytes.freeze() };
+    bench.tell(0, WorkerInput::Connector { session: EGRESS, input });
 }
 
 fn birth(bench: &mut Bench) {

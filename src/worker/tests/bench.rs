@@ -19,7 +19,7 @@ use crate::function::{Context, FunctionError, StatefulFunction};
 use crate::http::config::HttpConfig;
 use crate::http::connector::{Take, TakenRecord};
 use crate::module::{Application, Module, Specification, WhenFull};
-use crate::mqtt::client::session::{ConnectionNumber, ReceivedPublish, SessionInput, SessionStart};
+use crate::mqtt::client::session::{ConnectionNumber, ReceivedPublish, ConnectorInput, SessionStart};
 use crate::mqtt::config::{EgressConfig, Entity, Format, Qos, Role, TopicTemplate};
 use crate::mqtt::connector::records;
 use crate::remote::call::{Call, CallOutcome};
@@ -35,7 +35,7 @@ use crate::value::key_group::Placement;
 use crate::value::message::Message;
 use crate::value::{Address, TypeName, TypedValue};
 use crate::worker::io::{
-    Broadcast, ChannelItem, OperationNumber, SessionIndex, ShellRequest, WorkerIndex, WorkerInput,
+    Broadcast, ChannelItem, OperationNumber, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput,
     WorkerOutput,
 };
 use crate::worker::{Worker, WorkerConfig, WorkerLimits, WorkerStart};
@@ -238,19 +238,19 @@ impl Bench {
     /// Connects the egress to a broker that acknowledges no record.
     pub(super) fn connect_egress(&mut self) {
         let worker = self.placement().owner_of(OUT.as_str()).0;
-        let session = SessionIndex(self.application.egress(&OUT).unwrap());
+        let session = ConnectorIndex(self.application.egress(&OUT).unwrap());
         let connection = ConnectionNumber(1);
         let bytes = Bytes::from_static(&[0x20, 3, 0, 0, 0]);
-        for input in [SessionInput::Connected { connection }, SessionInput::Received { connection, bytes }] {
-            self.tell(worker, WorkerInput::Session { session, input });
+        for input in [ConnectorInput::Connected { connection }, ConnectorInput::Received { connection, bytes }] {
+            self.tell(worker, WorkerInput::Connector { session, input });
         }
     }
 
     /// Restarts with one more ingress or egress.
-    pub(super) fn restart_with_kind(&mut self, module: Module, config: impl ConnectorConfig) -> SessionIndex {
+    pub(super) fn restart_with_kind(&mut self, module: Module, config: impl ConnectorConfig) -> ConnectorIndex {
         let mut specification = self.application.specification.clone();
         specification.add_built(config);
-        let session = SessionIndex(specification.connectors().len() - 1);
+        let session = ConnectorIndex(specification.connectors().len() - 1);
         self.application = Arc::new(Application::link(module, specification).unwrap());
         self.restart(self.workers.len());
         session
@@ -277,7 +277,7 @@ impl Bench {
     /// Routes a record of the MQTT ingress, which worker 0 must own.
     pub(super) fn receive(&mut self, publish: &ReceivedPublish) {
         let ingress = &self.application.sessions[0];
-        self.workers[0].drive(self.now, SessionIndex(0), |_, port| records::accept(ingress, publish, port));
+        self.workers[0].drive(self.now, ConnectorIndex(0), |_, port| records::accept(ingress, publish, port));
     }
 
     /// Submits a record as over HTTP, and returns its request number.

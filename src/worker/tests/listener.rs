@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::bench::{Bench, Ear, OUT, limits, module};
 use crate::admin::ListenerStatus;
-use crate::connector::io::{ConnectionNumber, Parcel, SessionIndex};
+use crate::connector::io::{ConnectionNumber, Parcel, ConnectorIndex};
 use crate::module::{Application, Specification};
 use crate::mqtt::listener::ListenerConfig;
 use crate::mqtt::listener::io::{Input, Output, Reached};
@@ -121,7 +121,7 @@ impl Rig {
     }
 
     fn input(&mut self, input: Input) {
-        let session = SessionIndex(self.bench.application.connectors().len() - 1);
+        let session = ConnectorIndex(self.bench.application.connectors().len() - 1);
         self.bench.tell(0, WorkerInput::Parcel { session, parcel: Parcel::new(vec![input]) });
         self.route();
     }

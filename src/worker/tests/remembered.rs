@@ -6,7 +6,7 @@ use super::bench::*;
 use crate::connector::Taken;
 use crate::http::connector::{Committed, TakenRecord};
 use crate::state::key::Key;
-use crate::worker::io::{SessionIndex, ShellRequest};
+use crate::worker::io::{ConnectorIndex, ShellRequest};
 
 fn bench() -> Bench {
     let mut bench = Bench::new(1, limits(), module(|context, text| context.egress(&OUT, text.to_owned())));
@@ -85,7 +85,7 @@ fn an_ingress_keeps_its_message_ids_while_its_broker_is_away() {
     let mut bench = bench();
     for id in ["test/in", "test/removed"] {
         let key = Key::Seen { id, scope: b"in/x" };
-        bench.workers[0].drive(bench.now, SessionIndex(0), |_, port| {
+        bench.workers[0].drive(bench.now, ConnectorIndex(0), |_, port| {
             assert!(port.keys().remember(&key, &[1; 8]).is_empty())
         });
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun::TypedValue;
-use fogfun::connector::io::{ConnectionNumber, Notice, Parcel, SessionIndex, SessionStart};
+use fogfun::connector::io::{ConnectionNumber, Notice, Parcel, ConnectorIndex, SessionStart};
 use fogfun::connector::{
     Connector, ConnectorConfig as _, Decoded, ExchangePort, FunctionPort, GatewayPort, KeyPort, Opening,
     PeerPort, Port, Reason, Taken, Undecodable,
@@ -154,7 +154,7 @@ impl KeyPort for Worker {
 }
 
 impl ExchangePort for Worker {
-    fn post(&mut self, _: SessionIndex, _: TypedValue) {}
+    fn post(&mut self, _: ConnectorIndex, _: TypedValue) {}
 
     fn notify(&mut self, _: Notice) {}
 

@@ -22,7 +22,7 @@ use fogfun::host::node::snapshot::Incoming;
 use fogfun::kafka::batch::{Fetched, seal};
 use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::mqtt::client::session::{
-    ConnectionNumber, MessageId, OutboxRecord, RecoveredSession, Session, SessionInput, SessionOutput,
+    ConnectionNumber, MessageId, OutboxRecord, RecoveredSession, Session, ConnectorInput, SessionOutput,
     SessionStart,
 };
 use fogfun::mqtt::config::{Qos, Role, SessionConfig};
@@ -319,7 +319,7 @@ impl Broker {
     fn say(&mut self, bytes: &[u8]) {
         let connection = self.connection;
         let bytes = Bytes::copy_from_slice(bytes);
-        self.session.handle_input(self.now, SessionInput::Received { connection, bytes });
+        self.session.handle_input(self.now, ConnectorInput::Received { connection, bytes });
         self.drain();
         self.commit();
         self.now += Duration::from_millis(10);
@@ -335,7 +335,7 @@ impl Broker {
             let epoch = Epoch(self.epoch);
             self.session.cut(epoch, &mut FrameBuilder::default());
             self.drain();
-            self.session.handle_input(self.now, SessionInput::Committed { epoch });
+            self.session.handle_input(self.now, ConnectorInput::Committed { epoch });
             self.drain();
         }
     }
@@ -345,12 +345,12 @@ impl Broker {
             let answer = match output {
                 SessionOutput::Connect { connection } => {
                     self.connection = connection;
-                    SessionInput::Connected { connection }
+                    ConnectorInput::Connected { connection }
                 }
                 SessionOutput::Close { connection } => {
-                    SessionInput::Disconnected { connection, cause: "closed".to_owned() }
+                    ConnectorInput::Disconnected { connection, cause: "closed".to_owned() }
                 }
-                SessionOutput::SessionEntry { number, .. } => SessionInput::Synced { record: number },
+                SessionOutput::SessionEntry { number, .. } => ConnectorInput::Synced { record: number },
                 _ => continue,
             };
             self.session.handle_input(self.now, answer);

@@ -21,7 +21,7 @@ use crate::host::process::{no_thread, spawn_thread};
 use crate::host::storage::{files, users};
 use crate::mqtt::listener::io::{Input, Login};
 use crate::value::users::Users;
-use crate::worker::io::SessionIndex;
+use crate::worker::io::ConnectorIndex;
 
 /// Dropping it ends the thread.
 pub(super) struct Logins {
@@ -40,7 +40,7 @@ struct Check {
 impl Logins {
     pub(super) fn start(
         file: PathBuf,
-        session: SessionIndex,
+        session: ConnectorIndex,
         main: Arc<Inbox<Event>>,
     ) -> Result<Self, String> {
         let mut checker = Checker { file, ..Checker::default() };

@@ -39,7 +39,7 @@ use crate::host::process::clock::Clock;
 use crate::host::process::inbox::Inbox;
 use crate::mqtt::listener::ListenerConfig;
 use crate::mqtt::listener::io::{Input, Output, Reached};
-use crate::worker::io::SessionIndex;
+use crate::worker::io::ConnectorIndex;
 use admissions::Admissions;
 use logins::Logins;
 pub use ports::{Ports, files_needed, lack_of_files, remedy};
@@ -81,7 +81,7 @@ pub fn start(
 }
 
 struct Sockets {
-    session: SessionIndex,
+    session: ConnectorIndex,
     config: Arc<ListenerConfig>,
     clock: Arc<Clock>,
     inbox: Arc<Inbox<Event>>,
@@ -138,7 +138,7 @@ impl Server for Sockets {
         self.is_readable || self.may_accept || !self.inputs.is_empty()
     }
 
-    fn receive(&mut self) -> Option<(SessionIndex, Parcel)> {
+    fn receive(&mut self) -> Option<(ConnectorIndex, Parcel)> {
         if std::mem::take(&mut self.is_readable) {
             self.read_all();
         }
@@ -152,7 +152,7 @@ impl Server for Sockets {
         (!self.inputs.is_empty()).then(|| (self.session, Parcel::new(std::mem::take(&mut self.inputs))))
     }
 
-    fn handle_parcel(&mut self, _: SessionIndex, parcel: &Parcel) {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &Parcel) {
         let now = Instant::now();
         for output in parcel.get::<Vec<Output>>().into_iter().flatten() {
             self.admissions.on_output(now, output);
@@ -353,7 +353,7 @@ fn slot_of(connection: ConnectionNumber) -> usize {
 }
 
 /// The answer to `Admit`. A deposed leader must not say whether a session is present.
-fn admitted(session: SessionIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
+fn admitted(session: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
     Event::Confirm { session, parcel: Parcel::new(vec![Input::Admitted { connection, is_login_right }]) }
 }
 

@@ -17,7 +17,7 @@ use crate::host::connections::reactor::Reactor;
 use crate::host::connections::stream::Stream;
 use crate::host::connections::{dial, tls};
 use crate::host::process::failpoint::{self, Point};
-use crate::mqtt::client::session::{ConnectionNumber, SessionInput};
+use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use crate::mqtt::config::Broker;
 use crate::remote::url::Server;
 use crate::value::credentials::Secret;
@@ -184,24 +184,24 @@ pub(super) async fn drive(
     connection: Rc<Connection>,
     peer: Peer,
     number: ConnectionNumber,
-    post: impl Fn(SessionInput),
+    post: impl Fn(ConnectorInput),
 ) {
     let cause = match open_peer(&peer).await {
         Ok(stream) => {
             if let Some(password) = read_password(peer.password_file).await {
-                post(SessionInput::Password(password));
+                post(ConnectorInput::Password(password));
             }
             let stream = Rc::new(stream);
             *connection.stream.borrow_mut() = Some(Rc::clone(&stream));
-            post(SessionInput::Connected { connection: number });
+            post(ConnectorInput::Connected { connection: number });
             write(&connection, &stream).await
         }
         Err(error) => error,
     };
     connection.stream.borrow_mut().take();
-    post(SessionInput::Disconnected { connection: number, cause: cause.to_string() });
+    post(ConnectorInput::Disconnected { connection: number, cause: cause.to_string() });
     if matches!(cause.get_ref().and_then(|inner| inner.downcast_ref()), Some(tls::TlsError::Handshake(_))) {
-        post(SessionInput::TlsFailed);
+        post(ConnectorInput::TlsFailed);
     }
 }
 

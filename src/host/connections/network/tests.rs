@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use super::*;
 use crate::host::connections::tls::fresh_certificates;
 use crate::host::node::shell::test_session;
-use crate::mqtt::client::session::SessionInput;
+use crate::mqtt::client::session::ConnectorInput;
 use crate::mqtt::config::SessionConfig;
 use crate::value::credentials::TlsFiles;
 
@@ -15,7 +15,7 @@ use crate::value::credentials::TlsFiles;
 #[allow(unreachable_pub, reason = "the tests in tests/ share it")]
 mod skipped;
 
-const CONNECTION: (SessionIndex, ConnectionNumber) = (SessionIndex(0), ConnectionNumber(1));
+const CONNECTION: (ConnectorIndex, ConnectionNumber) = (ConnectorIndex(0), ConnectionNumber(1));
 
 /// A Mosquitto that requires client certificates of a newly created authority. Dropping it stops the process.
 struct Mosquitto {
@@ -90,10 +90,10 @@ fn talk(
             for event in events.drain(..) {
                 let Event::Network { input, .. } = event else { unreachable!() };
                 match input {
-                    SessionInput::Connected { .. } => {
+                    ConnectorInput::Connected { .. } => {
                         network.transmit(CONNECTION.0, CONNECTION.1, Bytes::copy_from_slice(send));
                     }
-                    SessionInput::Disconnected { cause, .. } => return (got, Some(cause)),
+                    ConnectorInput::Disconnected { cause, .. } => return (got, Some(cause)),
                     _ => unreachable!(),
                 }
             }

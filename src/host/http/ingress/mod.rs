@@ -41,7 +41,7 @@ use crate::http::server::CONNECTIONS_MAX;
 use crate::http::server::queues::Queues;
 use crate::module::Application;
 use crate::value::{Address, TypedValue};
-use crate::worker::io::SessionIndex;
+use crate::worker::io::ConnectorIndex;
 
 pub fn start(node: &ServerStart<'_>) -> Box<dyn Server> {
     Box::new(HttpPorts::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox)))
@@ -123,7 +123,7 @@ impl Server for HttpPorts {
         Ok(())
     }
 
-    fn handle_parcel(&mut self, _: SessionIndex, parcel: &Parcel) {
+    fn handle_parcel(&mut self, _: ConnectorIndex, parcel: &Parcel) {
         match parcel.get() {
             Some(Committed::Taken { request, taken }) => {
                 exchange::taken(&self.shared, *request, taken.clone())
@@ -165,7 +165,7 @@ impl Server for HttpPorts {
 /// The state shared by the server and its tasks, which all run on thread 0.
 struct Shared {
     /// Each port with the index of its connector.
-    ports: Vec<(SessionIndex, Arc<HttpConfig>)>,
+    ports: Vec<(ConnectorIndex, Arc<HttpConfig>)>,
     application: Arc<Application>,
     boot: u64,
     server: Rc<HttpServer>,

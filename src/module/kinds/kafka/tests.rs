@@ -133,7 +133,7 @@ fn boards_compare_only_the_connectors_that_have_brokers() {
     let mqtt = "kind: fogfun.mqtt.v1/egress\nspec: {id: a/out, address: 'mqtt://m', topic: t, format: raw}";
     let module = parse(&[http, &ingress(""), mqtt].join("\n---\n")).unwrap();
     let positions =
-        [0, 1, 2].map(|index| module.brokered_position(crate::connector::io::SessionIndex(index)));
+        [0, 1, 2].map(|index| module.brokered_position(crate::connector::io::ConnectorIndex(index)));
     assert_eq!((module.brokered_count(), positions), (2, [Some(0), None, Some(1)]));
 }
 

@@ -8,20 +8,20 @@ use super::Sabotage;
 use crate::small_map::SmallMap;
 use crate::mqtt::codec::{Packet, read, write};
 use crate::mqtt::config::{Protocol, Qos};
-use crate::worker::io::SessionIndex;
+use crate::worker::io::ConnectorIndex;
 
 #[derive(Default)]
 pub(in crate::sim) struct WireMistakes {
     /// Topic and payload of the last record under a packet id.
-    last: SmallMap<(SessionIndex, u16), (Bytes, Bytes)>,
+    last: SmallMap<(ConnectorIndex, u16), (Bytes, Bytes)>,
     /// Packet ids of records that were not passed on.
-    swallowed: BTreeSet<(SessionIndex, u16)>,
+    swallowed: BTreeSet<(ConnectorIndex, u16)>,
     /// By packet id, topic and payload: the link on which a record was first sent with QoS 2.
     sent: BTreeMap<(u16, Bytes, Bytes), u64>,
     /// Packet ids that the broker acknowledged in its present session.
-    acknowledged: BTreeSet<(SessionIndex, u16)>,
+    acknowledged: BTreeSet<(ConnectorIndex, u16)>,
     /// Packet ids that the broker acknowledged in the previous session, until the mistake replays them.
-    stale: BTreeSet<(SessionIndex, u16)>,
+    stale: BTreeSet<(ConnectorIndex, u16)>,
 }
 
 impl WireMistakes {
@@ -33,7 +33,7 @@ impl WireMistakes {
     pub(in crate::sim) fn receive(
         &mut self,
         sabotage: Sabotage,
-        session: SessionIndex,
+        session: ConnectorIndex,
         bytes: Bytes,
     ) -> (Bytes, Bytes) {
         let is_heard_wrongly = matches!(
@@ -70,7 +70,7 @@ impl WireMistakes {
         (heard.freeze(), answer.freeze())
     }
 
-    fn note_session(&mut self, session: SessionIndex, packet: &Packet) {
+    fn note_session(&mut self, session: ConnectorIndex, packet: &Packet) {
         match packet {
             Packet::ConnAck(ack) if !ack.session_present => {
                 let all = std::mem::take(&mut self.acknowledged);
@@ -84,7 +84,7 @@ impl WireMistakes {
     }
 
     /// Returns the previous session's PUBRECs for the PUBLISHes in `bytes`.
-    pub(in crate::sim) fn stale_answers(&mut self, session: SessionIndex, bytes: &[u8]) -> Bytes {
+    pub(in crate::sim) fn stale_answers(&mut self, session: ConnectorIndex, bytes: &[u8]) -> Bytes {
         let mut stream = BytesMut::from(bytes);
         let mut answers = BytesMut::new();
         while let Ok(Some(packet)) = read(&mut stream, Protocol::V5, u32::MAX) {
@@ -121,7 +121,7 @@ impl WireMistakes {
         out.freeze()
     }
 
-    fn swallows(&mut self, session: SessionIndex, packet: &Packet, answer: &mut BytesMut) -> bool {
+    fn swallows(&mut self, session: ConnectorIndex, packet: &Packet, answer: &mut BytesMut) -> bool {
         match packet {
             Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
                 let at = (session, publish.id);

@@ -4,7 +4,7 @@
 use embassy_time::Instant;
 
 use super::{damage, read_page, relayed, unbound};
-use crate::connector::io::{Parcel, SessionIndex};
+use crate::connector::io::{Parcel, ConnectorIndex};
 use crate::connector::moving::{Census, HAS_MOVED, NO_GATEWAY, Phase, Query, Report};
 use crate::state::key::SESSION_TYPE;
 use crate::store::{BaseError, BaseRead};
@@ -99,7 +99,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let name = TypeName::parse(message.target.id())
             .ok()
             .filter(|_| *message.target.function_type() == SESSION_TYPE);
-        let Some(egress) = name.and_then(|name| self.config.application.egress(&name)).map(SessionIndex)
+        let Some(egress) = name.and_then(|name| self.config.application.egress(&name)).map(ConnectorIndex)
         else {
             self.send(now, from, message);
             return;

@@ -88,7 +88,7 @@ impl Bench {
         }
     }
 
-    pub(super) fn input(&mut self, input: SessionInput) {
+    pub(super) fn input(&mut self, input: ConnectorInput) {
         self.session.handle_input(self.now, input);
         self.drain();
     }
@@ -101,12 +101,12 @@ impl Bench {
         let mut bytes = BytesMut::new();
         codec::write(packet, self.protocol, &mut bytes);
         let connection = self.connection;
-        self.input(SessionInput::Received { connection, bytes: bytes.freeze() });
+        self.input(ConnectorInput::Received { connection, bytes: bytes.freeze() });
     }
 
     pub(super) fn sync(&mut self) {
         let record = self.records.last().map_or(0, |record| record.0);
-        self.input(SessionInput::Synced { record });
+        self.input(ConnectorInput::Synced { record });
     }
 
     pub(super) fn connack(&mut self, session_present: bool) {
@@ -121,7 +121,7 @@ impl Bench {
         packet_bytes_max: Option<u32>,
     ) {
         let connection = self.connection;
-        self.input(SessionInput::Connected { connection });
+        self.input(ConnectorInput::Connected { connection });
         self.receive(&Packet::ConnAck(ConnAck {
             session_present,
             reason: 0,
@@ -161,12 +161,12 @@ impl Bench {
 
     pub(super) fn commit(&mut self) {
         self.cut();
-        self.input(SessionInput::Committed { epoch: Epoch(self.epoch) });
+        self.input(ConnectorInput::Committed { epoch: Epoch(self.epoch) });
     }
 
     pub(super) fn lose_connection(&mut self) {
         let connection = self.connection;
-        self.input(SessionInput::Disconnected { connection, cause: "gone".into() });
+        self.input(ConnectorInput::Disconnected { connection, cause: "gone".into() });
         self.sent.clear();
         while self.connection == connection {
             self.timeout();
@@ -176,7 +176,7 @@ impl Bench {
     /// Loses the connection, and then loses the next one before CONNACK.
     pub(super) fn connect_in_vain(&mut self) {
         self.lose_connection();
-        self.input(SessionInput::Connected { connection: self.connection });
+        self.input(ConnectorInput::Connected { connection: self.connection });
         self.lose_connection();
     }
 

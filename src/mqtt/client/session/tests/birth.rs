@@ -46,7 +46,7 @@ fn an_egress_without_entities_ends_the_subscription() {
 fn a_closed_intake_holds_no_birth_message_and_each_is_acknowledged_after_the_commit() {
     let mut bench = announcer(Protocol::V5, None);
     bench.receive(&Packet::SubAck { id: 65_535, reasons: vec![1] });
-    bench.input(SessionInput::Intake(Intake::Closed));
+    bench.input(ConnectorInput::Intake(Intake::Closed));
     bench.said();
     (1..=100)
         .for_each(|id| bench.receive(&Packet::Publish(publish(id, Qos::AtLeastOnce, false, STATUS, "x"))));

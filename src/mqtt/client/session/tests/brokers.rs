@@ -148,9 +148,9 @@ fn a_broker_that_speaks_only_3_1_1_is_named_with_the_setting_to_write() {
     for answer in answers {
         let mut bench = Bench::new(egress(Protocol::V5, Qos::ExactlyOnce));
         let connection = bench.connection;
-        bench.input(SessionInput::Connected { connection });
-        bench.input(SessionInput::Received { connection, bytes: Bytes::from_static(answer) });
-        bench.input(SessionInput::Disconnected { connection, cause: "closed".into() });
+        bench.input(ConnectorInput::Connected { connection });
+        bench.input(ConnectorInput::Received { connection, bytes: Bytes::from_static(answer) });
+        bench.input(ConnectorInput::Disconnected { connection, cause: "closed".into() });
         let error = bench.session.status().last_error.unwrap();
         assert!(error.contains("write `protocol: 3.1.1`"), "{error}");
     }

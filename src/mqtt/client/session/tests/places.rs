@@ -38,7 +38,7 @@ fn a_moved_session_is_ended_at_its_old_broker_and_starts_clean_if_it_returns_fir
         back.sync();
         back.receive(&Packet::SubAck { id: 65_535, reasons: vec![2] });
         assert_eq!(hosts(&back.left), ["two"]);
-        back.input(SessionInput::Left);
+        back.input(ConnectorInput::Left);
         let mut again = recover("one", protocol, &back.log);
         again.ready(true);
         assert!(again.left.is_empty(), "it is done");
@@ -84,7 +84,7 @@ fn a_corrected_password_is_for_the_next_login() {
     let mut bench = Bench::new(config);
     bench.connack(false);
     bench.lose_connection();
-    bench.input(SessionInput::Password(Secret("right".into())));
+    bench.input(ConnectorInput::Password(Secret("right".into())));
     bench.connack(false);
     let login = Some(("me".to_owned(), "right".to_owned()));
     assert!(matches!(&bench.said()[0], Packet::Connect(connect) if connect.login == login));

@@ -18,7 +18,7 @@ struct Member {
 
 enum Event {
     Broker(BrokerInput),
-    Session { node: usize, at: usize, input: SessionInput },
+    Session { node: usize, at: usize, input: ConnectorInput },
 }
 
 struct Town {
@@ -110,10 +110,10 @@ impl Town {
             Event::Broker(input) => {
                 self.broker.handle_input(self.now, input);
                 while let Some(output) = self.broker.poll_output() {
-                    let (link, input): (u64, Box<dyn Fn(ConnectionNumber) -> SessionInput>) = match output {
+                    let (link, input): (u64, Box<dyn Fn(ConnectionNumber) -> ConnectorInput>) = match output {
                         BrokerOutput::Transmit { connection, bytes } => (
                             connection,
-                            Box::new(move |connection| SessionInput::Received {
+                            Box::new(move |connection| ConnectorInput::Received {
                                 connection,
                                 bytes: bytes.clone(),
                             }),
@@ -126,7 +126,7 @@ impl Town {
                 }
             }
             Event::Session { node, at, input } => {
-                if let SessionInput::Committed { .. } = input {
+                if let ConnectorInput::Committed { .. } = input {
                     self.nodes[node][at].is_committing = false;
                 }
                 self.nodes[node][at].session.handle_input(self.now, input);
@@ -145,7 +145,7 @@ impl Town {
                         LATENCY,
                         Event::Broker(BrokerInput::Accepted { connection: self.next_link }),
                     );
-                    let input = SessionInput::Connected { connection };
+                    let input = ConnectorInput::Connected { connection };
                     self.schedule(LATENCY, Event::Session { node, at, input });
                 }
                 SessionOutput::Transmit { connection, bytes } => {
@@ -159,12 +159,12 @@ impl Town {
                     }
                 }
                 SessionOutput::SessionEntry { number, .. } => {
-                    let input = SessionInput::Synced { record: number };
+                    let input = ConnectorInput::Synced { record: number };
                     self.schedule(LATENCY, Event::Session { node, at, input });
                 }
                 SessionOutput::GiveWay { until } => {
                     for at in 0..2 {
-                        let input = SessionInput::GiveWay { until };
+                        let input = ConnectorInput::GiveWay { until };
                         self.schedule(Duration::MIN, Event::Session { node, at, input });
                     }
                 }
@@ -182,7 +182,7 @@ impl Town {
             member.is_committing = true;
             let epoch = member.epoch;
             member.session.cut(epoch, &mut FrameBuilder::default());
-            self.schedule(LATENCY, Event::Session { node, at, input: SessionInput::Committed { epoch } });
+            self.schedule(LATENCY, Event::Session { node, at, input: ConnectorInput::Committed { epoch } });
         }
     }
 
@@ -227,8 +227,8 @@ impl Town {
     }
 }
 
-fn disconnected(connection: ConnectionNumber) -> SessionInput {
-    SessionInput::Disconnected { connection, cause: "closed by the broker".into() }
+fn disconnected(connection: ConnectionNumber) -> ConnectorInput {
+    ConnectorInput::Disconnected { connection, cause: "closed by the broker".into() }
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn a_new_node_leaves_the_client_id_to_the_old_one_until_that_is_gone() {
             assert_eq!(town.nodes[0][0].session.status().connection, "connected", "seed {seed}");
         }
         for at in 0..2 {
-            let input = SessionInput::Stop { deadline: town.now };
+            let input = ConnectorInput::Stop { deadline: town.now };
             town.handle(Event::Session { node: 0, at, input });
         }
         town.run(11 * MINUTE);
@@ -284,7 +284,7 @@ fn a_board_that_goes_on_alone_changes_nothing_at_the_broker_while_others_serve()
             |node: usize| town.nodes[node].iter().map(|member| member.session.incarnation()).sum::<u64>();
         assert_eq!([sessions(0), sessions(1)], [2, 0], "seed {seed}: {:?}", town.told);
         for at in 0..2 {
-            let input = SessionInput::Stop { deadline: town.now };
+            let input = ConnectorInput::Stop { deadline: town.now };
             town.handle(Event::Session { node: 0, at, input });
         }
         town.run(11 * MINUTE);

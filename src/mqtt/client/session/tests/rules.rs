@@ -113,7 +113,7 @@ fn pubrec_waits_for_the_commit_and_pubcomp_for_the_sync() {
     assert!(bench.session.is_dirty());
     bench.cut();
     assert_eq!(bench.said(), []);
-    bench.input(SessionInput::Committed { epoch: Epoch(1) });
+    bench.input(ConnectorInput::Committed { epoch: Epoch(1) });
     assert_eq!(bench.said(), [PUBREC_7]);
     bench.receive(&PUBREL_7);
     assert_eq!(bench.said(), []);
@@ -202,7 +202,7 @@ fn nothing_is_published_before_its_commit_and_pubrel_waits_for_the_sync() {
     bench.send(out(Qos::AtMostOnce, "y"));
     bench.cut();
     assert_eq!(bench.said(), []);
-    bench.input(SessionInput::Committed { epoch: Epoch(1) });
+    bench.input(ConnectorInput::Committed { epoch: Epoch(1) });
     let said = bench.said();
     assert_eq!(publishes(&said), [(false, 1, "x".into()), (false, 0, "y".into())]);
     bench.receive(&Packet::PubRec { id: 1, reason: 0 });
@@ -457,7 +457,7 @@ fn an_alias_stands_for_its_topic() {
     bytes.extend_from_slice(b"\x32\x0D\x00\x04in/x\x00\x01\x03\x23\x00\x03a");
     bytes.extend_from_slice(b"\x32\x09\x00\x00\x00\x02\x03\x23\x00\x03b");
     let connection = bench.connection;
-    bench.input(SessionInput::Received { connection, bytes: bytes.freeze() });
+    bench.input(ConnectorInput::Received { connection, bytes: bytes.freeze() });
     let topics: Vec<&str> = bench.published.iter().map(|publish| &*publish.topic).collect();
     assert_eq!(topics, [std::str::from_utf8(&named.topic).unwrap(); 2]);
 }
@@ -485,7 +485,7 @@ fn an_elected_leader_never_gives_up_its_sessions() {
 fn a_broker_that_speaks_out_of_turn_is_left_and_what_it_said_is_not_repeated() {
     let mut early = Bench::new(ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]));
     let connection = early.connection;
-    early.input(SessionInput::Connected { connection });
+    early.input(ConnectorInput::Connected { connection });
     early.publish_in(1, Qos::AtLeastOnce, false, "secret");
     let mut client = listener();
     client.receive(&Packet::PingReq);
@@ -513,7 +513,7 @@ fn stop_finishes_what_is_committed_and_disconnects() {
     let mut bench = speaker();
     bench.send(out(Qos::AtLeastOnce, "a"));
     let deadline = bench.now + Duration::from_secs(5);
-    bench.input(SessionInput::Stop { deadline });
+    bench.input(ConnectorInput::Stop { deadline });
     assert!(!bench.stopped);
     bench.commit();
     assert!(!bench.stopped);
@@ -540,7 +540,7 @@ fn a_record_that_is_not_durable_releases_nothing() {
     let first = bench.records.last().unwrap().0;
     bench.receive(&Packet::PubRec { id: 2, reason: 0 });
     bench.receive(&Packet::PubRec { id: 2, reason: 0 });
-    bench.input(SessionInput::Synced { record: first });
+    bench.input(ConnectorInput::Synced { record: first });
     assert_eq!(bench.said(), [Packet::PubRel { id: 1, reason: 0 }]);
 
     let mut bench = listener();
@@ -553,7 +553,7 @@ fn a_record_that_is_not_durable_releases_nothing() {
     let first = bench.records.last().unwrap().0;
     bench.receive(&Packet::PubRel { id: 8, reason: 0 });
     assert_eq!(bench.said(), []);
-    bench.input(SessionInput::Synced { record: first });
+    bench.input(ConnectorInput::Synced { record: first });
     let said = bench.said();
     assert!(said.iter().all(|packet| *packet == PUBCOMP_7) && !said.is_empty(), "{said:?}");
 }

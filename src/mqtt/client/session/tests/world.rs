@@ -135,7 +135,7 @@ impl World {
         self.drain();
     }
 
-    fn input(&mut self, place: usize, input: SessionInput) {
+    fn input(&mut self, place: usize, input: ConnectorInput) {
         self.sessions[place].handle_input(self.now, input);
         self.drain();
     }
@@ -156,7 +156,7 @@ impl World {
                 let number = self.next_pipe;
                 self.pipes.insert(number, pipe);
                 self.broker_input(BrokerInput::Accepted { connection: number });
-                self.input(session, SessionInput::Connected { connection });
+                self.input(session, ConnectorInput::Connected { connection });
             }
             SessionOutput::Transmit { connection, bytes } => {
                 if let Some(pipe) = self.pipe_of(session, connection) {
@@ -202,7 +202,7 @@ impl World {
             }
             SessionOutput::GiveWay { until } => {
                 for session in 0..2 {
-                    self.input(session, SessionInput::GiveWay { until });
+                    self.input(session, ConnectorInput::GiveWay { until });
                 }
             }
             SessionOutput::Leave { .. } | SessionOutput::Stopped => {}
@@ -237,7 +237,7 @@ impl World {
 
     fn break_pipe(&mut self, pipe: u64) {
         if let Some(pipe) = self.pipes.remove(&pipe) {
-            let input = SessionInput::Disconnected { connection: pipe.connection, cause: "broken".into() };
+            let input = ConnectorInput::Disconnected { connection: pipe.connection, cause: "broken".into() };
             self.input(pipe.session, input);
         }
     }
@@ -413,7 +413,7 @@ impl World {
         let bytes: Bytes = pipe.down.drain(..count).collect();
         let session = pipe.session;
         let connection = pipe.connection;
-        self.input(session, SessionInput::Received { connection, bytes });
+        self.input(session, ConnectorInput::Received { connection, bytes });
     }
 
     fn cut(&mut self) {
@@ -443,12 +443,12 @@ impl World {
         }
         for (session, record) in synced.into_iter().enumerate() {
             if 0 < record {
-                self.input(session, SessionInput::Synced { record });
+                self.input(session, ConnectorInput::Synced { record });
             }
         }
         if let Some(epoch) = self.in_flight.take() {
             for session in 0..2 {
-                self.input(session, SessionInput::Committed { epoch });
+                self.input(session, ConnectorInput::Committed { epoch });
             }
         }
     }
