@@ -1,7 +1,7 @@
 //! The shell's side of a kind of ingress or egress: its sockets, on thread 0.
 //!
 //! A server and its [connectors](crate::connector) exchange parcels. The server pushes [`Event::Parcel`] into
-//! the inbox, or returns a parcel from [`Server::receive`]. It gets those that a connector passes to
+//! the inbox, or returns a parcel from [`ConnectorServer::receive`]. It gets those that a connector passes to
 //! [`promise`](crate::connector::Port::promise) or [`tell`](crate::connector::Port::tell).
 
 use std::rc::Rc;
@@ -31,10 +31,10 @@ pub struct ServerStart<'a> {
 
 /// The sockets of all connectors of one kind.
 #[expect(unused_variables, reason = "the names document the parameters")]
-pub trait Server {
+pub trait ConnectorServer {
     /// Opens the sockets and spawns the tasks, also those of a client. An error ends the start. An offline
     /// command does not call this.
-    fn listen(&mut self) -> Result<(), String>;
+    fn start(&mut self) -> Result<(), String>;
 
     /// Handles a parcel of the connector `session`. Each server sees all parcels, and ignores those of other
     /// types than its own.

@@ -36,7 +36,7 @@ use crate::host::connections::listener::relay::Relay;
 use crate::host::connections::listener::{self, Ports};
 use crate::host::connections::network::Network;
 use crate::host::connections::reactor::Reactor;
-use crate::host::connections::server::{Server, ServerStart};
+use crate::host::connections::server::{ConnectorServer, ServerStart};
 use crate::host::event::{Event, Paths};
 use crate::host::http::client::HttpClient;
 use crate::host::http::ingress;
@@ -67,7 +67,7 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// The server of each kind of ingress or egress. Connections to brokers are in [`Network`].
-const SERVERS: &[fn(&ServerStart<'_>) -> Box<dyn Server>] = &[ingress::start];
+const SERVERS: &[fn(&ServerStart<'_>) -> Box<dyn ConnectorServer>] = &[ingress::start];
 
 pub struct ShellConfig {
     /// The worker that owns each session.
@@ -128,7 +128,7 @@ pub struct Shell {
     farewells: Farewells,
     http: HttpClient,
     programs: Programs,
-    servers: Vec<Box<dyn Server>>,
+    servers: Vec<Box<dyn ConnectorServer>>,
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
     page_commits: Sender<()>,
     executor: Rc<LocalExecutor<'static>>,
@@ -279,7 +279,7 @@ impl Shell {
                 let boot = self.config.boot;
                 metrics::mqtt::publish(broker, data, sessions, boot, &executor, inbox)?;
             }
-            self.servers.iter_mut().try_for_each(|server| server.listen())?;
+            self.servers.iter_mut().try_for_each(|server| server.start())?;
             if let Some(address) = self.config.page {
                 let clock = &self.clock;
                 let data = data.clone();

@@ -31,7 +31,7 @@ use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use smol::Async;
 
 use super::reactor::Reactor;
-use super::server::{Server, ServerStart};
+use super::server::{ConnectorServer, ServerStart};
 use crate::admin::status::HostStatus;
 use crate::connector::io::{ConnectionNumber, Parcel};
 use crate::host::event::Event;
@@ -53,9 +53,9 @@ pub fn start(
     ports: Option<Ports>,
     relay: Option<Arc<Relay>>,
     clock: Arc<Clock>,
-) -> Option<Box<dyn Server>> {
+) -> Option<Box<dyn ConnectorServer>> {
     let (session, config) = node.application.of_kind::<ListenerConfig>().pop()?;
-    Some(Box::new(Sockets {
+    Some(Box::new(ListenerSockets {
         session,
         clock,
         inbox: Arc::clone(node.inbox),
@@ -80,7 +80,7 @@ pub fn start(
     }))
 }
 
-struct Sockets {
+struct ListenerSockets {
     session: ConnectorIndex,
     config: Arc<ListenerConfig>,
     clock: Arc<Clock>,
@@ -99,7 +99,7 @@ struct Sockets {
     opened: u64,
     /// The sockets that the listener has closed, and whose clients have not yet. The oldest come first.
     lingering: VecDeque<ConnectionNumber>,
-    /// The sockets that [`flush`](Server::flush) must visit.
+    /// The sockets that [`flush`](ConnectorServer::flush) must visit.
     touched: Vec<ConnectionNumber>,
     inputs: Vec<Input>,
     events: Vec<epoll::Event>,
@@ -110,8 +110,8 @@ struct Sockets {
     may_accept: bool,
 }
 
-impl Server for Sockets {
-    fn listen(&mut self) -> Result<(), String> {
+impl ConnectorServer for ListenerSockets {
+    fn start(&mut self) -> Result<(), String> {
         let ports = self.ports.take().map_or_else(|| Ports::bind(&self.config), Ok)?;
         let epoll = epoll::create(CreateFlags::CLOEXEC).map_err(io::Error::from).and_then(Async::new);
         self.epoll = Some(Rc::new(epoll.map_err(|error| format!("the listener has no epoll: {error}"))?));
@@ -207,7 +207,7 @@ impl Server for Sockets {
     }
 }
 
-impl Sockets {
+impl ListenerSockets {
     fn watch_ports(&mut self) {
         let (Some(epoll), Some(ports)) = (&self.epoll, &self.ports) else { return };
         for port in ports.iter() {

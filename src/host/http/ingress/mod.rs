@@ -32,7 +32,7 @@ use crate::admin::EventText;
 use crate::admin::status::{HostStatus, HttpServerStatus};
 use crate::connector::REPLY_TYPE;
 use crate::connector::io::Parcel;
-use crate::host::connections::server::{Server, ServerStart};
+use crate::host::connections::server::{ConnectorServer, ServerStart};
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::http::config::{HttpConfig, HttpRole};
@@ -43,7 +43,7 @@ use crate::module::Application;
 use crate::value::{Address, TypedValue};
 use crate::worker::io::ConnectorIndex;
 
-pub fn start(node: &ServerStart<'_>) -> Box<dyn Server> {
+pub fn start(node: &ServerStart<'_>) -> Box<dyn ConnectorServer> {
     Box::new(HttpPorts::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox)))
 }
 
@@ -113,8 +113,8 @@ impl HttpPorts {
     }
 }
 
-impl Server for HttpPorts {
-    fn listen(&mut self) -> Result<(), String> {
+impl ConnectorServer for HttpPorts {
+    fn start(&mut self) -> Result<(), String> {
         for port in self.shared.application.http.clone() {
             let refusal = |error| refusal_to_listen(port.name.as_str(), port.listen, &error);
             let listener = Async::<TcpListener>::bind(port.listen).map_err(refusal)?;
