@@ -221,7 +221,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if let Some(from) = function {
                 self.functions.flows().went_out(from, self.connectors.flow_of(egress));
             }
-            self.egress(now, egress, group, sender.clone(), value);
+            self.pass_to_connector(now, egress, group, sender.clone(), value);
         }
         if let Some(function) = function {
             let counts = self.functions.counts(function);

@@ -308,7 +308,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Passes a value to a connector, here or over a channel: a function's value to an egress, or a posted
     /// value to a connector of any role. `from` is the sender's group.
-    pub(in crate::worker) fn egress(
+    pub(in crate::worker) fn pass_to_connector(
         &mut self,
         now: Instant,
         ConnectorIndex(index): ConnectorIndex,

@@ -238,7 +238,7 @@ impl<B: BaseRead, N: Notes> FunctionPort for WorkerPort<'_, B, N> {
 impl<B: BaseRead, N: Notes> ExchangePort for WorkerPort<'_, B, N> {
     fn post(&mut self, to: ConnectorIndex, value: TypedValue) {
         let from = self.worker.connectors.slots[self.index].home().group;
-        self.worker.egress(self.now, to, from, None, value);
+        self.worker.pass_to_connector(self.now, to, from, None, value);
     }
 
     fn notify(&mut self, notice: Notice) {

@@ -108,6 +108,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let function = self.functions.index_of(caller.function_type());
             self.functions.flows().went_out(function, self.connectors.flow_of(egress));
         }
-        self.egress(now, egress, from, message.caller, message.argument);
+        self.pass_to_connector(now, egress, from, message.caller, message.argument);
     }
 }
