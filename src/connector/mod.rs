@@ -155,8 +155,8 @@ pub type Stored = Vec<(Vec<u8>, Vec<u8>)>;
 /// The state machine of one ingress or egress. It has no socket or clock.
 ///
 /// After opening it and after each input, the worker calls [`flush`](Self::flush) and then reads
-/// [`condition`](Self::condition). After [`send`](Self::send) it does so at the end of its turn. Every method
-/// has a default, so a kind implements only those that it needs.
+/// [`condition`](Self::condition). After [`handle_outgoing`](Self::handle_outgoing) it does so at the end of
+/// its turn. Every method has a default, so a kind implements only those that it needs.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub trait Connector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {}
@@ -174,7 +174,7 @@ pub trait Connector {
     fn flush(&mut self, now: Instant, port: &mut dyn Port) {}
 
     /// Formats a function's value, and adds it to the outbox in the working epoch.
-    fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
         Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()))
     }
 

@@ -230,7 +230,7 @@ impl Connector for Gateway {
         self.keep_pair(now, port);
     }
 
-    fn send(&mut self, _: Instant, value: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, _: Instant, value: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
         let unfit = || SendError::Unfit("this is no message for the application on Flink".to_owned());
         let kafka = self.kafka.as_mut().filter(|_| self.steps.has_left()).ok_or_else(unfit)?;
         if !value.has_room {

@@ -94,7 +94,7 @@ impl Connector for HttpConnector {
         port.promise(Parcel::new(Committed::Taken { request: *request, taken }));
     }
 
-    fn send(&mut self, _: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, _: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
         port.promise(Parcel::new(Committed::Fetchable(value.envelope.argument.clone())));
         Ok(())
     }

@@ -403,7 +403,7 @@ impl Connector for Producer {
         self.has_lane_changes = self.lanes.values().any(changes);
     }
 
-    fn send(&mut self, _: Instant, value: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, _: Instant, value: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
         let (topic, record) = Record::of(&self.config, self.next, &value).map_err(SendError::Unfit)?;
         if !value.has_room {
             return Err(SendError::NoRoom);

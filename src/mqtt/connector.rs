@@ -174,7 +174,7 @@ impl Connector for MqttConnector {
         }
     }
 
-    fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
         let Role::Egress(egress) = &self.config.role else {
             return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
         };

@@ -155,7 +155,7 @@ impl Connector for Local {
         }
     }
 
-    fn send(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
         let Role::Egress(egress) = &self.config.role else {
             return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
         };

@@ -198,7 +198,7 @@ impl Connector for Listener {
         turn.finish();
     }
 
-    fn send(&mut self, _: Instant, _: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, _: Instant, _: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
         Err(SendError::Unfit("the listener takes records only from its egresses".to_owned()))
     }
 

@@ -418,7 +418,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &self.connectors.slots[index];
         let sent = if !slot.is_posted(&envelope) {
             let value = Outgoing { envelope: &envelope, message_id: slot.ids.with(arrival), has_room };
-            self.call_connector(now, index, Via::Peer, |connector, port| connector.send(now, value, port))
+            self.call_connector(now, index, Via::Peer, |connector, port| connector.handle_outgoing(now, value, port))
         } else if has_room {
             self.call_connector(now, index, Via::Peer, |connector, port| {
                 connector.handle_posted(now, &envelope, port)

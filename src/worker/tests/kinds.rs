@@ -74,7 +74,7 @@ impl Connector for Pipe {
         });
     }
 
-    fn send(&mut self, _: Instant, _: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(&mut self, _: Instant, _: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
         self.outbox.push(());
         Ok(())
     }
