@@ -131,7 +131,8 @@ pub enum Residence {
     /// message ids, backlog and dead letters.
     Owner,
     /// Every worker, so that a record reaches its target without a channel. The connector stores nothing: an
-    /// ingress can only [`offer`](Port::offer) records, and an egress can only [`promise`](Port::promise).
+    /// ingress can only [`offer`](Port::offer) records, and an egress can only
+    /// [`send_after_commit`](Port::send_after_commit).
     EveryWorker,
 }
 

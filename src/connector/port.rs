@@ -35,10 +35,10 @@ pub trait Port {
 
     /// Passes a parcel to the kind's server in the shell, once all changes so far are committed: at once
     /// if there are none. A crash before then loses it.
-    fn promise(&mut self, parcel: Parcel);
+    fn send_after_commit(&mut self, parcel: Parcel);
 
     /// Passes a parcel to the kind's server in the shell at once.
-    fn tell(&mut self, parcel: Parcel);
+    fn send_now(&mut self, parcel: Parcel);
 
     fn peer(&mut self) -> &mut dyn PeerPort;
 

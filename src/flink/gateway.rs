@@ -221,7 +221,7 @@ impl Connector for Gateway {
             }
         }
         if steps.has_left() && !std::mem::replace(&mut self.has_told_shell, true) {
-            port.tell(io::Parcel::new(FunctionsLeft));
+            port.send_now(io::Parcel::new(FunctionsLeft));
         }
         let is_away = steps.is_flink_away(now);
         if std::mem::replace(&mut self.is_flink_away, is_away) != is_away {

@@ -91,11 +91,11 @@ impl Connector for HttpConnector {
         let targets = std::slice::from_ref(target.function_type());
         let id = Some(target.id().into());
         let taken = port.offer(Decoded { targets, id, value, headers, repeat_key, reply_to });
-        port.promise(Parcel::new(Committed::Taken { request: *request, taken }));
+        port.send_after_commit(Parcel::new(Committed::Taken { request: *request, taken }));
     }
 
     fn handle_outgoing(&mut self, _: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
-        port.promise(Parcel::new(Committed::Fetchable(value.envelope.argument.clone())));
+        port.send_after_commit(Parcel::new(Committed::Fetchable(value.envelope.argument.clone())));
         Ok(())
     }
 

@@ -62,9 +62,9 @@ impl Port for Recorded {
         self.events.push(kind);
     }
 
-    fn promise(&mut self, _: Parcel) {}
+    fn send_after_commit(&mut self, _: Parcel) {}
 
-    fn tell(&mut self, _: Parcel) {}
+    fn send_now(&mut self, _: Parcel) {}
 
     fn peer(&mut self) -> &mut dyn PeerPort {
         unreachable!()

@@ -104,7 +104,7 @@ pub enum ShellRequest {
         request: SocketRequest,
     },
     /// A connector's parcel for its kind's server. It has waited for the commit if it comes from
-    /// [`promise`](crate::connector::Port::promise).
+    /// [`send_after_commit`](crate::connector::Port::send_after_commit).
     Parcel {
         session: ConnectorIndex,
         parcel: Parcel,

@@ -2,7 +2,8 @@
 //!
 //! A server and its [connectors](crate::connector) exchange parcels. The server pushes [`Event::Parcel`] into
 //! the inbox, or returns a parcel from [`ConnectorServer::receive`]. It gets those that a connector passes to
-//! [`promise`](crate::connector::Port::promise) or [`tell`](crate::connector::Port::tell).
+//! [`send_after_commit`](crate::connector::Port::send_after_commit) or
+//! [`send_now`](crate::connector::Port::send_now).
 
 use std::rc::Rc;
 use std::sync::Arc;

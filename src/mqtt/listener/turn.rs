@@ -120,7 +120,7 @@ impl Turn<'_> {
     pub(super) fn finish(self) {
         self.common.wire.seal();
         if !self.common.wire.outputs.is_empty() {
-            self.port.tell(Parcel::new(std::mem::take(&mut self.common.wire.outputs)));
+            self.port.send_now(Parcel::new(std::mem::take(&mut self.common.wire.outputs)));
         }
     }
 }

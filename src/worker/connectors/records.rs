@@ -139,12 +139,12 @@ impl<B: BaseRead, N: Notes> Port for WorkerPort<'_, B, N> {
         self.worker.outputs.event(kind, text);
     }
 
-    fn promise(&mut self, parcel: Parcel) {
+    fn send_after_commit(&mut self, parcel: Parcel) {
         let request = ShellRequest::Parcel { session: ConnectorIndex(self.index), parcel };
         self.worker.outputs.promise(self.worker.epochs.uncommitted(), request);
     }
 
-    fn tell(&mut self, parcel: Parcel) {
+    fn send_now(&mut self, parcel: Parcel) {
         self.worker.outputs.request(ShellRequest::Parcel { session: ConnectorIndex(self.index), parcel });
     }
 

@@ -88,9 +88,9 @@ impl Port for Worker {
 
     fn event(&mut self, _: &'static str, _: &str) {}
 
-    fn promise(&mut self, _: Parcel) {}
+    fn send_after_commit(&mut self, _: Parcel) {}
 
-    fn tell(&mut self, parcel: Parcel) {
+    fn send_now(&mut self, parcel: Parcel) {
         for output in parcel.get::<Vec<Output>>().unwrap() {
             self.inputs.extend(match *output {
                 Output::Admit { connection, .. } => {
