@@ -65,7 +65,7 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { name: "fogfun.mqtt.v1/listener", read: mqtt_listener::read },
     Kind {
         name: "fogfun.http.v1/ingress",
-        read: |spec, module, report| module.add_port(http::read_ingress(spec, report)),
+        read: |spec, module, report| module.add_http(http::read_ingress(spec, report)),
     },
     Kind {
         name: "fogfun.schedule.v1/ingress",
@@ -93,11 +93,11 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { name: kafka::flink::KIND, read: Specification::read_flink },
     Kind {
         name: "io.statefun.playground.v1/ingress",
-        read: |spec, module, report| module.add_port(http::read_playground_ingress(spec, report)),
+        read: |spec, module, report| module.add_http(http::read_playground_ingress(spec, report)),
     },
     Kind {
         name: "io.statefun.playground.v1/egress",
-        read: |spec, module, report| module.add_port(http::read_playground_egress(spec, report)),
+        read: |spec, module, report| module.add_http(http::read_playground_egress(spec, report)),
     },
 ];
 
@@ -215,7 +215,7 @@ impl Specification {
         self.add(Some(Declared::new(config, &spec, Vec::new())));
     }
 
-    fn add_port(&mut self, read: Option<Declared<HttpConfig>>) {
+    fn add_http(&mut self, read: Option<Declared<HttpConfig>>) {
         self.http.extend(read.clone());
         self.add(read);
     }
