@@ -118,7 +118,7 @@ pub struct Shell {
     config: ShellConfig,
     clock: Arc<Clock>,
     /// The node and worker 0.
-    board: Engine<LmdbReader, WorkerNotes>,
+    engine: Engine<LmdbReader, WorkerNotes>,
     watchdog: Arc<Watchdog>,
     paths: Paths,
     store: StorePath,
@@ -177,7 +177,7 @@ impl Shell {
     pub fn new(
         mut config: ShellConfig,
         clock: Arc<Clock>,
-        board: Engine<LmdbReader, WorkerNotes>,
+        engine: Engine<LmdbReader, WorkerNotes>,
         watchdog: Arc<Watchdog>,
         paths: Paths,
         store: StorePath,
@@ -208,7 +208,7 @@ impl Shell {
         Self {
             config,
             clock,
-            board,
+            engine,
             watchdog,
             paths,
             store,
@@ -330,7 +330,7 @@ impl Shell {
             }
             for at in 0..self.servers.len() {
                 if let Some((session, parcel)) = self.servers[at].receive() {
-                    self.release(now, PendingAction::Parcel { session, parcel });
+                    self.execute(now, PendingAction::Parcel { session, parcel });
                     self.drain(now);
                 }
             }
@@ -349,12 +349,12 @@ impl Shell {
 
     fn invoke(&mut self, now: Instant) -> bool {
         let _busy = self.watchdog.busy(0);
-        invoke_for_a_turn(|invocations| self.board.run(now, invocations), now, || self.clock.now())
+        invoke_for_a_turn(|invocations| self.engine.run(now, invocations), now, || self.clock.now())
     }
 
     fn on_timeouts(&mut self, now: Instant) {
-        if self.board.poll_timeout().is_some_and(|at| at <= now) {
-            self.board.handle_timeout(now);
+        if self.engine.poll_timeout().is_some_and(|at| at <= now) {
+            self.engine.handle_timeout(now);
             self.drain(now);
         }
         if self.alarms.poll_timeout().is_some_and(|at| at <= now) {
@@ -453,11 +453,11 @@ impl Shell {
                 let question = self.leadership_check.hold(session, action);
                 member.orders.input(RaftInput::Confirm { question });
             }
-            None => self.release(now, action),
+            None => self.execute(now, action),
         }
     }
 
-    fn release(&mut self, now: Instant, action: PendingAction) {
+    fn execute(&mut self, now: Instant, action: PendingAction) {
         match action {
             PendingAction::Connect { session, connection } => self.network.connect(session, connection),
             PendingAction::Input { session, input } => {
@@ -499,14 +499,14 @@ impl Shell {
 
     /// Executes all pending outputs of the engine.
     fn drain(&mut self, now: Instant) {
-        while let Some(delivery) = self.board.poll_output(now) {
+        while let Some(delivery) = self.engine.poll_output(now) {
             self.carry_out(now, delivery);
         }
     }
 
     /// Passes `delivery` to its state machine, on this or another thread.
     fn deliver(&mut self, now: Instant, delivery: Delivery) {
-        if let Some(outside) = self.board.deliver(now, delivery) {
+        if let Some(outside) = self.engine.deliver(now, delivery) {
             self.carry_out(now, outside);
         }
     }
@@ -604,7 +604,7 @@ impl Shell {
             }
             MemberOutput::Replicated(ReplicatedOutput::Raft(RaftEvent::Confirmed { question })) => {
                 while let Some(action) = self.leadership_check.pop_confirmed(question) {
-                    self.release(now, action);
+                    self.execute(now, action);
                     self.drain(now);
                 }
             }
@@ -654,15 +654,15 @@ impl Shell {
         if self.config.data.is_none() {
             return true;
         }
-        let is_board_stopped = self.board.node.is_stopped();
+        let is_engine_stopped = self.engine.node.is_stopped();
         let is_serving = self.servers.iter().any(|server| server.delays_stop());
         if deadline <= self.clock.now() {
             log::warn!(
-                "the graceful stop timed out; committed data is safe (workers stopped: {is_board_stopped}, servers busy: {is_serving})"
+                "the graceful stop timed out; committed data is safe (workers stopped: {is_engine_stopped}, servers busy: {is_serving})"
             );
             return true;
         }
-        is_board_stopped && self.network.outgoing_bytes() == 0 && !is_serving
+        is_engine_stopped && self.network.outgoing_bytes() == 0 && !is_serving
     }
 
     fn report_ready(&mut self) {

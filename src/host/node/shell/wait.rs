@@ -50,7 +50,7 @@ impl Shell {
             if let Some(due) = due {
                 reactor.poll_again_within(between(now, due));
             }
-            let deferred_until = self.board.node.appending_since().map(|since| since + INPUT_DEFERRED_MAX);
+            let deferred_until = self.engine.node.appending_since().map(|since| since + INPUT_DEFERRED_MAX);
             if let Some(until) = deferred_until.filter(|until| now < *until) {
                 reactor.defer_input(between(now, until));
             }
@@ -64,7 +64,7 @@ impl Shell {
         let proof = (!self.config.is_clock_synchronised).then_some(self.clock_proof_due);
         let reading = self.wall_clock.as_ref().map(|reader| reader.due);
         let timeouts =
-            [self.board.poll_timeout(), self.alarms.poll_timeout(), proof, reading, self.stop_deadline];
+            [self.engine.poll_timeout(), self.alarms.poll_timeout(), proof, reading, self.stop_deadline];
         let attempts = self.attempts.iter().flatten().map(Attempt::poll_timeout);
         timeouts.into_iter().chain(attempts).flatten().min()
     }
