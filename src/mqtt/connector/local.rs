@@ -41,7 +41,7 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     let of_other_kind = recovered.of_other_kind;
     let (outbox, stale) = recovered.into_outbox();
     let awaits_listener = retired.marked.is_some() || retired.farewell.is_some() || !outbox.is_empty();
-    Box::new(Local {
+    Box::new(ConnectorAtListener {
         own: index_of(&config.name),
         listener: index_of(&NAME),
         announcer: Announcer::of(&config, INCARNATION, module),
@@ -64,7 +64,7 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     })
 }
 
-struct Local {
+struct ConnectorAtListener {
     config: Arc<SessionConfig>,
     own: ConnectorIndex,
     listener: ConnectorIndex,
@@ -98,7 +98,7 @@ struct Local {
     of_other_kind: u64,
 }
 
-impl Connector for Local {
+impl Connector for ConnectorAtListener {
     fn handle_input(&mut self, _: Instant, input: ConnectorInput) {
         match input {
             ConnectorInput::Intake(intake) if !self.config.is_egress() => {
@@ -235,7 +235,7 @@ impl Connector for Local {
     }
 }
 
-impl Local {
+impl ConnectorAtListener {
     /// Ends the session at the broker, as for a name that the module no longer has.
     fn leave_broker(&mut self, now: Instant, retired: Retired, port: &mut dyn Port) {
         if let Some(marked) = retired.marked {

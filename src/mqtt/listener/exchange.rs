@@ -15,7 +15,7 @@ use super::filters::add_identifier;
 use super::queue::Delivery;
 use super::record::{Parts, Record};
 use super::retained;
-use super::routes::Routes;
+use super::connectors::SubscribedConnectors;
 use super::stored::{EXCHANGE, StoredDelivery, queued_key};
 use super::tree::{Options, Tree};
 use super::turn::{Shared, Turn, quoted};
@@ -26,7 +26,7 @@ use crate::state::value::to_cbor;
 #[derive(Default)]
 pub(super) struct Exchange {
     pub(super) tree: Tree,
-    pub(super) routes: Routes,
+    pub(super) connectors: SubscribedConnectors,
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
     /// The memory that queues have gained since the last commit.
@@ -51,8 +51,8 @@ enum Spread {
 }
 
 impl Exchange {
-    pub(super) fn new(routes: Routes) -> Self {
-        Self { routes, ..Self::default() }
+    pub(super) fn new(connectors: SubscribedConnectors) -> Self {
+        Self { connectors, ..Self::default() }
     }
 
     /// Adds a record that a start has found, in ascending order.
@@ -95,7 +95,7 @@ impl Exchange {
 
     /// Whether clients may publish. They wait for a commit before what waits for it fills a queue.
     pub(super) fn is_open(&self) -> bool {
-        self.waiting.is_empty() && !self.is_congested() && self.routes.are_open()
+        self.waiting.is_empty() && !self.is_congested() && self.connectors.are_open()
     }
 
     pub(super) fn is_congested(&self) -> bool {
@@ -141,7 +141,7 @@ impl Exchange {
                 turn.common.status.dropped += 1;
                 return Spread::Done(code::TOPIC_INVALID);
             }
-            is_taken = self.routes.pass(record, &parts, turn);
+            is_taken = self.connectors.pass(record, &parts, turn);
             if let Some(bytes) = parts.skipped_bytes {
                 let text = format!(
                     "skipped a record of {bytes} bytes on {}: the limit is 1 MiB",

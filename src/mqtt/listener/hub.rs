@@ -19,7 +19,7 @@ use super::io::{Input, Output};
 use super::outdated::{CLOSE_AWAITED, EndedSessions, Order, only_qos_0};
 use super::record::{Purpose, Record};
 use super::retained;
-use super::routes::Routes;
+use super::connectors::SubscribedConnectors;
 use super::stored::{EXCHANGE, StoredClient, client_key, incarnation_of, number_of};
 use super::turn::{Turn, advance, quoted};
 use super::writer::turn_away;
@@ -49,15 +49,15 @@ pub(super) struct Hub {
 }
 
 impl Hub {
-    pub(super) fn new(routes: Routes, seed: u64) -> Self {
-        Self { exchange: Exchange::new(routes), seed, ..Self::default() }
+    pub(super) fn new(connectors: SubscribedConnectors, seed: u64) -> Self {
+        Self { exchange: Exchange::new(connectors), seed, ..Self::default() }
     }
 
     /// Reads the stored sessions, and measures their queues. If storage has lost epochs, all sessions end,
     /// since their old packet ids would swallow new records.
     pub(super) fn recover(&mut self, is_outdated: bool, turn: &mut Turn<'_>) -> Option<()> {
         let catch_up = std::mem::take(&mut self.catch_up);
-        *self = Self { catch_up, ..Self::new(std::mem::take(&mut self.exchange.routes), self.seed) };
+        *self = Self { catch_up, ..Self::new(std::mem::take(&mut self.exchange.connectors), self.seed) };
         let now = turn.now;
         let mut ended = Vec::new();
         let mut restarted = Vec::new();
@@ -83,7 +83,7 @@ impl Hub {
             })?;
         }
         retained::measure(turn)?;
-        self.exchange.routes.recover(turn)?;
+        self.exchange.connectors.recover(turn)?;
         restarted.into_iter().filter_map(|it| self.clients.get(it)).for_each(|client| client.store(turn));
         if !ended.is_empty() {
             let sessions = ended.len();

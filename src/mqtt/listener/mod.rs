@@ -13,7 +13,7 @@
 //! | `cursor`, `connect`, `reader`, `writer` | the strict codec, built on `codec::fields` |
 //! | `handshakes`, `outdated`, `connection` | a connection before, at and after its admission |
 //! | `client`, `filters`, `unreleased`, `queue` | one session |
-//! | `exchange`, `tree`, `retained`, `routes` | the way of a record to all that take it |
+//! | `exchange`, `tree`, `retained`, `connectors` | the way of a record to all that take it |
 //! | `record`, `stored`, `cleanup` | what is stored |
 //! | `catch_up` | the clients for which timers wait after a start |
 //! | `hub`, `clients`, `turn` | the wiring |
@@ -41,7 +41,7 @@ mod queue;
 mod reader;
 pub(super) mod record;
 mod retained;
-mod routes;
+mod connectors;
 mod stored;
 mod tree;
 mod turn;
@@ -67,7 +67,7 @@ pub use config::{HOME_ID, ListenerConfig, NAME, PACKET_BYTES_MAX};
 use hub::Hub;
 use io::{Input, Output};
 use record::{POSTED_TYPES, Record};
-use routes::{Routes, mark_key};
+use connectors::{SubscribedConnectors, mark_key};
 use turn::{Common, Turn, quoted};
 
 impl ConnectorConfig for ListenerConfig {
@@ -95,7 +95,7 @@ impl ConnectorConfig for ListenerConfig {
         let is_outdated =
             matches!(opening.start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
         Box::new(Listener {
-            hub: Hub::new(Routes::of(opening.module), opening.seed),
+            hub: Hub::new(SubscribedConnectors::of(opening.module), opening.seed),
             common: Common::new(self),
             phase: Phase::Unread { is_outdated, older_boards: None },
             inputs: Vec::new(),
@@ -140,7 +140,7 @@ impl Connector for Listener {
                 self.hub.clients.touch_awaiting();
             }
             ConnectorInput::Notice(Notice::Intake { of, is_closed }) => {
-                self.hub.exchange.routes.on_intake(of, is_closed)
+                self.hub.exchange.connectors.on_intake(of, is_closed)
             }
             ConnectorInput::Notice(Notice::Hold(Hold::After(_) | Hold::Nothing)) => self.hub.catch_up.end(),
             ConnectorInput::Stop { deadline } => {
@@ -270,7 +270,7 @@ impl Listener {
         }
         if 0 < counted.unrouted {
             status.nearest_topic =
-                self.hub.exchange.routes.nearest(&counted.unrouted_topic).map(str::to_owned);
+                self.hub.exchange.connectors.nearest(&counted.unrouted_topic).map(str::to_owned);
             status.unrouted_topic = quoted(&counted.unrouted_topic);
         }
         if 0 < counted.unheard {
@@ -303,7 +303,7 @@ impl Phase {
                 *self = Self::Retained;
             }
         }
-        if matches!(self, Self::Retained) && hub.exchange.routes.read_retained(turn) {
+        if matches!(self, Self::Retained) && hub.exchange.connectors.read_retained(turn) {
             *self = Self::Serving;
             turn.common.wire.push(Output::Ready);
             turn.port.notify(Notice::ExchangeServes);

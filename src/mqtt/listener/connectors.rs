@@ -19,7 +19,7 @@ use crate::state::key::Kind;
 use crate::state::value::to_cbor;
 
 #[derive(Default)]
-pub(super) struct Routes {
+pub(super) struct SubscribedConnectors {
     ingresses: Vec<(ConnectorIndex, Arc<SessionConfig>)>,
     /// The topics of Home Assistant's birth message, each with an egress that has entities.
     births: Vec<(String, ConnectorIndex)>,
@@ -36,22 +36,22 @@ struct Reading {
     after: Vec<u8>,
 }
 
-impl Routes {
+impl SubscribedConnectors {
     pub(super) fn of(module: &[Arc<dyn ConnectorConfig>]) -> Self {
-        let mut routes = Self::default();
+        let mut connectors = Self::default();
         for (index, config) in module.iter().enumerate() {
             let config = (Arc::clone(config) as Arc<dyn Any + Send + Sync>).downcast::<SessionConfig>();
             let Some(config) = config.ok().filter(|config| config.broker.is_listener()) else { continue };
             match &config.role {
-                Role::Ingress { .. } => routes.ingresses.push((ConnectorIndex(index), config)),
+                Role::Ingress { .. } => connectors.ingresses.push((ConnectorIndex(index), config)),
                 Role::Egress(egress) => {
-                    routes
+                    connectors
                         .births
                         .extend(birth_topics(egress).into_iter().map(|it| (it, ConnectorIndex(index))));
                 }
             }
         }
-        routes
+        connectors
     }
 
     /// Finds the filters that are new, and deletes those that the module no longer has. These writes go with
