@@ -396,7 +396,9 @@ fn kinds_in(code: &str) -> Vec<String> {
                     break;
                 }
             }
-            let texts = code[behind..end].split('"').skip(1).step_by(2);
+            // The subject of an `EventText` is no kind.
+            let arguments = code[behind..end].split("EventText::").next().unwrap_or_default();
+            let texts = arguments.split('"').skip(1).step_by(2);
             kinds.extend(texts.filter(|text| is_kind(text)).map(str::to_owned));
         }
     }
@@ -630,6 +632,7 @@ fn the_readers_of_this_test_read() {
     let code =
         "a.count(if b { \"x-y\" } else { \"z\" }); w.event(\"k\", format!(\"Not (this)\")); c(\"not-this\")";
     assert_eq!(kinds_in(code), ["x-y", "z", "k"]);
+    assert_eq!(kinds_in("w.event(\"k\", EventText::new(\"subject\", why))"), ["k"]);
     let text = "| 2 | `cli`, `run` | x |\n| 10 | `store` | y |\n- `store` names `cli`: because\n";
     assert_eq!(layers_in(text).get("run"), Some(&2));
     assert_eq!(layers_in(text).get("store"), Some(&10));
