@@ -361,10 +361,8 @@ fn the_trip_of_a_record_leads_through_functions_that_exist() {
 #[test]
 fn every_kind_of_event_is_among_the_alarms() {
     let page = read(&root().join("docs/reference/alarms.md"));
-    let of_machines =
-        |path: &Path| ["worker", "connector", "mqtt", "engine"].contains(&module_of(path).as_str());
     let mut kinds = BTreeSet::new();
-    for (_, code) in sources().filter(|(path, _)| of_machines(path)) {
+    for (_, code) in sources() {
         kinds.extend(kinds_in(&code));
     }
     assert!(30 < kinds.len(), "{kinds:?}");
