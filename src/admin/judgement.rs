@@ -25,7 +25,6 @@ mod progress;
 mod schedules;
 mod states;
 
-
 use serde::Serialize;
 
 pub use super::alarm_kind::AlarmKind;
@@ -440,7 +439,7 @@ mod tests {
 
     use super::*;
     use crate::admin::{
-        EndpointStatus, FunctionStatus, NewestDeadLetter, NodeStatus, ConnectorStatus, WorkerStatus,
+        ConnectorStatus, EndpointStatus, FunctionStatus, NewestDeadLetter, NodeStatus, WorkerStatus,
     };
 
     const WALL_MS: u64 = 1_700_000_000_000;

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::copies::{BoardCopy, copies};
 use super::status::{HostStatus, StoreSummary};
 use super::{
-    EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, ConnectorStatus, Status, WorkerStatus,
+    ConnectorStatus, EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, Status, WorkerStatus,
 };
 use crate::small_map::SmallMap;
 

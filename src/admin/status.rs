@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::reasons::{Exclusion, LinkFailure};
 use super::{
-    ClockState, DeadLetterSummary, FaultKind, FunctionStatus, ListenerStatus, MigrationStatus, NodeStatus,
-    ProgramState, ConnectorStatus, UnusedStates, WorkerStatus, lenient,
+    ClockState, ConnectorStatus, DeadLetterSummary, FaultKind, FunctionStatus, ListenerStatus,
+    MigrationStatus, NodeStatus, ProgramState, UnusedStates, WorkerStatus, lenient,
 };
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

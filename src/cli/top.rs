@@ -14,10 +14,10 @@ use super::status::answer;
 use super::terminal::{BOLD, Colour, FAINT, can_draw, fit, paint, put, redraw, size};
 use super::words::{count, grouped};
 use super::{Exit, Failure, ask};
-use crate::small_map::SmallMap;
 use crate::admin::judgement::{Judgement, judge};
 use crate::admin::{AdminRequest, FunctionStatus, Status};
 use crate::host::process::clock::wall_ms;
+use crate::small_map::SmallMap;
 
 pub(super) fn top(arguments: &Top) -> Result<Exit, Failure> {
     let colour = Colour::choose();

@@ -25,8 +25,8 @@ use super::message::Rpc;
 use super::raft::RaftInput;
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore};
 use super::served::Served;
-use crate::small_map::SmallMap;
 use crate::admin::reasons::Exclusion;
+use crate::small_map::SmallMap;
 use crate::store::{Ballot, Entry, StoreCommand, StoreEvent};
 use waiting::Waiting;
 

@@ -22,8 +22,8 @@ use minicbor::{Decode, Encode};
 
 use super::checkpoint::{Checkpoint, Checkpoints};
 use super::members::{BoardId, MEMBERS_MAX, Members};
-use crate::small_map::SmallMap;
 use crate::admin::FaultKind;
+use crate::small_map::SmallMap;
 use crate::state::value::to_cbor;
 
 /// What a board reports about itself, as a CBOR array. Later versions append optional fields.

@@ -37,9 +37,9 @@ use super::log::{Folded, Position};
 use super::members::{BoardId, Members};
 use super::raft::{Raft, RaftEvent, RaftInput, RaftOutput, RaftStart};
 use super::runtime::RuntimeClock;
-use crate::small_map::SmallMap;
 use crate::admin::copies::ENTRIES_UNDER_WAY;
 use crate::backoff::Backoff;
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::store::{Degraded, Entry, LogEntry, LogFill, Recovered, SharedLog, StoreCommand, StoreEvent};
 

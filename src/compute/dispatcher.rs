@@ -10,8 +10,8 @@ use embassy_time::{Duration, Instant};
 
 use super::io::{ComputeOutput, Job, Settings};
 use super::message::{Message, Offer, Outcome, Probe, Ticket};
-use crate::small_map::SmallMap;
 use crate::cluster::BoardId;
+use crate::small_map::SmallMap;
 
 pub(super) struct Dispatcher {
     settings: Settings,

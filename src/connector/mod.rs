@@ -43,7 +43,7 @@ use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
 use crate::value::TypeName;
-use io::{Parcel, ConnectorInput, SessionStart};
+use io::{ConnectorInput, Parcel, SessionStart};
 
 pub use leftover::{KeptKeys, Leftover, Retired};
 pub use message_id::MessageId;
@@ -175,7 +175,12 @@ pub trait Connector {
     fn flush(&mut self, now: Instant, port: &mut dyn Port) {}
 
     /// Formats a function's value, and adds it to the outbox in the working epoch.
-    fn handle_outgoing(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(
+        &mut self,
+        now: Instant,
+        value: Outgoing<'_>,
+        port: &mut dyn Port,
+    ) -> Result<(), SendError> {
         Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()))
     }
 

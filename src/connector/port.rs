@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 
 use super::format::DecodeError;
 use super::id::RepeatKey;
-use super::io::{IdQuery, Notice, Parcel, ConnectorIndex, SocketRequest};
+use super::io::{ConnectorIndex, IdQuery, Notice, Parcel, SocketRequest};
 use super::moving::Query;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;

@@ -11,8 +11,8 @@
 
 use std::collections::VecDeque;
 
-use crate::small_map::SmallMap;
 use crate::connector::io::{ConnectionNumber, ConnectorInput};
+use crate::small_map::SmallMap;
 use crate::worker::io::ConnectorIndex;
 
 /// The queue of held actions. `T` is an action that the shell runs once leadership is confirmed.

@@ -12,7 +12,7 @@ use super::parcel::{Parcel, key_of};
 use super::{FlinkConfig, FunctionsLeft, LaggingBoards};
 use crate::admin::ConnectorStatus;
 use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
-use crate::connector::io::{self, Intake, Notice, ConnectorInput, SessionStart};
+use crate::connector::io::{self, ConnectorInput, Intake, Notice, SessionStart};
 use crate::connector::moving::{FAILED, GATEWAY, OPERATION, PHASE_KEY, RELAYED, TIMER};
 use crate::connector::{
     Condition, Connector, MessageId, Opening, Outgoing, Port, REPLY_TYPE, Reason, SendError, Stored,
@@ -230,7 +230,12 @@ impl Connector for Gateway {
         self.keep_pair(now, port);
     }
 
-    fn handle_outgoing(&mut self, _: Instant, value: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(
+        &mut self,
+        _: Instant,
+        value: Outgoing<'_>,
+        _: &mut dyn Port,
+    ) -> Result<(), SendError> {
         let unfit = || SendError::Unfit("this is no message for the application on Flink".to_owned());
         let kafka = self.kafka.as_mut().filter(|_| self.steps.has_left()).ok_or_else(unfit)?;
         if !value.has_room {

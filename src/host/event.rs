@@ -7,7 +7,7 @@ use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminAnswer, AdminRequest, EventText};
 use crate::cluster::MemberOutput;
 use crate::compute::message::Outcome;
-use crate::connector::io::{ConnectionNumber, Parcel, ConnectorInput};
+use crate::connector::io::{ConnectionNumber, ConnectorInput, Parcel};
 use crate::engine::Delivery;
 use crate::host::process::inbox::Inbox;
 use crate::value::key_group::KeyGroup;

@@ -94,7 +94,12 @@ impl Connector for HttpConnector {
         port.send_after_commit(Parcel::new(Committed::Taken { request: *request, taken }));
     }
 
-    fn handle_outgoing(&mut self, _: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(
+        &mut self,
+        _: Instant,
+        value: Outgoing<'_>,
+        port: &mut dyn Port,
+    ) -> Result<(), SendError> {
         port.send_after_commit(Parcel::new(Committed::Fetchable(value.envelope.argument.clone())));
         Ok(())
     }

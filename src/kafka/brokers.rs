@@ -13,12 +13,12 @@ use smol_str::SmolStr;
 use super::channel::{BrokerChannel, Outcome, Sockets};
 use super::config::{BrokerAddress, KafkaConfig, Role};
 use super::wire::{Action, Part, Request, Response, TopicMetadata, TopicPartition, code, describe};
-use crate::small_map::SmallMap;
 use crate::admin::wording::without_error_number;
 use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use crate::backoff::Backoff;
 use crate::connector::Port;
 use crate::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
+use crate::small_map::SmallMap;
 
 pub(super) struct Brokers {
     pub(super) sockets: Sockets,

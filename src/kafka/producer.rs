@@ -19,12 +19,12 @@ use super::brokers::{Answer, Brokers, WAITS};
 use super::config::{Egress, LATEST};
 use super::values::{OUTBOX, StoredBatch, partition_key};
 use super::wire::{Action, Part, TopicPartition, code, describe};
-use crate::small_map::SmallMap;
 use crate::admin::{ConnectorProblem, ConnectorStatus};
-use crate::connector::io::{ClockSource, Notice, ConnectorInput, WallClock};
+use crate::connector::io::{ClockSource, ConnectorInput, Notice, WallClock};
 use crate::connector::{
     Condition, Connector, MemoryUse, MessageId, Outgoing, Port, Reason, SendError, Stored,
 };
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
@@ -365,7 +365,9 @@ impl Producer {
 impl Connector for Producer {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
-            ConnectorInput::Committed { epoch } => self.lanes.values_mut().for_each(|lane| lane.commit(epoch)),
+            ConnectorInput::Committed { epoch } => {
+                self.lanes.values_mut().for_each(|lane| lane.commit(epoch))
+            }
             ConnectorInput::Notice(Notice::Clock(WallClock { at, unix_ms, source })) => {
                 let clock_ms = unix_ms.cast_signed() - at.as_millis().cast_signed();
                 self.clock_ms = (source != ClockSource::Guess).then_some(clock_ms);
@@ -403,7 +405,12 @@ impl Connector for Producer {
         self.has_lane_changes = self.lanes.values().any(changes);
     }
 
-    fn handle_outgoing(&mut self, _: Instant, value: Outgoing<'_>, _: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(
+        &mut self,
+        _: Instant,
+        value: Outgoing<'_>,
+        _: &mut dyn Port,
+    ) -> Result<(), SendError> {
         let (topic, record) = Record::of(&self.config, self.next, &value).map_err(SendError::Unfit)?;
         if !value.has_room {
             return Err(SendError::NoRoom);

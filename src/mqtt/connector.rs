@@ -11,7 +11,7 @@ use super::format::outbox_of;
 use super::home_assistant::BIRTH;
 use super::listener::record::{POSTED_TYPES, Record};
 use crate::admin::ConnectorStatus;
-use crate::connector::io::{Notice, Parcel, ConnectorInput, SocketRequest};
+use crate::connector::io::{ConnectorInput, Notice, Parcel, SocketRequest};
 use crate::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing, Port,
     SendError,
@@ -174,7 +174,12 @@ impl Connector for MqttConnector {
         }
     }
 
-    fn handle_outgoing(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(
+        &mut self,
+        now: Instant,
+        value: Outgoing<'_>,
+        port: &mut dyn Port,
+    ) -> Result<(), SendError> {
         let Role::Egress(egress) = &self.config.role else {
             return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
         };

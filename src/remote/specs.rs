@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use smol_str::SmolStr;
 
-use crate::small_map::SmallMap;
 use crate::function::Expiration;
 use crate::limits::{STATE_NAME_BYTES_MAX, STATES_PER_FUNCTION_TYPE_MAX};
+use crate::small_map::SmallMap;
 use crate::value::protobuf::{Reader, WireError};
 
 use super::value::clipped;

@@ -14,9 +14,9 @@ use super::lateness::Lateness;
 use super::rule::Rule;
 use super::ticks::{Moment, Progress, Sending, Tick, Ticks};
 use super::{Schedule, SchedulesConfig};
-use crate::admin::{ScheduleStatus, ConnectorStatus};
+use crate::admin::{ConnectorStatus, ScheduleStatus};
 use crate::connector::format::JSON_TYPENAME;
-use crate::connector::io::{IdPage, IdQuery, Ids, Intake, Notice, ConnectorInput};
+use crate::connector::io::{ConnectorInput, IdPage, IdQuery, Ids, Intake, Notice};
 use crate::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Port, Reason, UNDECODED_TYPENAME,
 };

@@ -9,7 +9,7 @@ use super::SchedulesConfig;
 use super::zone::Zone;
 use crate::admin::ScheduleStatus;
 use crate::connector::io::{
-    ClockSource, IdPage, IdQuery, Ids, Intake, Notice, Parcel, ConnectorInput, SessionStart, WallClock,
+    ClockSource, ConnectorInput, IdPage, IdQuery, Ids, Intake, Notice, Parcel, SessionStart, WallClock,
 };
 use crate::connector::{
     Connector, ConnectorConfig, Decoded, ExchangePort, FunctionPort, GatewayPort, KeyPort, Opening, PeerPort,

@@ -20,10 +20,10 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 use embassy_time::{Duration, Instant};
 
-use crate::small_map::SmallMap;
 use crate::mqtt::codec::{self, ConnAck, Connect, Filter, Packet, Publish, RetainHandling};
 use crate::mqtt::config::{Protocol, Qos};
 use crate::mqtt::topic::refused_character;
+use crate::small_map::SmallMap;
 
 mod forgets;
 mod io;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::small_map::SmallMap;
 use crate::function::{Context, FunctionError, OperationResult, PersistedTable, PersistedValue};
 use crate::module::{Application, Module};
 use crate::mqtt::record::MqttRecord;
 use crate::sim::counting::linked;
+use crate::small_map::SmallMap;
 use crate::value::TypedValue;
 use crate::value::{Address, TypeName};
 

@@ -10,11 +10,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use prost::Message as _;
 use smol_str::SmolStr;
 
-use crate::small_map::SmallMap;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
 use crate::function::testing::{AnyDirectory, MemoryState};
 use crate::function::{Context, StatefulFunction};
 use crate::remote::call::{CallFailure, CallOutcome};
+use crate::small_map::SmallMap;
 use crate::value::message::Message;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName, TypedValue, UnknownFields};

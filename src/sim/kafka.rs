@@ -4,7 +4,6 @@
 //! Kafka it sends whole batches, sends aborted records along with their list, knows a producer's last five
 //! batches until it forgets the producer, and refuses a time that is more than an hour ahead.
 
-
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::small_map::SmallMap;

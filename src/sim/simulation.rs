@@ -48,7 +48,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 
-use crate::small_map::SmallMap;
 use crate::admin::AdminReply;
 use crate::cluster::BoardId;
 use crate::compute::Mode;
@@ -59,6 +58,7 @@ use crate::sim::broker::{Broker, BrokerInput};
 use crate::sim::client::Client;
 use crate::sim::device::Device;
 use crate::sim::endpoint::Endpoint;
+use crate::small_map::SmallMap;
 use crate::store::StoreLimits;
 use crate::value::key_group::Placement;
 use crate::worker::WorkerLimits;

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 
-use crate::small_map::SmallMap;
 use crate::mqtt::codec::{Packet, read};
 use crate::mqtt::config::{Protocol, Qos};
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::state::frame::read_sections;
 use crate::state::key::Key;
@@ -106,7 +106,13 @@ impl Watch {
         }
     }
 
-    pub(super) fn transmitted(&mut self, of: ConnectorIndex, session: &str, protocol: Protocol, bytes: &Bytes) {
+    pub(super) fn transmitted(
+        &mut self,
+        of: ConnectorIndex,
+        session: &str,
+        protocol: Protocol,
+        bytes: &Bytes,
+    ) {
         let mut stream = BytesMut::from(&bytes[..]);
         while let Ok(Some(packet)) = read(&mut stream, protocol, u32::MAX) {
             let early = match packet {

@@ -12,8 +12,8 @@
 
 use std::ops::ControlFlow;
 
-use crate::small_map::SmallMap;
 use crate::limits::KEY_GROUPS;
+use crate::small_map::SmallMap;
 use crate::state::key::describe;
 use crate::value::key_group::{KeyGroup, named};
 

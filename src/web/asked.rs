@@ -1,14 +1,13 @@
 //! Routes an HTTP request to a file of the page or to an admin request.
 
-
 use hyper::{Method, StatusCode, Uri};
 use serde_json::Value;
 
 use super::files::{self, PageFile};
-use crate::small_map::SmallMap;
 use crate::admin::{AdminRequest, AdminValue, DeadLetterFilter, StateFilter};
 use crate::http::server::request::form::fields_of;
 use crate::http::server::request::{Refusal, percent_decoded};
+use crate::small_map::SmallMap;
 use crate::value::TypeName;
 use crate::value::json::{JSON_TYPENAME, is_plain};
 use crate::value::text::without_bom;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::small_map::SmallMap;
 use crate::admin::Status;
 use crate::connector::ConnectorConfig as _;
 use crate::module::Application;
 use crate::mqtt::config::{Format, Protocol, Role, SessionConfig};
 use crate::remote::config::Served;
+use crate::small_map::SmallMap;
 use crate::state::key::Direction;
 
 /// A box in the diagram: an ingress, function or egress of module.yaml.

@@ -172,7 +172,7 @@ const TIMERS_SHOWN: usize = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::{FlowStatus, FunctionStatus, ConnectorStatus, WorkerStatus};
+    use crate::admin::{ConnectorStatus, FlowStatus, FunctionStatus, WorkerStatus};
 
     /// The status of two workers that have each received `received` messages.
     fn status(received: u64) -> Status {

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 use embassy_time::Instant;
 
-use crate::small_map::SmallMap;
 use crate::admin::{
     AdminReply, AdminRequest, AdminValue, CALLS_LISTED_MAX, DeadLetterFilter, EventText, IdCalls, StateEntry,
     Stopped, WorkerStatus,
 };
 use crate::function::effects::{Change, Mutation};
 use crate::limits::STATE_NAME_BYTES_MAX;
+use crate::small_map::SmallMap;
 use crate::state::key::{Key, address_of};
 use crate::state::value::{DeadLetter, decode_dead_letter};
 use crate::store::{BaseError, BaseRead};

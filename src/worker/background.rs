@@ -6,7 +6,7 @@
 use embassy_time::{Duration, Instant};
 
 use crate::admin::EventText;
-use crate::connector::io::{Notice, ConnectorInput, WallClock};
+use crate::connector::io::{ConnectorInput, Notice, WallClock};
 use crate::connector::moving::Phase;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;

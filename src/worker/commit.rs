@@ -64,7 +64,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 ChannelItem::IdQuery(asked) => {
                     self.connectors.listings().receive(now, from, asked.0, asked.1)
                 }
-                ChannelItem::IdPage(page) => self.handle_connector_input(now, page.0, ConnectorInput::Ids(page.1)),
+                ChannelItem::IdPage(page) => {
+                    self.handle_connector_input(now, page.0, ConnectorInput::Ids(page.1))
+                }
                 ChannelItem::CatchUp(item) => {
                     if let Some(catch_up) = self.lifecycle.catch_up_mut() {
                         catch_up.receive(now, from, *item);

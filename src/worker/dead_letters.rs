@@ -19,8 +19,8 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 
-use crate::small_map::SmallMap;
 use crate::admin::{DeadLetterSummary, EventText, FullGroup, NewestDeadLetter};
+use crate::small_map::SmallMap;
 
 use crate::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_MAX};
 use crate::module::WhenFull;

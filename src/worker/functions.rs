@@ -8,13 +8,13 @@ use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
 
-use crate::small_map::SmallMap;
 use crate::admin::{FlowStatus, FunctionStatus};
 use crate::compute::Mode;
 use crate::function::StatefulFunction;
 use crate::function::effects::Effects;
 use crate::module::Binding;
 use crate::remote::call::EndpointIndex;
+use crate::small_map::SmallMap;
 use crate::value::TypeName;
 
 use super::flows::Flows;

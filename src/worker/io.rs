@@ -5,7 +5,7 @@ use smol_str::SmolStr;
 
 use crate::admin::{AdminReply, AdminRequest, EventText, Migration, MigrationCounts};
 use crate::compute::message::Outcome;
-use crate::connector::io::{Hold, IdPage, IdQuery, Notice, Parcel, ConnectorInput, SocketRequest};
+use crate::connector::io::{ConnectorInput, Hold, IdPage, IdQuery, Notice, Parcel, SocketRequest};
 use crate::connector::moving::{Query, Report};
 use crate::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use crate::state::epoch::Epoch;

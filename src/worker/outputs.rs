@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 
 use super::io::{ShellRequest, WorkerOutput};
-use crate::small_map::SmallMap;
 use crate::admin::EventText;
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 
 #[derive(Default)]

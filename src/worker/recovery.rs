@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
-use crate::small_map::SmallMap;
 use crate::connector::moving::FENCE_KEY;
+use crate::small_map::SmallMap;
 use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
 use crate::state::migration::MIGRATION_KEY;
 use crate::state::value::{decode_counter, decode_envelope, decode_operation, decode_unsent};

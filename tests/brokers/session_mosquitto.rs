@@ -16,7 +16,7 @@ use crate::support::wait_until;
 use bytes::{Bytes, BytesMut};
 use embassy_time::Instant;
 use fogfun::mqtt::client::session::{
-    ConnectionNumber, MessageId, OutboxRecord, RecoveredSession, Session, ConnectorInput, SessionOutput,
+    ConnectionNumber, ConnectorInput, MessageId, OutboxRecord, RecoveredSession, Session, SessionOutput,
     SessionStart,
 };
 use fogfun::mqtt::codec::{self, Connect, Filter, Packet, Publish, RetainHandling};
@@ -219,7 +219,9 @@ impl Relay {
                     self.input(place, ConnectorInput::Disconnected { connection, cause });
                 }
                 Some(bytes) if bytes.is_empty() => {}
-                Some(bytes) => self.input(place, ConnectorInput::Received { connection, bytes: bytes.into() }),
+                Some(bytes) => {
+                    self.input(place, ConnectorInput::Received { connection, bytes: bytes.into() })
+                }
             }
         }
         let now = self.now();

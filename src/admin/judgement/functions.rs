@@ -1,6 +1,5 @@
 //! Problems of endpoints and functions whose messages wait.
 
-
 use super::programs::explains_outage;
 use super::{
     AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier, followed_by,

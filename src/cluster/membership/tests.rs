@@ -1,6 +1,6 @@
 use super::*;
-use crate::small_map::SmallMap;
 use crate::cluster::{Folded, Members, RaftEvent, RaftStart};
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::store::{LogEntry, LogFill, StoreFailure};
 

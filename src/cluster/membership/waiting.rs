@@ -4,12 +4,11 @@
 //! directories or by giving them up. This board waits until all expected peers are connected and none of them
 //! has the state.
 
-
 use embassy_time::{Duration, Instant};
 
 use super::{BoardId, MemberList};
-use crate::small_map::SmallMap;
 use crate::admin::reasons::Exclusion;
+use crate::small_map::SmallMap;
 
 pub struct Waiting {
     pub why: Exclusion,

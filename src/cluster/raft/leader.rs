@@ -9,9 +9,9 @@ use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 
 use super::{ELECTION_TIMEOUT, HEARTBEAT_EVERY, Raft, RaftEvent, RaftOutput, Role};
-use crate::small_map::SmallMap;
 use crate::cluster::members::{BoardId, Members, Step};
 use crate::cluster::message::Rpc;
+use crate::small_map::SmallMap;
 use crate::store::Entry;
 
 #[derive(Clone, Debug)]

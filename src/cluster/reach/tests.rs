@@ -1,10 +1,9 @@
 //! The protocol's schedules. Each board has its own gossip table, so a report takes one round to arrive.
 
-
 use super::*;
-use crate::small_map::SmallMap;
 use crate::cluster::members::Members;
 use crate::cluster::peer_info::PeerInfo;
+use crate::small_map::SmallMap;
 
 /// Fully connected boards 1, 2, …
 struct Cluster {

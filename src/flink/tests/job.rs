@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 
-use crate::small_map::SmallMap;
 use crate::connector::addressed::KafkaRecord;
 use crate::flink::parcel::Parcel;
 use crate::flink::serve::{Endpoint, Exchange, Next};
@@ -18,6 +17,7 @@ use crate::remote::request::encode_request;
 use crate::remote::server::Request;
 use crate::remote::value::{WireAddress, WireValue};
 use crate::sim;
+use crate::small_map::SmallMap;
 use crate::state::value::{Envelope, StateValue};
 use crate::value::protobuf::{Field, Reader};
 use crate::value::{Address, TypeName, TypedValue};

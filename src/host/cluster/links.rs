@@ -31,7 +31,6 @@ use super::connection::{Connection, link_failure};
 use super::handshake::Handshake;
 use super::key::ClusterKey;
 use super::peers::{Peer, Resolved};
-use crate::small_map::SmallMap;
 use crate::admin::judgement::THIS_BOARD;
 use crate::admin::reasons::LinkFailure;
 use crate::admin::status::{LinkStatus, LinksStatus};
@@ -40,6 +39,7 @@ use crate::cluster::twins::Twins;
 use crate::host::process::bell::Bell;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::{clock, sensors};
+use crate::small_map::SmallMap;
 pub use rivals::Rival;
 
 /// The largest frame, which must hold a whole epoch. Memory is allocated only as the bytes arrive.

@@ -17,7 +17,6 @@ use smol::{LocalExecutor, Task, Timer};
 use super::dial;
 use super::listener::relay::Relay;
 use super::mqtt_client::{ClientError, Dialer};
-use crate::small_map::SmallMap;
 use crate::admin::status::FormerSessionStatus;
 use crate::backoff::Backoff;
 use crate::engine::Delivery;
@@ -27,6 +26,7 @@ use crate::module::{Application, Specification};
 use crate::mqtt::client::farewell::Former;
 use crate::mqtt::config::Broker;
 use crate::mqtt::listener::ListenerConfig;
+use crate::small_map::SmallMap;
 use crate::worker::io::{Leaving, WorkerIndex, WorkerInput};
 
 /// The timeout from opening the socket to CONNACK.

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::small_map::SmallMap;
 use crate::connector::io::{ConnectorInput, SocketRequest};
 use crate::host::connections::network::{open_peer, read_password};
 use crate::host::connections::stream::Stream;
 use crate::host::connections::timeout::timeout;
 use crate::kafka::Probe;
 use crate::kafka::config::KafkaConfig;
+use crate::small_map::SmallMap;
 
 /// Returns the probe once it has ended.
 pub fn run(config: &Arc<KafkaConfig>) -> Probe {

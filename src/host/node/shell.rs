@@ -18,13 +18,12 @@ use super::threads::{StoreJob, StorePath, invoke_for_a_turn};
 use super::usage::Usage;
 use super::watchdog::Watchdog;
 use super::{operations, snapshot};
-use crate::small_map::SmallMap;
 use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, EventText};
 use crate::backoff::ticks;
 use crate::cluster::{MemberInput, MemberOutput, RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput};
 use crate::compute::io::{ComputeInput, Job};
-use crate::connector::io::{ClockSource, ConnectionNumber, Notice, Parcel, ConnectorInput, SocketRequest};
+use crate::connector::io::{ClockSource, ConnectionNumber, ConnectorInput, Notice, Parcel, SocketRequest};
 use crate::engine::leadership_check::LeadershipCheck;
 use crate::engine::node::NodeInput;
 use crate::engine::{Delivery, Engine};
@@ -55,10 +54,11 @@ use crate::host::storage::base::LmdbReader;
 use crate::host::storage::clock_file;
 use crate::host::storage::notes::WorkerNotes;
 use crate::module::Application;
+use crate::small_map::SmallMap;
 use crate::value::key_group::Placement;
 use crate::value::{TypeName, TypedValue};
 use crate::worker::Suspect;
-use crate::worker::io::{Broadcast, OperationNumber, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput};
+use crate::worker::io::{Broadcast, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput};
 
 /// The time that sessions get to end cleanly after SIGTERM. More lets more handshakes finish, but delays a
 /// shutdown.

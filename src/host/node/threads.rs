@@ -94,8 +94,10 @@ impl WorkerThread {
             }
             let now = self.clock.now();
             for input in inputs.drain(..) {
-                if let WorkerInput::Connector { session, input: ConnectorInput::Received { connection, bytes } } =
-                    &input
+                if let WorkerInput::Connector {
+                    session,
+                    input: ConnectorInput::Received { connection, bytes },
+                } = &input
                 {
                     self.taken.push((*session, *connection, bytes.len()));
                 }

@@ -16,7 +16,6 @@ use std::time::Duration;
 use smol::channel::{Receiver, Sender};
 use smol::{LocalExecutor, Task, Timer};
 
-use crate::small_map::SmallMap;
 use crate::admin::status::HostStatus;
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, StoredStates, UnusedStates};
 use crate::host::connections::timeout::timeout;
@@ -29,6 +28,7 @@ use crate::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIn
 use crate::remote::config::UrlTemplate;
 use crate::remote::declaration::Declaration;
 use crate::remote::outcome::{Verdict, judge};
+use crate::small_map::SmallMap;
 use crate::value::{Address, TypeName};
 use crate::worker::io::Broadcast;
 

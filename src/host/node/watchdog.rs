@@ -12,11 +12,11 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::small_map::SmallMap;
 use crate::host::process::clock::monotonic_micros;
 use crate::host::process::notify::Supervisor;
 use crate::host::process::spawn_thread;
 use crate::host::storage::notes::NotesFile;
+use crate::small_map::SmallMap;
 
 /// Notifications per watchdog interval, so that the service manager may miss one or two.
 pub const FEEDS_PER_INTERVAL: u32 = 3;

@@ -4,7 +4,6 @@
 //! supply. Every event is counted. Memory is bounded: beyond the bounds, an event counts as a repeat of the
 //! most similar problem.
 
-
 use embassy_time::{Duration, Instant};
 
 use crate::admin::{EventText, Trouble};

@@ -1,11 +1,10 @@
 //! The `ready` line: the node's functions, and which brokers it has reached.
 
-
 use embassy_time::{Duration, Instant};
 
-use crate::small_map::SmallMap;
 use crate::module::Application;
 use crate::mqtt::client::session::ConnectorInput;
+use crate::small_map::SmallMap;
 
 /// The outcome of a session's first attempt to connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

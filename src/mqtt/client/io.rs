@@ -5,7 +5,7 @@ use embassy_time::Instant;
 
 pub use super::location::Location;
 pub use crate::connector::MessageId;
-pub use crate::connector::io::{ConnectionNumber, Intake, ConnectorInput, SessionStart};
+pub use crate::connector::io::{ConnectionNumber, ConnectorInput, Intake, SessionStart};
 pub use crate::mqtt::publish::{OutboxRecord, ReceivedPublish};
 
 #[derive(Debug)]

@@ -26,8 +26,8 @@ use embassy_time::{Duration, Instant};
 
 use super::inbound::{Inbound, Verdict};
 pub use super::io::{
-    ConnectionNumber, Intake, Location, MessageId, OutboxRecord, ReceivedPublish, SessionEvent, ConnectorInput,
-    SessionOutput, SessionStart,
+    ConnectionNumber, ConnectorInput, Intake, Location, MessageId, OutboxRecord, ReceivedPublish,
+    SessionEvent, SessionOutput, SessionStart,
 };
 use super::outbound::{Outbound, Peer};
 use super::reason::describe_reason;

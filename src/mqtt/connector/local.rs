@@ -15,7 +15,7 @@ use super::announced::Announcer;
 use super::former::CurrentSessions;
 use super::records::{accept_again, accept_posted};
 use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
-use crate::connector::io::{Intake, Notice, ConnectorIndex, ConnectorInput};
+use crate::connector::io::{ConnectorIndex, ConnectorInput, Intake, Notice};
 use crate::connector::{
     Condition, Connector, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing, Port, Retired, SendError,
 };
@@ -155,7 +155,12 @@ impl Connector for ConnectorAtListener {
         }
     }
 
-    fn handle_outgoing(&mut self, now: Instant, value: Outgoing<'_>, port: &mut dyn Port) -> Result<(), SendError> {
+    fn handle_outgoing(
+        &mut self,
+        now: Instant,
+        value: Outgoing<'_>,
+        port: &mut dyn Port,
+    ) -> Result<(), SendError> {
         let Role::Egress(egress) = &self.config.role else {
             return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
         };

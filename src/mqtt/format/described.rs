@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Serialize;
 
-use crate::small_map::SmallMap;
 use crate::connector::format::{Format, RECORD_TYPENAME};
 use crate::mqtt::publish::ReceivedPublish;
 use crate::value::TypedValue;

@@ -10,12 +10,12 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::clients::Clients;
+use super::connectors::SubscribedConnectors;
 use super::cursor::code;
 use super::filters::add_identifier;
 use super::queue::Delivery;
 use super::record::{Parts, Record};
 use super::retained;
-use super::connectors::SubscribedConnectors;
 use super::stored::{EXCHANGE, StoredDelivery, queued_key};
 use super::tree::{Options, Tree};
 use super::turn::{Shared, Turn, quoted};

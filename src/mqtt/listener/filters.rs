@@ -10,8 +10,8 @@ use super::retained::{self, COST_MAX};
 use super::stored::{StoredFilter, filter_key};
 use super::tree::{Options, Tree, filter_bytes, is_filter};
 use super::turn::Turn;
-use crate::small_map::SmallMap;
 use crate::mqtt::codec::fields::{property, put_variable};
+use crate::small_map::SmallMap;
 use crate::state::value::to_cbor;
 
 #[derive(Debug, Default)]

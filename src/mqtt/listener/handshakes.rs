@@ -13,8 +13,8 @@ use super::cursor::{Refusal, Version, code};
 use super::io::{Output, Reached};
 use super::turn::{Turn, quoted};
 use super::writer::turn_away;
-use crate::small_map::SmallMap;
 use crate::connector::io::ConnectionNumber;
+use crate::small_map::SmallMap;
 
 #[derive(Default)]
 pub(super) struct Handshakes(SmallMap<ConnectionNumber, Stage>);

@@ -30,6 +30,7 @@ mod clients;
 mod config;
 mod connect;
 mod connection;
+mod connectors;
 mod cursor;
 mod exchange;
 mod filters;
@@ -41,7 +42,6 @@ mod queue;
 mod reader;
 pub(super) mod record;
 mod retained;
-mod connectors;
 mod stored;
 mod tree;
 mod turn;
@@ -53,8 +53,8 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 
-use crate::admin::{ClientStatus, ConnectionStatus, ListenerStatus, ConnectorStatus};
-use crate::connector::io::{Hold, Notice, Parcel, ConnectorInput, SessionStart};
+use crate::admin::{ClientStatus, ConnectionStatus, ConnectorStatus, ListenerStatus};
+use crate::connector::io::{ConnectorInput, Hold, Notice, Parcel, SessionStart};
 use crate::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening, Outgoing, Port, SendError,
 };
@@ -64,10 +64,10 @@ use crate::state::value::Envelope;
 use crate::value::TypeName;
 use client::Client;
 pub use config::{HOME_ID, ListenerConfig, NAME, PACKET_BYTES_MAX};
+use connectors::{SubscribedConnectors, mark_key};
 use hub::Hub;
 use io::{Input, Output};
 use record::{POSTED_TYPES, Record};
-use connectors::{SubscribedConnectors, mark_key};
 use turn::{Common, Turn, quoted};
 
 impl ConnectorConfig for ListenerConfig {

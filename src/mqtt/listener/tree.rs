@@ -4,10 +4,10 @@
 
 use smol_str::SmolStr;
 
-use crate::small_map::SmallMap;
 use crate::limits::TOPIC_SLASHES_MAX;
 use crate::mqtt::config::Qos;
 use crate::mqtt::topic::refused_character;
+use crate::small_map::SmallMap;
 
 #[derive(Default, Debug)]
 pub(super) struct Tree {

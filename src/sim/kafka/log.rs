@@ -7,8 +7,8 @@ use bytes::{Buf, Bytes};
 use flate2::write::GzEncoder;
 
 use super::{Caller, Mistake};
-use crate::small_map::SmallMap;
 use crate::kafka::batch::{Batch, CONTROL, Fetched, Record, Stamp, TRANSACTIONAL, Writer};
+use crate::small_map::SmallMap;
 
 #[derive(Default)]
 pub struct Log {

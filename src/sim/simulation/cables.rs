@@ -10,9 +10,9 @@ use embassy_time::{Duration, Instant};
 
 use super::event::PeerMessage;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
-use crate::small_map::SmallMap;
 use crate::cluster::{BoardId, Frame, MemberInput, RaftInput};
 use crate::sim::disk::Crash;
+use crate::small_map::SmallMap;
 
 #[derive(Default)]
 pub(super) struct Cables {

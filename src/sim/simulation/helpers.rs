@@ -4,13 +4,11 @@
 //! terms return. In every third run the last board has another module, whose functions do nothing. A checker
 //! sees that no address has two requests at a time.
 
-
 use embassy_time::{Duration, Instant};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;
 use super::{Pipe, Simulation};
-use crate::small_map::SmallMap;
 use crate::cluster::BoardId;
 use crate::compute::helper::Helper;
 use crate::compute::io::{ComputeInput, ComputeOutput, Job, Settings};
@@ -18,6 +16,7 @@ use crate::compute::message::{Message, Offer, Outcome, Ticket};
 use crate::compute::request::Request;
 use crate::compute::response::Step;
 use crate::compute::{Mode, Scheduler};
+use crate::small_map::SmallMap;
 use crate::state::value::encode;
 use crate::worker::UNCLEAN_ENDS_MAX;
 use crate::worker::io::{WorkerIndex, WorkerInput};

@@ -10,8 +10,8 @@ use std::rc::Rc;
 use embassy_time::Instant;
 
 use super::WALL_MS;
-use crate::small_map::SmallMap;
 use crate::compute::cost::LINE_US;
+use crate::small_map::SmallMap;
 use crate::worker::Notes;
 use crate::worker::io::WorkerIndex;
 

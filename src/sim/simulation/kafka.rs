@@ -3,17 +3,16 @@
 //! A request may be lost, or arrive seconds after its connection broke. An answer may be lost too, and an
 //! outage may follow in which the brokers forget all producers. Leaders move at any time.
 
-
 use bytes::{Buf, Bytes};
 use embassy_time::{Duration, Instant};
 
 use super::WALL_MS;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
-use crate::small_map::SmallMap;
-use crate::connector::io::{ConnectionNumber, Intake, Parcel, ConnectorIndex, ConnectorInput, SocketRequest};
+use crate::connector::io::{ConnectionNumber, ConnectorIndex, ConnectorInput, Intake, Parcel, SocketRequest};
 use crate::connector::moving::GATEWAY;
 use crate::flink::{FlinkConfig, LaggingBoards};
 use crate::sim::kafka::{BROKERS, Caller, Kafka, Mistake, PORT, PRODUCE};
+use crate::small_map::SmallMap;
 use crate::value::key_group::Placement;
 use crate::worker::io::WorkerInput;
 

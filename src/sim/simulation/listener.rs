@@ -14,7 +14,6 @@ use embassy_time::{Duration, Instant};
 use super::members::LeaderAction;
 use super::sabotage::{ListenerMistake, Sabotage};
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
-use crate::small_map::SmallMap;
 use crate::connector::io::{ConnectionNumber, Parcel};
 use crate::mqtt::codec::{Packet, read, write};
 use crate::mqtt::config::{Protocol, Qos};
@@ -22,6 +21,7 @@ use crate::mqtt::listener::ListenerConfig;
 use crate::mqtt::listener::io::{Input, Output, Reached};
 use crate::sim::broker::BrokerInput;
 use crate::sim::device::Device;
+use crate::small_map::SmallMap;
 use crate::worker::io::{WorkerIndex, WorkerInput};
 
 #[derive(Default)]

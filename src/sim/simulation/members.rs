@@ -31,7 +31,7 @@ use crate::sim::disk::SimDisk;
 use crate::store::part::truncate_contradicted;
 use crate::store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 use crate::value::{TypeName, TypedValue};
-use crate::worker::io::{OperationNumber, ConnectorIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{ConnectorIndex, OperationNumber, WorkerIndex, WorkerInput};
 
 /// The state machines that a board's process runs only in a cluster.
 pub(super) struct ClusterMachines {

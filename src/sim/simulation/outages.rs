@@ -3,16 +3,15 @@
 //! A board may reach its peers but not the broker, for a while or permanently. Another board must then take
 //! over ([`reach`](crate::cluster::reach), [`fitness`](crate::cluster::fitness)).
 
-
 use embassy_time::{Duration, Instant};
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex};
-use crate::small_map::SmallMap;
 use crate::admin::FaultKind;
 use crate::cluster::MemberInput;
 use crate::cluster::peer_info::Fault;
 use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
+use crate::small_map::SmallMap;
 use crate::worker::io::{ConnectorIndex, WorkerInput};
 
 #[derive(Default)]

@@ -10,11 +10,11 @@ use embassy_time::Duration;
 
 use super::sabotage::Sabotage;
 use super::{BoardEvent, BoardIndex, Simulation};
-use crate::small_map::SmallMap;
 use crate::connector::io::Parcel;
 use crate::connector::{REPLY_TYPE, Taken};
 use crate::http::config::HttpConfig;
 use crate::http::connector::{Committed, Take, TakenRecord};
+use crate::small_map::SmallMap;
 use crate::value::key_group::Placement;
 use crate::value::{Address, TypedValue};
 use crate::worker::io::WorkerInput;

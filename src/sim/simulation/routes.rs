@@ -13,7 +13,7 @@ use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use crate::mqtt::listener::io::Output;
 use crate::sim::broker::{BrokerInput, BrokerOutput};
 use crate::value::{TypeName, TypedValue};
-use crate::worker::io::{Broadcast, OperationNumber, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput};
+use crate::worker::io::{Broadcast, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
 use super::sabotage::Sabotage;

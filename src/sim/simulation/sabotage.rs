@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::small_map::SmallMap;
 use crate::connector::io::Hold;
 use crate::sim::disk::Lie;
 use crate::sim::kafka::Mistake;
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::state::frame::{FrameBuilder, read_sections};
 use crate::state::key::{Key, Kind};

@@ -11,7 +11,7 @@ use super::{Event, Simulation};
 use crate::module::Application;
 use crate::mqtt::client::farewell::Former;
 use crate::mqtt::codec::{Packet, read, write};
-use crate::worker::io::{Leaving, ConnectorIndex, WorkerIndex, WorkerInput};
+use crate::worker::io::{ConnectorIndex, Leaving, WorkerIndex, WorkerInput};
 
 impl Simulation {
     /// Restarts the broker, which keeps the session with this index but forgets its subscriptions.

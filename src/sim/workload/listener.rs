@@ -15,7 +15,6 @@ use embassy_time::Duration;
 
 use super::books::{state_of, status};
 use super::{Case, Manner, settle};
-use crate::small_map::SmallMap;
 use crate::admin::AdminReply;
 use crate::function::{Context, PersistedValue};
 use crate::module::{Application, Module};
@@ -26,6 +25,7 @@ use crate::sim::device::{Device, Habits};
 use crate::sim::simulation::sabotage::{ListenerMistake, Sabotage};
 use crate::sim::simulation::{Recorder, Simulation, below};
 use crate::sim::swarm::Trouble;
+use crate::small_map::SmallMap;
 use crate::value::{TypeName, TypedValue};
 
 const OLD: Habits = Habits { protocol: Protocol::V311, ..Habits::GOOD };

@@ -3,12 +3,10 @@
 //! Records give ids a state while the schedules run. The function publishes each tick. On every topic, each
 //! tick must follow the one before by one period plus one for each that it reports as missed.
 
-
 use embassy_time::Duration;
 
 use super::books::{PUBLISHER, SUBSCRIBER};
 use super::{Case, settle};
-use crate::small_map::SmallMap;
 use crate::connector::format::JSON_TYPENAME;
 use crate::function::{Context, FunctionError, PersistedValue};
 use crate::module::Module;
@@ -19,6 +17,7 @@ use crate::sim::counting::linked;
 use crate::sim::simulation::sabotage::Sabotage;
 use crate::sim::simulation::{Recorder, Simulation};
 use crate::sim::swarm::Trouble;
+use crate::small_map::SmallMap;
 use crate::value::{TypeName, TypedValue};
 
 pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {

@@ -9,7 +9,6 @@ use embassy_time::{Duration, Instant};
 
 use super::books::{PUBLISHER, SUBSCRIBER};
 use super::{Case, settle};
-use crate::small_map::SmallMap;
 use crate::function::{Context, Expiration, FunctionError, PersistedValue};
 use crate::module::Module;
 use crate::mqtt::config::Qos;
@@ -18,6 +17,7 @@ use crate::sim::client::Client;
 use crate::sim::counting::linked;
 use crate::sim::simulation::{Recorder, Simulation};
 use crate::sim::swarm::Trouble;
+use crate::small_map::SmallMap;
 use crate::value::{TypeName, TypedValue};
 
 pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation, String> {

@@ -10,11 +10,11 @@ use std::ops::ControlFlow;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Instant;
 
-use crate::small_map::SmallMap;
 use crate::admin::{AdminReply, AdminValue, IdEntry, IdState, StateEntry, StateFilter, StoredStates};
 use crate::function::effects::StateValue;
 use crate::limits::ID_BYTES_MAX;
 use crate::module::Application;
+use crate::small_map::SmallMap;
 use crate::state::key::{Key, Kind, address_of, group_of, id_prefix, kind_prefix};
 use crate::state::value::{decode_state, encode_state};
 use crate::store::BaseRead;

@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::decode_hex;
-use crate::small_map::SmallMap;
 use crate::admin::{AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup};
 use crate::module::Application;
+use crate::small_map::SmallMap;
 use crate::state::key::{Key, Kind, group_of, kind_prefix};
 use crate::state::value::{DeadLetter, decode_dead_letter};
 use crate::store::BaseRead;

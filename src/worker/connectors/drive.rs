@@ -11,7 +11,7 @@ use super::listings::Parts;
 use super::records::{Via, WorkerPort};
 
 use crate::admin::EventText;
-use crate::connector::io::{Intake, Notice, ConnectorInput, SessionStart, SocketRequest};
+use crate::connector::io::{ConnectorInput, Intake, Notice, SessionStart, SocketRequest};
 
 use crate::connector::{
     Connector, MessageId, Opening, Outgoing, Port, Reason, Retired, SendError, Stored, UNDECODED_TYPENAME,
@@ -25,7 +25,7 @@ use crate::worker::mailbox::key_of;
 use crate::value::{Address, TypedValue};
 use crate::worker::channels::join;
 use crate::worker::damage::unless_damaged;
-use crate::worker::io::{Leaving, LeftBy, ConnectorIndex, ShellRequest};
+use crate::worker::io::{ConnectorIndex, Leaving, LeftBy, ShellRequest};
 use crate::worker::memory::{Share, Stage};
 use crate::worker::{Notes, Worker, WorkerStart};
 
@@ -257,7 +257,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Asks an ingress for the record of this name. Returns whether the ingress runs here.
     pub(in crate::worker) fn trigger(&mut self, now: Instant, ingress: &str, name: String) -> bool {
         let session = self.connectors.find(ingress).map(ConnectorIndex);
-        session.map(|session| self.handle_connector_input(now, session, ConnectorInput::Trigger(name))).is_some()
+        session
+            .map(|session| self.handle_connector_input(now, session, ConnectorInput::Trigger(name)))
+            .is_some()
     }
 
     /// Flushes the connectors that have taken values.
@@ -418,7 +420,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &self.connectors.slots[index];
         let sent = if !slot.is_posted(&envelope) {
             let value = Outgoing { envelope: &envelope, message_id: slot.ids.with(arrival), has_room };
-            self.call_connector(now, index, Via::Peer, |connector, port| connector.handle_outgoing(now, value, port))
+            self.call_connector(now, index, Via::Peer, |connector, port| {
+                connector.handle_outgoing(now, value, port)
+            })
         } else if has_room {
             self.call_connector(now, index, Via::Peer, |connector, port| {
                 connector.handle_posted(now, &envelope, port)

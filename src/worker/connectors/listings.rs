@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
+use crate::connector::io::{ConnectorIndex, IdPage, IdQuery, Ids};
 use crate::small_map::SmallMap;
-use crate::connector::io::{IdPage, IdQuery, Ids, ConnectorIndex};
 use crate::state::key::{Kind, group_of, kind_prefix};
 use crate::store::BaseRead;
 use crate::value::Address;

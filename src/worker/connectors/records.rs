@@ -31,7 +31,7 @@ use crate::value::key_group::KeyGroup;
 use crate::value::message::{Headers, IngressRecord, Message};
 use crate::value::{Address, TypedValue};
 use crate::worker::channels::credit_of;
-use crate::worker::io::{Broadcast, Leaving, LeftBy, ConnectorIndex, ShellRequest, WorkerOutput};
+use crate::worker::io::{Broadcast, ConnectorIndex, Leaving, LeftBy, ShellRequest, WorkerOutput};
 use crate::worker::remembered::Remembered;
 use crate::worker::{Notes, Worker};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use crate::small_map::SmallMap;
 use crate::connector::Stored;
+use crate::small_map::SmallMap;
 use crate::state::key::{Key, Kind, SESSION_TYPE, id_prefix, kind_prefix, lasting_prefix};
 use crate::store::{BaseError, BaseRead};
 use crate::value::Address;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::bench::*;
-use crate::connector::io::{ConnectionNumber, Notice, ConnectorInput};
+use crate::connector::io::{ConnectionNumber, ConnectorInput, Notice};
 use crate::mqtt::codec::{self, Packet, Publish};
 use crate::mqtt::config::{Entity, Protocol, Qos};
 use crate::state::key::Key;

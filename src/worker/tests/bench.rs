@@ -8,7 +8,6 @@ use bytes::Bytes;
 use embassy_time::Instant;
 use prost::Message as _;
 
-use crate::small_map::SmallMap;
 use crate::admin::{AdminReply, AdminRequest, WorkerStatus};
 use crate::compute::Mode;
 use crate::compute::helper::Helper;
@@ -19,7 +18,7 @@ use crate::function::{Context, FunctionError, StatefulFunction};
 use crate::http::config::HttpConfig;
 use crate::http::connector::{Take, TakenRecord};
 use crate::module::{Application, Module, Specification, WhenFull};
-use crate::mqtt::client::session::{ConnectionNumber, ReceivedPublish, ConnectorInput, SessionStart};
+use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput, ReceivedPublish, SessionStart};
 use crate::mqtt::config::{EgressConfig, Entity, Format, Qos, Role, TopicTemplate};
 use crate::mqtt::connector::records;
 use crate::remote::call::{Call, CallOutcome};
@@ -27,6 +26,7 @@ use crate::sim::base::SimBase;
 use crate::sim::disk::SimDisk;
 use crate::sim::endpoint::wire;
 use crate::sim::simulation::NoNotes;
+use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::state::frame::read_sections;
 use crate::state::key::Key;
@@ -35,7 +35,7 @@ use crate::value::key_group::Placement;
 use crate::value::message::Message;
 use crate::value::{Address, TypeName, TypedValue};
 use crate::worker::io::{
-    Broadcast, ChannelItem, OperationNumber, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput,
+    Broadcast, ChannelItem, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput,
     WorkerOutput,
 };
 use crate::worker::{Worker, WorkerConfig, WorkerLimits, WorkerStart};
@@ -241,13 +241,19 @@ impl Bench {
         let session = ConnectorIndex(self.application.egress(&OUT).unwrap());
         let connection = ConnectionNumber(1);
         let bytes = Bytes::from_static(&[0x20, 3, 0, 0, 0]);
-        for input in [ConnectorInput::Connected { connection }, ConnectorInput::Received { connection, bytes }] {
+        for input in
+            [ConnectorInput::Connected { connection }, ConnectorInput::Received { connection, bytes }]
+        {
             self.tell(worker, WorkerInput::Connector { session, input });
         }
     }
 
     /// Restarts with one more ingress or egress.
-    pub(super) fn restart_with_kind(&mut self, module: Module, config: impl ConnectorConfig) -> ConnectorIndex {
+    pub(super) fn restart_with_kind(
+        &mut self,
+        module: Module,
+        config: impl ConnectorConfig,
+    ) -> ConnectorIndex {
         let mut specification = self.application.specification.clone();
         specification.add_built(config);
         let session = ConnectorIndex(specification.connectors().len() - 1);

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::bench::{Bench, Ear, OUT, limits, module};
 use crate::admin::ListenerStatus;
-use crate::connector::io::{ConnectionNumber, Parcel, ConnectorIndex};
+use crate::connector::io::{ConnectionNumber, ConnectorIndex, Parcel};
 use crate::module::{Application, Specification};
 use crate::mqtt::listener::ListenerConfig;
 use crate::mqtt::listener::io::{Input, Output, Reached};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun::TypedValue;
-use fogfun::connector::io::{ConnectionNumber, Notice, Parcel, ConnectorIndex, SessionStart};
+use fogfun::connector::io::{ConnectionNumber, ConnectorIndex, Notice, Parcel, SessionStart};
 use fogfun::connector::{
     Connector, ConnectorConfig as _, Decoded, ExchangePort, FunctionPort, GatewayPort, KeyPort, Opening,
     PeerPort, Port, Reason, Taken, Undecodable,

@@ -22,7 +22,7 @@ use fogfun::host::node::snapshot::Incoming;
 use fogfun::kafka::batch::{Fetched, seal};
 use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::mqtt::client::session::{
-    ConnectionNumber, MessageId, OutboxRecord, RecoveredSession, Session, ConnectorInput, SessionOutput,
+    ConnectionNumber, ConnectorInput, MessageId, OutboxRecord, RecoveredSession, Session, SessionOutput,
     SessionStart,
 };
 use fogfun::mqtt::config::{Qos, Role, SessionConfig};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::small_map::SmallMap;
 use crate::cluster::BoardId;
 use crate::host::process::detach;
+use crate::small_map::SmallMap;
 
 pub struct Names {
     known: SmallMap<BoardId, String>,

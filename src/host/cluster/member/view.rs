@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::Names;
-use crate::small_map::SmallMap;
 use crate::admin::reasons::Exclusion;
 use crate::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
 use crate::cluster::checkpoint::Whole;
@@ -17,6 +16,7 @@ use crate::host::cluster::links::Links;
 use crate::host::cluster::routes::{Route, Routes};
 use crate::host::compute::status_of;
 use crate::host::process::clock::wall_ms;
+use crate::small_map::SmallMap;
 
 /// Describes a member to the operator, with the names that its links know.
 pub(super) struct View<'m> {

@@ -13,10 +13,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::small_map::SmallMap;
 use crate::admin::status::ShutOut;
 use crate::connector::io::ConnectionNumber;
 use crate::mqtt::listener::io::{Input, Output};
+use crate::small_map::SmallMap;
 
 pub(super) struct Admissions {
     /// `None` once the listener takes connections.

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
-use crate::small_map::SmallMap;
 use crate::remote::call::EndpointIndex;
 use crate::remote::url::{Server, Url};
+use crate::small_map::SmallMap;
 
 /// A connection's server, and the endpoint whose credentials it uses.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -27,7 +27,6 @@ use smol::{Async, LocalExecutor, Task};
 
 use self::refusals::Refusals;
 use super::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use crate::small_map::SmallMap;
 use crate::admin::EventText;
 use crate::admin::status::{HostStatus, HttpServerStatus};
 use crate::connector::REPLY_TYPE;
@@ -40,6 +39,7 @@ use crate::http::connector::Committed;
 use crate::http::server::CONNECTIONS_MAX;
 use crate::http::server::queues::Queues;
 use crate::module::Application;
+use crate::small_map::SmallMap;
 use crate::value::{Address, TypedValue};
 use crate::worker::io::ConnectorIndex;
 

@@ -5,7 +5,6 @@ use std::sync::PoisonError;
 use embassy_time::Instant;
 
 use super::{PendingAction, Question, Shell};
-use crate::small_map::SmallMap;
 use crate::admin::status::{ClusterStatus, HostStatus, StoreSummary};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status, WorkerStatus};
 use crate::connector::io::Notice;
@@ -16,6 +15,7 @@ use crate::host::event::Event;
 use crate::host::node::snapshot::Source;
 use crate::host::node::threads::StoreJob;
 use crate::host::operator::admin;
+use crate::small_map::SmallMap;
 use crate::store::StoreStatus;
 use crate::value::key_group::Placement;
 use crate::worker::io::{Broadcast, WorkerIndex, WorkerInput};

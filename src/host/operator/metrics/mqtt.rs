@@ -25,7 +25,6 @@ use std::time::{Duration, Instant};
 use smol::{LocalExecutor, Timer};
 
 use super::topics::remember_plain;
-use crate::small_map::SmallMap;
 use crate::admin::metrics;
 use crate::backoff::Decorrelated;
 use crate::connector::io::Notice;
@@ -41,6 +40,7 @@ use crate::mqtt::client::metrics::{
 use crate::mqtt::client::reconnect::RECONNECT;
 use crate::mqtt::codec::{Packet, Publish, Will};
 use crate::mqtt::config::{MetricsConfig, MetricsRoot, Qos, SessionConfig};
+use crate::small_map::SmallMap;
 use crate::worker::io::Broadcast;
 
 /// The timeout for CONNACK, and for the PUBACK of a test. A longer one tolerates an overloaded broker; a

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 
 use super::Sabotage;
-use crate::small_map::SmallMap;
 use crate::mqtt::codec::{Packet, read, write};
 use crate::mqtt::config::{Protocol, Qos};
+use crate::small_map::SmallMap;
 use crate::worker::io::ConnectorIndex;
 
 #[derive(Default)]

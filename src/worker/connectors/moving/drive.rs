@@ -4,7 +4,7 @@
 use embassy_time::Instant;
 
 use super::{damage, read_page, relayed, unbound};
-use crate::connector::io::{Parcel, ConnectorIndex};
+use crate::connector::io::{ConnectorIndex, Parcel};
 use crate::connector::moving::{Census, HAS_MOVED, NO_GATEWAY, Phase, Query, Report};
 use crate::state::key::SESSION_TYPE;
 use crate::store::{BaseError, BaseRead};

@@ -10,7 +10,8 @@ fn a_busy_node_admits_a_client_once_its_login_is_checked() {
     let client = rig.open();
     // The shell takes a minute to check the login.
     let received = Input::Received { connection: ConnectionNumber(0), bytes: clean("a").encode().into() };
-    rig.bench.tell(0, WorkerInput::Parcel { session: ConnectorIndex(2), parcel: Parcel::new(vec![received]) });
+    rig.bench
+        .tell(0, WorkerInput::Parcel { session: ConnectorIndex(2), parcel: Parcel::new(vec![received]) });
     rig.bench.heard_over_http();
     rig.wait(60_000);
     assert_eq!(rig.heard(client), NOTHING, "no CONNACK says what a deposed leader believes");

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::bench::out;
 use super::*;
-use crate::small_map::SmallMap;
 use crate::sim::broker::{Broker, BrokerInput, BrokerOutput, BrokerSettings};
+use crate::small_map::SmallMap;
 
 const LATENCY: Duration = Duration::from_millis(20);
 const MINUTE: Duration = Duration::from_secs(60);

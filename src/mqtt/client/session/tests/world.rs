@@ -6,9 +6,9 @@ use bytes::BytesMut;
 
 use super::super::*;
 use super::{egress, ingress};
-use crate::small_map::SmallMap;
 use crate::mqtt::codec::{self, Publish};
 use crate::sim::broker::{Broker, BrokerInput, BrokerOutput, BrokerSettings};
+use crate::small_map::SmallMap;
 use crate::state::frame;
 use crate::state::key::Key;
 
