@@ -145,10 +145,10 @@ class Stack:
         """The engine of the active board, if there is one."""
         return next((engine for engine in self.engines if (self.status(engine) or {}).get("serving")), None)
 
-    def is_connected(self):
+    def is_connected(self, ingress="greeter/door"):
         """Whether the ingress has reached the broker, which drops the knocks that come before."""
         workers = [worker for engine in self.engines for worker in self.status(engine, "workers") or []]
-        return any((session["name"], session["connection"]) == ("greeter/door", "connected") for worker in workers for session in worker["sessions"])
+        return any((session["name"], session["connection"]) == (ingress, "connected") for worker in workers for session in worker["sessions"])
 
     def is_whole(self):
         """Whether every board is present and up to date, apart from frames in flight."""
@@ -347,7 +347,28 @@ class Events(Trial):
         return "all boards lost their power" + self.dark(self.stack.engines)
 
 
-def main(fogfun, *names):
+def count_through_events(lan, directory, python, claim, fogfun, *names):
+    stack = Stack(lan, directory, fogfun, python)
+    stack.deploy()
+    wait_until("a board serves", stack.serving, 180)
+    claim("three engines are a Swarm, and the stack serves")
+    guests = Guests(lan, stack.first.address, directory)
+    wait_until("all boards have everything", stack.is_whole, 120)
+    wait_until("the ingress is connected", stack.is_connected, 120)
+    confined = stack.first.docker("inspect", "--format", CONFINED[0], stack.container(stack.first)).strip()
+    assert confined == CONFINED[1], f"a container is not as the stack says: {confined}"
+    assert guests.hears_that_a_board_serves(), "the broker hears no metrics"
+    guests.come()
+    events = Events(lan, stack, guests)
+    for name in names or [name for name in vars(Events) if name[0] != "_"]:
+        events.happen(name)
+    guests.go()
+    claim(f"{guests.check()} visits: each was counted once, each greeting came once and in order")
+    claim(f"the stack is removed in {stack.remove():.0f} s")
+
+
+def with_three_engines(trial, *arguments):
+    """Runs a trial in a new Swarm. If it fails, prints the log of each node."""
     for program in ("dockerd", "docker", "ip", "iptables", "nft", "mosquitto", "mosquitto_pub", "mosquitto_passwd", "strip"):
         if not shutil.which(program, path=ENVIRONMENT["PATH"]):
             return print(f"!!! SKIPPED: {program} is not installed; the Swarm stack was NOT tried")
@@ -363,23 +384,7 @@ def main(fogfun, *names):
             lan.start()
         except (TimeoutError, subprocess.CalledProcessError) as error:
             return print(f"!!! SKIPPED: no Docker engine works here, {error!r}; the Swarm stack was NOT tried")
-        stack = Stack(lan, directory, fogfun, python)
-        stack.deploy()
-        wait_until("a board serves", stack.serving, 180)
-        claim("three engines are a Swarm, and the stack serves")
-        guests = Guests(lan, stack.first.address, directory)
-        wait_until("all boards have everything", stack.is_whole, 120)
-        wait_until("the ingress is connected", stack.is_connected, 120)
-        confined = stack.first.docker("inspect", "--format", CONFINED[0], stack.container(stack.first)).strip()
-        assert confined == CONFINED[1], f"a container is not as the stack says: {confined}"
-        assert guests.hears_that_a_board_serves(), "the broker hears no metrics"
-        guests.come()
-        events = Events(lan, stack, guests)
-        for name in names or [name for name in vars(Events) if name[0] != "_"]:
-            events.happen(name)
-        guests.go()
-        claim(f"{guests.check()} visits: each was counted once, each greeting came once and in order")
-        claim(f"the stack is removed in {stack.remove():.0f} s")
+        trial(lan, directory, python, claim, *arguments)
     except Exception as error:
         print(f"FAILED: {error!r}\n{getattr(error, 'stderr', None) or ''}", file=sys.stderr)
         for engine in lan.engines:
@@ -395,4 +400,4 @@ def stack_log(engine):
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    with_three_engines(count_through_events, *sys.argv[1:])

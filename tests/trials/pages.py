@@ -1,0 +1,27 @@
+"""Reads the `console` blocks of the guide, for trials that follow a page."""
+
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+GUIDE = Path(__file__).resolve().parents[2] / "docs/guide"
+
+
+@dataclass
+class Command:
+    line: str
+    shown: list[str]
+    """The output that the page shows below the command."""
+
+
+def commands(page: str, heading: str, number: int) -> list[Command]:
+    """The commands of that `console` block of the section, counted from 1."""
+    text = (GUIDE / page).read_text(encoding="utf-8")
+    section = text.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    blocks = re.findall(r"^```console\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
+    assert number <= len(blocks), f'{page} has no block {number} under "{heading}"'
+    found = []
+    for command in re.split(r"^\$ ", blocks[number - 1], flags=re.MULTILINE)[1:]:
+        line, *shown = command.replace("\\\n", "").splitlines()
+        found.append(Command(line, shown))
+    return found
