@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import signal
 import statistics
 import subprocess
@@ -12,6 +13,7 @@ import sys
 import threading
 import time
 
+import pages
 from bed import PASSWORD, USER, Kafka, until
 from confluent_kafka import Consumer, TopicPartition
 from processes import Bed, Node, claim, kill
@@ -83,6 +85,18 @@ def move(data, *options):
     moved = bed.run(program, "flink", "move", "--data", data, *options)
     print(moved.stdout + moved.stderr, end="", flush=True)
     return moved.stdout + moved.stderr, moved.returncode
+
+
+def check_text_of_move(printed):
+    """Compares with the guide. The numbers and the lines of progress depend on the timing."""
+
+    def without_numbers(text):
+        return re.sub(r"[\d,]+ (state|timer)s?", r"\1s", text)
+
+    (command,) = pages.commands("flink.md", "The move", 3)
+    for line in (command.shown[0], command.shown[-1]):
+        assert without_numbers(line) in without_numbers(printed).splitlines(), printed
+    claim("`flink move` begins and ends as the guide shows")
 
 
 def dead_letters(node):
@@ -191,7 +205,9 @@ def fridge():
     kitchen.start()
     kitchen.await_results()
     say("The application moves while readings come in.")
-    assert move("node")[1] == 0
+    printed, code = move("node")
+    assert code == 0
+    check_text_of_move(printed)
     kitchen.await_results()
     assert "moved" in bed.run(program, "state", "list", "--data", "node").stderr
     print(node.ask("status"), end="")
