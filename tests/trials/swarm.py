@@ -154,7 +154,7 @@ class Stack:
         """Whether every board is present and up to date, apart from frames in flight."""
         all = [self.status(engine) for engine in self.engines]
         clusters = [status["cluster"] for status in all if status]
-        synced = [board["synced"] or 0 for cluster in clusters for board in cluster.get("boards", []) if board["away_ms"] is None]
+        synced = [board["synced"] or 0 for cluster in clusters for board in cluster.get("boards") or [] if board["away_ms"] is None]
         return len(synced) == len(all) ** 2 and max(synced) - min(synced) < 200
 
 

@@ -102,8 +102,11 @@ class Reader(Stack):
     def is_standby_as_shown(self, status: Command) -> bool:
         active = wait_until("a board serves", self.serving)
         standby = next(engine for engine in self.engines if engine is not active)
-        shown = [line.replace("cellar", active.name) for line in status.shown]
-        return self.type(standby, f"{status.line} || true").splitlines() == shown
+        shown = "\n".join(status.shown).replace("cellar", active.name)
+        printed = self.type(standby, f"{status.line} || true").strip()
+        # The cores and their load differ between machines.
+        load = re.compile(r"\d+ cores?, \d+ % busy")
+        return load.sub("", printed) == load.sub("", shown)
 
     def prepare_application(self) -> None:
         """Takes the numbered steps before the last block, for the application that `fogfun new` writes."""
@@ -158,6 +161,7 @@ class Reader(Stack):
         assert "\n! " not in printed, printed
 
     def await_subscription(self, ingress: str) -> None:
+        wait_until("a board serves", self.serving, PATIENCE_SECONDS)
         wait_until("all boards have everything", self.is_whole, PATIENCE_SECONDS)
         wait_until(f"{ingress} is connected", lambda: self.is_connected(ingress), PATIENCE_SECONDS)
 
