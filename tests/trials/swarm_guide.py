@@ -109,7 +109,7 @@ class Reader(Stack):
         return load.sub("", printed) == load.sub("", shown)
 
     def prepare_application(self) -> None:
-        """Takes the numbered steps before the last block, for the application that `fogfun new` writes."""
+        """Takes the numbered steps of the last section, for the application that `fogfun new` writes."""
         load, tag, _ = commands(PAGE, "Get the images", 1)
         for engine in self.engines:
             for command in (load, tag):
@@ -136,6 +136,12 @@ class Reader(Stack):
             self.type(engine, build)
         self.type(self.first, deploy)
 
+    def delete_state_of_example(self) -> None:
+        self.await_subscription("home/readings")
+        active = wait_until("a board serves", self.serving)
+        for command in commands(PAGE, OWN_APPLICATION, 2):
+            self.type(active, command.line)
+
     def update_application(self) -> None:
         edit(self.home / "home/functions.py", "°C", "degrees")
         edit(self.home / "home/module.yaml", "/report", "/report\n  retain: true")
@@ -157,8 +163,8 @@ class Reader(Stack):
         report = self.type(self.first, f"{subscribe} -C 1 -W {PATIENCE_SECONDS}").strip()
         assert report == expected, report
         (status,) = commands(PAGE, "Check it", 1)
-        printed = self.type(wait_until("a board serves", self.serving), status.line)
-        assert "\n! " not in printed, printed
+        active = wait_until("a board serves", self.serving)
+        wait_until("`status` says that all is well", lambda: "All is well" in self.type(active, status.line))
 
     def await_subscription(self, ingress: str) -> None:
         wait_until("a board serves", self.serving, PATIENCE_SECONDS)
@@ -197,6 +203,7 @@ def follow_page(lan: Lan, directory: Path, python: str, claim: Callable[[str], N
     claim("`status` prints what the page shows")
     reader.prepare_application()
     reader.deploy_application(1)
+    reader.delete_state_of_example()
     reader.check_report("reading 1: 21.5 °C")
     claim("the application of `fogfun new` takes the example's place")
     reader.update_application()
