@@ -144,7 +144,7 @@ class Reader(Stack):
 
     def update_application(self) -> None:
         edit(self.home / "home/functions.py", "°C", "degrees")
-        edit(self.home / "home/module.yaml", "/report", "/report\n  retain: true")
+        edit(self.home / "home/module.yaml", "/report\n", "/report\n  retain: true\n")
         self.deploy_application(2)
         inspect = "docker service inspect --format '{{json .UpdateStatus}}' home_fogfun"
         wait_until(
