@@ -4,6 +4,8 @@
 //! changes exactly when the state machines produce other outputs, in order, number or content. So it detects
 //! a refactoring that changes behaviour, and a build whose runs differ from those of other builds.
 //!
+//! Rare events are hashed as their `Debug` text, so renaming one of their types changes the hashes too.
+//!
 //! After an intended change, `cargo test --test inputs seed` prints the new table: review the commit, then
 //! paste the table here. Library tests cannot check it, because they are built with smaller
 //! [`limits`](crate::limits).
@@ -12,12 +14,12 @@ use super::workload::{Case, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0xd313_a91f_aaa5_2804),
-    (Workload::Counting, 2, 0x7d61_360d_0381_0c81),
-    (Workload::Counting, 3, 0x1044_dd2c_0436_c1e1),
-    (Workload::Trees, 1, 0x66de_2b8b_3c40_d3ef),
-    (Workload::Trees, 2, 0x9e16_f2f3_5102_2a17),
-    (Workload::Trees, 3, 0xa281_6dfe_be9d_7861),
+    (Workload::Counting, 1, 0x6104_e4d4_2528_dd59),
+    (Workload::Counting, 2, 0x5084_4600_113e_497d),
+    (Workload::Counting, 3, 0xdc17_2e73_158e_2d19),
+    (Workload::Trees, 1, 0xb2e5_3997_5d78_a392),
+    (Workload::Trees, 2, 0xd695_c51a_6bf7_3e01),
+    (Workload::Trees, 3, 0x5532_0f0a_b78a_37e7),
 ];
 
 /// Repeats the runs. The error describes the run that failed, or contains the new table.
