@@ -219,12 +219,9 @@ fn a_card_that_becomes_read_only_is_a_state_and_the_next_start_has_all() {
     wait_flow(&rig);
     card.become_read_only();
     let write_blocked = |rig: &Rig| rig.node.status().0["node"]["store"]["latched"].clone();
-    wait_until("status says so", PATIENCE, || write_blocked(&rig).is_string());
-    assert!(
-        write_blocked(&rig).as_str().unwrap().to_lowercase().contains("read-only"),
-        "{}",
-        write_blocked(&rig)
-    );
+    // A write that is under way at that moment may fail with another error first.
+    let says_read_only = |text: &str| text.to_lowercase().contains("read-only");
+    wait_until("status says so", PATIENCE, || write_blocked(&rig).as_str().is_some_and(says_read_only));
     let received = rig.subscriber.count();
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(rig.subscriber.count(), received, "what is not durable is not told");
