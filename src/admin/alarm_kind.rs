@@ -6,6 +6,7 @@ use super::keyword::keywords;
 keywords! {
     /// A kind of problem. docs/reference/alarms.md explains each under its keyword.
     pub enum AlarmKind {
+        AccessUnread = "access-unread",
         BaseFull = "base-full",
         BoardAway = "board-away",
         BoardStuck = "board-stuck",
@@ -14,6 +15,7 @@ keywords! {
         BoardsMissing = "boards-missing",
         BrokerSilent = "broker-silent",
         CannotServe = "cannot-serve",
+        CertificateUnread = "certificate-unread",
         ClientIdShared = "client-id-shared",
         ClientQueueFull = "client-queue-full",
         ClientsShutOut = "clients-shut-out",
@@ -52,6 +54,7 @@ keywords! {
         LinkCut = "link-cut",
         ListenerFull = "listener-full",
         ListenerMemory = "listener-memory",
+        ListenerSessionsFull = "listener-sessions-full",
         ListenerSlow = "listener-slow",
         ListenerUnread = "listener-unread",
         ListenerWaits = "listener-waits",
@@ -63,6 +66,7 @@ keywords! {
         NothingComesIn = "nothing-comes-in",
         OtherKey = "other-key",
         OtherKind = "other-kind",
+        PacketTooLarge = "packet-too-large",
         PeerAway = "peer-away",
         ProgramEnded = "program-ended",
         ProgramFailing = "program-failing",

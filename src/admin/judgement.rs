@@ -188,9 +188,12 @@ fn headline(status: &Status, cluster: &ClusterStatus, needs: &[Need], clock: &Cl
         }
         None => ("The node is starting or stopping".to_owned(), "and"),
     };
+    // Records between the listener's clients need no commit.
+    let is_new = node.control.as_ref().is_some_and(|control| control.epoch_committed == 0)
+        && status.listener().is_none_or(|listener| listener.received == 0);
     let summary = match needs.len() {
         0 if !node.serving => return idle,
-        0 if node.control.as_ref().is_some_and(|control| control.epoch_committed == 0) => {
+        0 if is_new => {
             return "Running, and waiting for a first message".to_owned();
         }
         0 => {

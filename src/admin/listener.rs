@@ -13,13 +13,19 @@ pub struct ListenerStatus {
     pub absent: u64,
     /// Records that clients have published, without repeats.
     pub received: u64,
+    /// Records of clients that no ingress has taken. The ingresses count the others.
+    pub without_ingress: u64,
+    /// Records of clients that have had a subscriber.
+    pub relayed: u64,
+    /// Records of clients that the access list has forbidden.
+    pub forbidden: u64,
     pub sent: u64,
     /// Records for subscribers that are unsent or in flight.
     pub queued: u64,
     /// The storage that queues take.
     pub queued_bytes: u64,
     /// Records that full queues, persistent sessions that have ended, or a move from a broker have lost, and
-    /// those that were refused for their topic or size.
+    /// those that were refused for their topic or size, or with QoS 0 have not reached a closed intake.
     pub dropped: u64,
     /// Records that had expired, were larger than their subscriber allows, were only in memory when its
     /// connection ended, or told a bridge's state.

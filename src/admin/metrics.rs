@@ -175,6 +175,7 @@ const LISTENER: &[Row<ListenerStatus>] = &[
     ("fogfun_listener_connected", |of| of.connected, "Clients that are connected."),
     ("fogfun_listener_absent", |of| of.absent, "Persistent sessions without a connection."),
     ("fogfun_listener_received_total", |of| of.received, "Records that clients have published."),
+    ("fogfun_listener_forbidden_total", |of| of.forbidden, "Records that the access list has forbidden."),
     ("fogfun_listener_sent_total", |of| of.sent, "Records sent to clients."),
     ("fogfun_listener_queued", |of| of.queued, "Records that wait for clients."),
     ("fogfun_listener_queued_bytes", |of| of.queued_bytes, "Storage that queues take."),

@@ -86,17 +86,20 @@ impl Status {
         self.workers.iter().flat_map(|worker| &worker.dead_letter_piles)
     }
 
-    /// Records that all ingresses have accepted since the start.
+    /// Records that the ingresses and the listener have accepted since the start.
     pub fn records_in(&self) -> u64 {
         let served = &self.node.http.served;
-        self.received() + served.accepted + served.replied
+        let without_ingress = self.listener().map_or(0, |listener| listener.without_ingress);
+        self.received() + served.accepted + served.replied + without_ingress
     }
 
-    /// Records that have left through all egresses and as HTTP replies since the start.
+    /// Records that have left through all egresses, as HTTP replies and from client to client since the
+    /// start.
     pub fn records_out(&self) -> u64 {
         let served = &self.node.http.served;
         let unconfirmed: u64 = self.sessions().map(|session| session.outbox_in_flight).sum();
-        self.published().saturating_sub(unconfirmed) + served.replied + served.fetched
+        let relayed = self.listener().map_or(0, |listener| listener.relayed);
+        self.published().saturating_sub(unconfirmed) + served.replied + served.fetched + relayed
     }
 
     /// Records received since the start, without those over HTTP.

@@ -33,6 +33,9 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
         let why = "expired, too large for a client, unsent when it left, or a bridge's state";
         rows.push(("", format!("{} discarded: {why}", grouped(listener.discarded))));
     }
+    if 0 < listener.forbidden {
+        rows.push(("", format!("{} forbidden by the access list", grouped(listener.forbidden))));
+    }
     rows.extend(letters_dropped(status).map(|text| ("", text)));
     if let Some(client) = listener.clients.iter().find(|client| client.uses_qos_2 && !client.is_kept) {
         let id = client.id.escape_debug();

@@ -196,6 +196,10 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     for (name, files) in sessions.chain(kafka).chain(metrics).chain(endpoints) {
         files.map(tls::config).transpose().map_err(|error| format!("{name}: {error}"))?;
     }
+    if let Some(tls) = application.listener.as_ref().and_then(|listener| listener.tls.as_ref()) {
+        crate::host::connections::listener::server_config(tls)
+            .map_err(|error| format!("the listener: {error}"))?;
+    }
     if arguments.start {
         try_programs(&application)?;
     }

@@ -85,7 +85,7 @@ pub struct PeerInfo {
     /// The listener's address, if it has one of the board's addresses and not all of them.
     #[n(17)]
     pub listener_address: Option<IpAddr>,
-    /// A fingerprint of the listener's file of users.
+    /// A fingerprint of the listener's file of users and its access list.
     #[n(18)]
     pub users: Option<u64>,
     /// The term in which the board leads, if it has the listener. A spare gets no Raft messages that say so.

@@ -62,6 +62,12 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     /// Creates the connector, on the thread of its worker.
     fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector>;
 
+    /// Creates the connector although its key group is damaged, if it can do some of its work without stored
+    /// keys. It must then read and write none, and stay [closed](Condition::is_closed).
+    fn open_without_storage(self: Arc<Self>, _opening: Opening<'_>) -> Option<Box<dyn Connector>> {
+        None
+    }
+
     fn residence(&self) -> Residence {
         Residence::Owner
     }

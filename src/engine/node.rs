@@ -4,10 +4,11 @@
 //! sections into a frame, passes frames and session entries to the store, and tells the workers what is
 //! durable.
 //!
-//! **The cut rule.** The node cuts when there is something to commit, no epoch is in flight, the pause since
-//! the last cut has passed, and either the workers are at rest (nothing runnable, no message between workers)
-//! or the epoch has reached its maximum age. So a chain of local messages is one epoch, a single event costs
-//! one sync, and batches grow with load. A premature cut costs an extra epoch but never correctness.
+//! **The cut rule.** The node cuts when there is something to commit, no epoch is in flight, the
+//! [pause](pace) since the last cut has passed, and either the workers are at rest (nothing runnable, no
+//! message between workers) or the epoch has reached its maximum age. So a chain of local messages is one
+//! epoch, a single event costs one sync, and batches grow with load. A premature cut costs an extra epoch but
+//! never correctness.
 //!
 //! Invariants:
 //!
@@ -18,6 +19,7 @@
 //! - A failed fold blocks no commit. The node retries it; if the log fills up meanwhile, the intake closes.
 
 pub mod io;
+mod pace;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,12 +33,15 @@ use crate::store::{LogEntry, LogFill, StoreCommand, StoreEvent};
 use crate::worker::io::{Activity, Broadcast, ConnectorIndex, WorkerIndex};
 
 pub use io::{NodeInput, NodeOutput};
+use pace::Pace;
+pub use pace::Pacing;
 
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub workers: usize,
     /// The minimum time between two cuts; zero where storage wear is no concern.
     pub pause: Duration,
+    pub pacing: Pacing,
     /// The maximum duration of an epoch under load.
     pub epoch_age: Duration,
     /// The index of the last log entry that the store recovered.
@@ -62,6 +67,7 @@ pub struct NodeMachine {
     proposed: VecDeque<Proposed>,
     /// The newest unwritten session entry of each key.
     records: BTreeMap<Vec<u8>, PendingRecord>,
+    pace: Pace,
     last_cut: Option<Instant>,
     last_sync: Option<Instant>,
     last_stamp: Instant,
@@ -132,6 +138,7 @@ impl NodeMachine {
             entry: config.entry,
             proposed: VecDeque::new(),
             records: BTreeMap::new(),
+            pace: Pace::new(config.pacing, config.pause),
             last_cut: None,
             last_sync: None,
             last_stamp: now,
@@ -251,7 +258,7 @@ impl NodeMachine {
         if self.stopped.is_some() || self.activities.iter().any(|activity| activity.urgent) {
             return Some(first_effect);
         }
-        let rested = self.last_cut.map_or(first_effect, |last_cut| last_cut + self.config.pause);
+        let rested = self.last_cut.map_or(first_effect, |last_cut| self.pace.next_cut(last_cut));
         let ripe = if self.is_at_rest() { first_effect } else { first_effect + self.config.epoch_age };
         Some(rested.max(ripe))
     }
@@ -384,6 +391,7 @@ impl NodeMachine {
             StoreEvent::Appended { synced, log } => {
                 self.note_log(log);
                 self.last_sync = Some(now);
+                self.pace.on_sync(now);
                 self.status.write_blocked = None;
                 self.status.syncs += 1;
                 self.store = StorePhase::Idle;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 
-use super::node::{NodeConfig, NodeMachine};
+use super::node::{NodeConfig, NodeMachine, Pacing};
 use crate::compute::Mode;
 use crate::connector::io::SessionStart;
 use crate::connector::moving::is_phase_key;
@@ -79,6 +79,7 @@ impl Blueprint {
         let config = NodeConfig {
             workers: self.placement.worker_count(),
             pause: self.pause,
+            pacing: if self.application.listener.is_some() { Pacing::Budget } else { Pacing::Fixed },
             epoch_age: self.epoch_age,
             entry: recovered.entry,
             epoch: recovered.epoch,

@@ -85,6 +85,9 @@ pub(super) enum FileUse {
     ClientKey,
     KeyPassword,
     Users,
+    Access,
+    ServerCertificate,
+    ServerKey,
     /// The value of the endpoint's header with this index.
     Header(usize),
 }
@@ -98,12 +101,16 @@ impl NamedFile {
     ) -> Option<Vec<u8>> {
         let add_error = |error: io::Error| {
             let path = self.path.display();
-            let help = (self.used_as == FileUse::Users).then(|| match error.kind() {
-                io::ErrorKind::PermissionDenied => {
-                    format!("give it to the node's user, for the service with `sudo chown fogfun {path}`")
-                }
-                _ => format!("`fogfun passwd --file {path} NAME` creates it"),
-            });
+            let help = match (self.used_as, error.kind()) {
+                (
+                    FileUse::Users | FileUse::Access | FileUse::ServerCertificate | FileUse::ServerKey,
+                    io::ErrorKind::PermissionDenied,
+                ) => Some(format!(
+                    "give it to the node's user, for the service with `sudo chown fogfun {path}`"
+                )),
+                (FileUse::Users, _) => Some(format!("`fogfun passwd --file {path} NAME` creates it")),
+                _ => None,
+            };
             report.add(self.place, format!("cannot read `{path}`: {error}"), help)
         };
         read(&self.path).map_err(add_error).ok()

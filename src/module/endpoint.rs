@@ -118,13 +118,7 @@ pub(super) fn read_files(
                     *secret = Secret(value);
                 }
             }
-            FileUse::Users
-            | FileUse::Password
-            | FileUse::Ca
-            | FileUse::ClientCertificate
-            | FileUse::ClientKey => {
-                file.check_pem(&bytes, report);
-            }
+            _ => file.check_pem(&bytes, report),
         }
     }
 }

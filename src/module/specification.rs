@@ -22,7 +22,6 @@ use crate::mqtt::client::metrics::status_topic;
 use crate::mqtt::config::{Broker, EgressConfig, Level, Role};
 use crate::remote::config::Served;
 use crate::value::credentials::Secret;
-use crate::value::users::Users;
 
 impl Specification {
     /// Reads a `module.yaml`. Paths in it are relative to the directory of `file_name`.
@@ -74,7 +73,7 @@ impl Specification {
     #[must_use]
     pub fn with_node_name(mut self, node: &str) -> Self {
         let Some(metrics) = &self.metrics else { return self };
-        for session in &mut self.sessions {
+        for session in self.sessions.iter_mut().chain(&mut self.at_listener) {
             if session.broker.place() != metrics.broker.place() {
                 continue;
             }
@@ -115,7 +114,7 @@ impl Specification {
         if let Some(metrics) = &self.metrics {
             check_keep_alive(metrics.keep_alive, metrics.place(&["keepAlive"]), board, &mut report);
         }
-        self.fit_listener(board);
+        self.fit_listener(board, &mut report);
         self.fit_endpoints(board, &mut report);
         self.warnings.extend(report.take_warnings());
         report.finish(self)
@@ -134,19 +133,7 @@ impl Specification {
         {
             Arc::make_mut(&mut metrics.config).password = Some(password);
         }
-        for file in self.listener.iter().flat_map(|listener| &listener.files) {
-            // Only checks the file: the node reads it again when it changes.
-            let Some(bytes) = file.read(read, &mut report) else { continue };
-            let path = file.path.display();
-            match Users::read(&bytes) {
-                Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
-                Ok(users) if users.is_empty() => {
-                    let help = format!("`fogfun passwd --file {path} NAME` adds one");
-                    report.warn(file.place, format!("`{path}` has no user"), help);
-                }
-                Ok(_) => {}
-            }
-        }
+        self.check_files_of_listener(read, &mut report);
         for files in self.kafka.iter().map(|it| &it.files).chain(self.flink.iter().map(|it| &it.files)) {
             // Only checks the files: each connection reads its own.
             read_password(files, read, &mut report);

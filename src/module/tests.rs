@@ -42,6 +42,8 @@ fn mistakes_at_the_listener_are_reported() {
                    spec: {id: a/in, address: listener, topics: [{topic: '$share/g/{id}', targets: [a/f]}]}";
     for (yaml, text) in [
         (listener("address: 0.0.0.0"), "every device in the network"),
+        (listener("tls: {certificateFile: a}"), "keyFile"),
+        (listener("port: 8883, tls: {certificateFile: a, keyFile: b}"), "with and without TLS"),
         (listener("anonymous: false"), "requires `usersFile`"),
         (listener("port: 1") + "---\n" + &listener("port: 2"), "only one listener"),
         (listener("port: 81") + "---\nkind: fogfun.http.v1/ingress\nspec: {id: a/b, port: 81}", "same port"),
@@ -62,7 +64,7 @@ fn the_users_of_the_listener_are_checked() {
         let module = module.with_files(&|_| Ok(text.into())).map_err(|errors| errors.to_string())?;
         Ok::<_, String>(module.warnings.len())
     };
-    assert!(with("bob:$7$101$a$b").unwrap_err().contains("Mosquitto's format"));
+    assert!(with("bob:$7$101$a$b").unwrap_err().contains("line 1 is invalid or cut short"));
     assert_eq!(with("\u{feff}\n"), Ok(1), "a byte order mark is no line, so there is no user");
 }
 

@@ -3,16 +3,22 @@
 //!
 //! ```text
 //! name:iterations:salt:hash      salt and hash (PBKDF2 with HMAC-SHA-256) in hexadecimal digits
+//! name:$7$iterations$salt$hash   Mosquitto 2.0: PBKDF2 with HMAC-SHA-512, in Base64
+//! name:$6$salt$hash              Mosquitto 1: SHA-512 of password and salt, in Base64
+//! # a comment
 //! ```
+//! FogFun writes only the first form, and keeps the other lines as they are.
 
-use std::fmt::Write;
 use std::num::NonZeroU32;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256};
+use ring::digest::{SHA256, SHA512, SHA512_OUTPUT_LEN, digest};
+use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256, PBKDF2_HMAC_SHA512};
 
 /// About 0.2 s on a Raspberry Pi 3. More iterations slow down guessing, but also a browser's first request.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(99_999);
+/// A check with this many iterations takes no noticeable time. Mosquitto uses 101 or 1,000.
+const QUICK_ITERATIONS_MAX: u32 = 1_000;
 const HASH_BYTES: usize = 32;
 pub(crate) const SALT_BYTES: usize = 16;
 /// Longest name and password, in bytes.
@@ -20,14 +26,28 @@ const NAME_BYTES_MAX: usize = 64;
 const PASSWORD_BYTES_MAX: usize = 1_024;
 
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
-pub(crate) struct Users(Vec<User>);
+pub(crate) struct Users(Vec<Line>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Line {
+    text: String,
+    /// `None` in a comment.
+    user: Option<User>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct User {
     name: String,
-    iterations: NonZeroU32,
+    method: Method,
     salt: Vec<u8>,
     hash: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Method {
+    Pbkdf2Sha256(NonZeroU32),
+    Pbkdf2Sha512(NonZeroU32),
+    Sha512,
 }
 
 /// How hard a password is to guess, which decides how slow its hash must be.
@@ -45,27 +65,26 @@ impl Users {
             .map_err(|_| "it is not UTF-8: save it as that, or write it anew with `fogfun passwd`")?;
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
         let lines = lines.enumerate().filter(|(_, line)| !line.is_empty());
-        let user = |(at, line): (usize, &str)| {
-            User::read(line).ok_or_else(|| {
-                let what = if line.contains(":$") { "has Mosquitto's format" } else { "is invalid" };
-                let remedy = "if this is the file of users, remove that line: it has no comments, only what `fogfun passwd` writes";
+        let read_line = |(at, text): (usize, &str)| {
+            Line::read(text).ok_or_else(|| {
+                let what = if text.contains(":$argon2") {
+                    "has an Argon2 hash, which FogFun cannot check"
+                } else {
+                    "is invalid or cut short"
+                };
+                let remedy = "if this is the file of users, remove that line, and set its password with `fogfun passwd`";
                 format!("line {} {what}; {remedy}", at + 1)
             })
         };
-        lines.map(user).collect::<Result<_, _>>().map(Self)
+        lines.map(read_line).collect::<Result<_, _>>().map(Self)
     }
 
     pub(crate) fn to_text(&self) -> String {
-        self.0.iter().fold(String::new(), |mut text, User { name, iterations, salt, hash }| {
-            let salt = hex::encode(salt);
-            let hash = hex::encode(hash);
-            let _always = writeln!(text, "{name}:{iterations}:{salt}:{hash}");
-            text
-        })
+        self.0.iter().flat_map(|line| [&line.text, "\n"]).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.users().next().is_none()
     }
 
     /// Adds a user or changes a password. `salt` must be random.
@@ -89,44 +108,113 @@ impl Users {
         let iterations = if strength == Strength::Random { NonZeroU32::MIN } else { ITERATIONS };
         pbkdf2::derive(PBKDF2_HMAC_SHA256, iterations, &salt, password.as_bytes(), &mut hash);
         self.remove(name);
-        self.0.push(User { name: name.to_owned(), iterations, salt: salt.to_vec(), hash });
+        let text = format!("{name}:{iterations}:{}:{}", hex::encode(salt), hex::encode(&hash));
+        let user = User {
+            name: name.to_owned(),
+            method: Method::Pbkdf2Sha256(iterations),
+            salt: salt.to_vec(),
+            hash,
+        };
+        self.0.push(Line { text, user: Some(user) });
         Ok(())
     }
 
     /// Returns whether the user existed.
     pub(crate) fn remove(&mut self, name: &str) -> bool {
         let before = self.0.len();
-        self.0.retain(|user| user.name != name);
+        self.0.retain(|line| line.user.as_ref().is_none_or(|user| user.name != name));
         self.0.len() < before
     }
 
     /// Whether checking this user's password takes no noticeable time.
     pub(crate) fn is_quick(&self, name: &str) -> bool {
-        self.0.iter().any(|user| user.name == name && user.iterations == NonZeroU32::MIN)
+        self.user(name).is_some_and(User::is_quick)
+    }
+
+    /// Returns the users whom `later` has removed, or has given another password.
+    pub(crate) fn revoked_by(&self, later: &Self) -> Vec<String> {
+        let is_revoked = |name: &&String| self.user(name) != later.user(name);
+        self.users().map(|user| &user.name).filter(is_revoked).cloned().collect()
     }
 
     /// Checks a name and password. An unknown name takes as long as a wrong password.
-    pub(crate) fn verified(&self, name: &str, password: &str) -> bool {
-        let Some(user) = self.0.iter().find(|user| user.name == name).or(self.0.first()) else {
-            return false;
+    pub(crate) fn verified(&self, name: &str, password: impl AsRef<[u8]>) -> bool {
+        let password = password.as_ref();
+        let Some(user) = self.user(name).or(self.users().next()) else { return false };
+        !password.is_empty() && user.has_password(password) && user.name == name
+    }
+
+    /// Of two lines with one name the later counts, as at Mosquitto.
+    fn user(&self, name: &str) -> Option<&User> {
+        self.users().rfind(|user| user.name == name)
+    }
+
+    fn users(&self) -> impl DoubleEndedIterator<Item = &User> {
+        self.0.iter().filter_map(|line| line.user.as_ref())
+    }
+}
+
+impl Line {
+    fn read(text: &str) -> Option<Self> {
+        // A name that `fogfun passwd` has written may begin with `#`.
+        let user = match User::read(text) {
+            Some(user) => Some(user),
+            None if text.trim_start().starts_with('#') => None,
+            None => Some(User::read_of_mosquitto(text)?),
         };
-        let User { iterations, salt, hash, .. } = user;
-        let password = password.get(..PASSWORD_BYTES_MAX).unwrap_or(password);
-        pbkdf2::verify(PBKDF2_HMAC_SHA256, *iterations, salt, password.as_bytes(), hash).is_ok()
-            && user.name == name
+        Some(Self { text: text.to_owned(), user })
     }
 }
 
 impl User {
     fn read(line: &str) -> Option<Self> {
-        let mut parts = line.split(':');
-        let mut part = || parts.next().filter(|part| !part.is_empty());
-        let name = part()?.to_owned();
-        let iterations = part()?.parse().ok()?;
-        let mut hex = || hex::decode(part()?.as_bytes()).ok();
-        let salt = hex()?;
-        let hash = hex()?;
-        parts.next().is_none().then_some(Self { name, iterations, salt, hash })
+        let [name, iterations, salt, hash] = line.split(':').collect::<Vec<_>>()[..] else { return None };
+        let method = Method::Pbkdf2Sha256(iterations.parse().ok()?);
+        Self::new(name, method, hex::decode(salt).ok()?, hex::decode(hash).ok()?)
+    }
+
+    fn read_of_mosquitto(line: &str) -> Option<Self> {
+        let (name, rest) = line.split_once(":$")?;
+        let (method, salt, hash) = match rest.split('$').collect::<Vec<_>>()[..] {
+            ["6", salt, hash] => (Method::Sha512, salt, hash),
+            ["7", iterations, salt, hash] => (Method::Pbkdf2Sha512(iterations.parse().ok()?), salt, hash),
+            _ => return None,
+        };
+        Self::new(name.trim(), method, BASE64_STANDARD.decode(salt).ok()?, BASE64_STANDARD.decode(hash).ok()?)
+    }
+
+    /// Refuses a hash that is cut short, because many passwords would match it.
+    fn new(name: &str, method: Method, salt: Vec<u8>, hash: Vec<u8>) -> Option<Self> {
+        let hash_bytes = match method {
+            Method::Pbkdf2Sha256(_) => HASH_BYTES,
+            Method::Pbkdf2Sha512(_) | Method::Sha512 => SHA512_OUTPUT_LEN,
+        };
+        let is_whole = !name.is_empty() && !salt.is_empty() && hash.len() == hash_bytes;
+        is_whole.then(|| Self { name: name.to_owned(), method, salt, hash })
+    }
+
+    fn is_quick(&self) -> bool {
+        match self.method {
+            Method::Pbkdf2Sha256(iterations) | Method::Pbkdf2Sha512(iterations) => {
+                iterations.get() <= QUICK_ITERATIONS_MAX
+            }
+            Method::Sha512 => true,
+        }
+    }
+
+    fn has_password(&self, password: &[u8]) -> bool {
+        let verify = |algorithm, iterations| {
+            pbkdf2::verify(algorithm, iterations, &self.salt, password, &self.hash).is_ok()
+        };
+        match self.method {
+            Method::Pbkdf2Sha256(iterations) => verify(PBKDF2_HMAC_SHA256, iterations),
+            Method::Pbkdf2Sha512(iterations) => verify(PBKDF2_HMAC_SHA512, iterations),
+            Method::Sha512 => {
+                let hash = digest(&SHA512, &[password, &self.salt].concat());
+                // The time of a comparison of hashes of the two says nothing about the stored one.
+                digest(&SHA256, hash.as_ref()).as_ref() == digest(&SHA256, &self.hash).as_ref()
+            }
+        }
     }
 }
 
@@ -168,6 +256,63 @@ mod tests {
         users.set("ada", "first", Strength::Random, [1; SALT_BYTES]).unwrap();
         let edited = users.to_text().replace('\n', " \t\r\n  \n");
         assert_eq!(Users::read(edited.as_bytes()), Ok(users));
+    }
+
+    /// Written by `mosquitto_passwd` 2.0.11, the second line with `-H sha512`.
+    const OF_MOSQUITTO: &str = "\
+lamp:$7$101$E/tqstzgZ7SNzgNJ$vnDaiWoLmjxWVx/BWPO4ztb1GxH8CUTpEE2xog/C/ToCGth+l4mT/cbRlt+4tnEwVh6KH79mSlSUTRbX2Q9Y9w==
+old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhBJHxZoDy9kKocyHIm7aQ37L/IPhZNqTu/W9A==
+";
+
+    #[test]
+    fn the_hashes_of_mosquitto_are_checked_and_kept() {
+        let text = format!("# The house\n  # and its lamps\n{OF_MOSQUITTO}");
+        let mut users = Users::read(text.as_bytes()).unwrap();
+        assert!(users.verified("lamp", "sésame") && users.verified("old plug", "a:b"));
+        assert!(!users.verified("lamp", "a:b") && !users.verified("old plug", "sésame"));
+        assert!(users.is_quick("lamp") && users.is_quick("old plug"));
+        users.set("ada", "new", Strength::Random, [1; SALT_BYTES]).unwrap();
+        assert!(users.to_text().starts_with(&text));
+    }
+
+    #[test]
+    fn a_user_of_mosquitto_that_is_commented_out_has_no_login() {
+        let users = Users::read(format!("#{OF_MOSQUITTO}").as_bytes()).unwrap();
+        assert!(!users.verified("#lamp", "sésame") && !users.verified("lamp", "sésame"));
+    }
+
+    #[test]
+    fn the_later_of_two_lines_counts_and_revokes_the_earlier() {
+        let before = Users::read(OF_MOSQUITTO.as_bytes()).unwrap();
+        let twice = Users::read(OF_MOSQUITTO.replace("old plug", "lamp").as_bytes()).unwrap();
+        assert!(twice.verified("lamp", "a:b") && !twice.verified("lamp", "sésame"));
+        assert_eq!(before.revoked_by(&twice), ["lamp", "old plug"]);
+        assert!(Users::default().revoked_by(&before).is_empty() && before.revoked_by(&before).is_empty());
+    }
+
+    #[test]
+    fn a_password_is_any_bytes_but_not_none() {
+        let users_with = |password: &[u8]| {
+            let hash = BASE64_STANDARD.encode(digest(&SHA512, &[password, b"salt"].concat()));
+            Users::read(format!("ada:$6$c2FsdA==${hash}").as_bytes()).unwrap()
+        };
+        for password in [b"s\xe9same".as_slice(), &[b'x'; 1_500]] {
+            assert!(users_with(password).verified("ada", password));
+        }
+        assert!(!users_with(b"").verified("ada", ""));
+    }
+
+    #[test]
+    fn a_line_that_is_cut_short_anywhere_is_refused() {
+        let mut own = Users::default();
+        own.set("ada", "first", Strength::Random, [1; SALT_BYTES]).unwrap();
+        for line in own.to_text().lines().chain(OF_MOSQUITTO.lines()) {
+            for length in 1..line.len() {
+                let error = Users::read(&line.as_bytes()[..length]).unwrap_err();
+                assert!(error.starts_with("line 1 is invalid or cut short"), "{error}");
+            }
+        }
+        assert!(Users::read(b"ada:$argon2id$v=19$m=1$c2FsdA$aGFzaA").unwrap_err().contains("Argon2"));
     }
 
     #[test]

@@ -194,7 +194,7 @@ impl Connectors {
         stopped.sessions.extend(names.filter(|name| stopped.groups.contains(&KeyGroup::of(name).number())));
         let is_stopped = |home: &Home| stopped.groups.contains(&home.group.number());
         for slot in self.slots.iter().filter(|slot| slot.home.as_ref().is_some_and(is_stopped)) {
-            let is_closed = slot.connector.is_none();
+            let is_closed = slot.connector.is_none() || slot.condition.is_closed;
             stopped.sessions.extend(is_closed.then(|| slot.config.name().to_string()));
             if is_closed && !slot.is_ingress() {
                 stopped.results += slot.backlog.records();

@@ -7,12 +7,14 @@
 //! |---|---|
 //! | an address | is not invoked; its messages are accepted, stored and wait |
 //! | stored timers, unsent messages, operations and backlogs | stay where they are |
-//! | a session, if the start knows of the damage | is not opened; records for it are stored as its backlog |
+//! | a session, if the start knows of the damage | opens only [without storage]; records go to its backlog |
 //! | a record whose message id cannot be looked up | is stored as the backlog of its ingress |
 //!
 //! Invariants:
 //! - Damage makes no dead letter and deletes nothing.
 //! - A group stays stopped as long as this worker lives, because its recovery may be incomplete.
+//!
+//! [without storage]: crate::connector::ConnectorConfig::open_without_storage
 
 use std::ops::ControlFlow;
 

@@ -4,7 +4,7 @@ use crate::support::connection::Connection;
 use crate::support::module_yaml::at_listener;
 use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, PATIENCE};
-use crate::support::wire::{self, Publish, Qos, Version};
+use crate::support::wire::{self, Publish, Qos, Received, Version};
 use crate::support::{scratch, wait_until};
 
 #[test]
@@ -36,10 +36,17 @@ fn a_flipped_bit_in_a_retained_value_is_a_stall_that_the_advised_command_ends() 
     wait_until("the node serves", PATIENCE, || says(&node, &["status", "--serves"]).0 == Some(0));
     let (code, text) = says(&node, &["status"]);
     assert!(code == Some(4) && text.starts_with("Stalled"), "{text}");
-    assert!(text.contains("damage stops the listener") && text.contains("fogfun doctor --accept"), "{text}");
+    assert!(
+        text.contains("The listener passes only QoS 0") && text.contains("fogfun doctor --accept"),
+        "{text}"
+    );
     assert!(!text.contains("broker") && !text.contains("keep running"), "{text}");
     assert_eq!(says(&node, &["status", "--healthy"]).0, Some(1));
-    assert_eq!(node.status().0["node"]["shut_out"]["is_closed"], true, "the sockets see it too");
+    let mut client = connect().expect("clients still get in");
+    wire::subscribe(Version::Mqtt5, "switch", Qos::AtMostOnce, &mut client.out);
+    client.wait_packet().unwrap();
+    wire::publish(Version::Mqtt5, &Publish::new("switch", Qos::AtMostOnce, "on", None), &mut client.out);
+    assert!(matches!(client.wait_packet().unwrap(), Received::Publish(heard) if heard.payload[..] == *b"on"));
 
     let (code, text) = says(&node, &["doctor", "--accept"]);
     assert_eq!(code, Some(0), "{text}");

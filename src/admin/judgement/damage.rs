@@ -12,7 +12,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
     let sessions = || stopped().flat_map(|stopped| &stopped.sessions);
     let stops_listener = stopped().any(Stopped::includes_listener);
     let what = if stops_listener {
-        "No client gets in, because damage stops the listener and"
+        "The listener passes only QoS 0 between its clients, because damage stops its storage and"
     } else {
         "Damage stops"
     };
@@ -33,7 +33,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
     let advice = if stops_all {
         "No id runs until the repair. The messages are delivered after it."
     } else if stops_listener {
-        "Devices must keep their messages until the repair. The listener starts after it."
+        "Devices must keep their other messages until the repair."
     } else {
         "All other ids keep running. The messages are delivered after the repair."
     };
@@ -55,7 +55,7 @@ mod tests {
             judge(&serde_json::json!({ "node": { "serving": true }, "workers": [worker] }).into(), 0);
         assert_eq!(judged.headline, "Stalled: one thing needs you");
         let need = &judged.needs[0];
-        assert!(need.text.starts_with("No client gets in, because damage stops the listener"), "{need:?}");
+        assert!(need.text.starts_with("The listener passes only QoS 0"), "{need:?}");
         assert!(!need.text.contains("broker") && !need.advice.contains("keep running"), "{need:?}");
         assert_eq!(need.command.as_deref(), Some("fogfun doctor --accept"));
     }

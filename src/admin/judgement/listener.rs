@@ -3,7 +3,6 @@
 
 use super::{AlarmKind, Need, Status, THIS_BOARD, because};
 use crate::admin::status::ClusterStatus;
-use crate::admin::{ListenerStatus, ListenerTrouble};
 
 pub(super) fn of_listener(status: &Status) -> Vec<Need> {
     let Some(listener) = status.listener() else { return Vec::new() };
@@ -19,12 +18,7 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
     for trouble in listener.recent(status.node.runtime_ms) {
         let kind = AlarmKind::from(trouble.kind.as_str());
         if let Some(advice) = advice_for(&kind) {
-            let halts = kind == AlarmKind::ListenerMemory
-                && has_room_for_no_client(listener, trouble, status.node.runtime_ms);
-            needs.push(Need {
-                halts,
-                ..Need::new(kind, format!("At the listener, {}", trouble.text), advice)
-            });
+            needs.push(Need::new(kind, format!("At the listener, {}", trouble.text), advice));
         }
     }
     let above =
@@ -36,12 +30,6 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
         needs.push(Need::new(AlarmKind::ListenerSlow, text, advice).with_command("fogfun doctor"));
     }
     needs
-}
-
-/// Whether absent sessions fill the listener's memory, so that it refuses new clients and serves none.
-fn has_room_for_no_client(listener: &ListenerStatus, trouble: &ListenerTrouble, now_ms: u64) -> bool {
-    let is_refusing = now_ms.saturating_sub(trouble.last_ms) < 60_000;
-    is_refusing && listener.connected == 0 && listener.memory_bytes_max / 2 < listener.memory_bytes
 }
 
 /// Returns one need per board that cannot pass clients on. Only that board itself is stalled.
@@ -59,8 +47,13 @@ pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Need> {
 
 pub(super) fn of_other_users(cluster: &ClusterStatus) -> Option<Need> {
     let other = cluster.boards.iter().find(|board| board.has_other_users)?;
-    let advice = "After a failover other passwords would apply. Copy one board's file to all others.";
-    Some(Need::new(AlarmKind::TwoUsersFiles, format!("{} has another `usersFile`", other.name), advice))
+    let advice =
+        "After a failover other passwords or rights would apply. Copy one board's files to all others.";
+    Some(Need::new(
+        AlarmKind::TwoUsersFiles,
+        format!("{} has another `usersFile` or `accessFile`", other.name),
+        advice,
+    ))
 }
 
 /// Returns `None` for a kind of trouble that does not need the operator.
@@ -68,6 +61,16 @@ fn advice_for(kind: &AlarmKind) -> Option<&'static str> {
     let advice = match kind {
         AlarmKind::UsersUnread => {
             "Correct the file. The earlier users still apply, but the next start would fail. The next login reads it again."
+        }
+        AlarmKind::AccessUnread => {
+            "Correct the file. The earlier list still applies, but the next start would fail."
+        }
+        AlarmKind::CertificateUnread => {
+            "Correct the files. The earlier certificate still applies, but the next start would fail."
+        }
+        AlarmKind::PacketTooLarge => "If the record is right, raise the listener's `packetBytesMax`.",
+        AlarmKind::ListenerSessionsFull => {
+            "Look for a device that takes a new client id each time, and give it a fixed one or a clean session. Or lower `sessionExpiry`, or raise `connectionsMax`."
         }
         AlarmKind::ResultsUnheard => {
             "These results are lost to later subscribers. Point them at the node, with QoS 1 or 2."
@@ -110,11 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_whose_memory_is_full_of_absent_sessions_is_stalled() {
-        let troubles = json!([{ "kind": "listener-memory" }]);
-        let mut listener = json!({ "memory_bytes": 75, "memory_bytes_max": 100, "troubles": troubles });
-        assert_eq!(headline(&listener), "Stalled: one thing needs you");
-        listener["connected"] = 3.into();
+    fn a_record_that_was_dropped_for_its_size_needs_the_operator() {
+        let listener = json!({ "troubles": [{ "kind": "packet-too-large" }] });
         assert_eq!(headline(&listener), "Running, but one thing needs you");
     }
 

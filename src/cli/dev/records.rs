@@ -104,7 +104,8 @@ impl Records {
             let place = if self.provide(&first.broker)? { Place::Temporary } else { Place::Broker };
             self.connect_to(first.clone(), &sessions, place)?;
         }
-        if let Some(metrics) = &specification.metrics {
+        if let Some(metrics) = specification.metrics.as_ref().filter(|metrics| !metrics.broker.is_listener())
+        {
             self.provide(&metrics.broker)?;
         }
         Ok(())
@@ -235,8 +236,9 @@ impl Records {
             return Ok(());
         }
         let host = match listener.addresses()[0].ip() {
-            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) | IpAddr::V6(Ipv6Addr::UNSPECIFIED) => {
+                Ipv4Addr::LOCALHOST.into()
+            }
             host => host,
         };
         let broker = &mut Arc::make_mut(&mut login.config).broker;
@@ -263,7 +265,7 @@ impl Records {
         let subscriptions = watched.subscriptions.clone();
         let on_record = Box::new(move |record: &Publish| {
             let topic = String::from_utf8_lossy(&record.topic);
-            // The listener has no `$` topics, so the node's metrics move to these, and would fill the screen.
+            // A temporary broker has no `$` topics. The node's metrics move here, and would fill the screen.
             let is_shown = shows_all && !topic.starts_with("fogfun/");
             let Some(label) = watched.label(&topic).or(is_shown.then_some("mqtt")) else { return };
             print(&format!(

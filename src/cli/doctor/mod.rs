@@ -18,7 +18,7 @@ use crate::host::commands::examine;
 use crate::host::commands::launch::{Launch, as_node};
 use crate::host::commands::repair::{self, Condition};
 use crate::host::connections::kafka_probe;
-use crate::host::connections::listener::{files_needed, lack_of_files, remedy};
+use crate::host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
 use crate::host::node::start;
 use crate::host::process::{clock, sensors};
 use crate::module::{BoardProfile, Specification};
@@ -280,8 +280,11 @@ fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
             Err(error) => Finding::fail(&name, format!("{address}: {error}"), advice(address.port(), &error)),
         }
     };
-    let listener =
-        specification.listener.iter().map(|listener| of("listener", listener.addresses()[0], remedy));
+    let listener = specification.listener.iter().flat_map(|listener| {
+        let ip = listener.addresses()[0].ip();
+        let with_tls = listener.tls.as_ref().map(|tls| of("listener", (ip, tls.port).into(), remedy_for_tls));
+        std::iter::once(of("listener", (ip, listener.port).into(), remedy)).chain(with_tls)
+    });
     let advice =
         |_, _: &_| "stop the program that `ss -ltnp` shows at the port, or choose another `port`".to_owned();
     specification

@@ -26,8 +26,17 @@ impl Bench {
         let epoch = Epoch(7);
         let view = 1;
         let log = LogFill::Room;
-        let config =
-            NodeConfig { workers, pause: PAUSE, epoch_age: AGE, entry: ENTRY, epoch, view, time, log };
+        let config = NodeConfig {
+            workers,
+            pause: PAUSE,
+            pacing: Pacing::Fixed,
+            epoch_age: AGE,
+            entry: ENTRY,
+            epoch,
+            view,
+            time,
+            log,
+        };
         Self { node: NodeMachine::new(config, START), now: START }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{CertificateError, ClientConfig, ClientConnection, RootCertStore};
 
@@ -85,12 +85,15 @@ pub fn config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
     builder.with_client_auth_cert(chain, key).map_err(TlsError::Rustls)
 }
 
-fn private_key(path: &Path, password: Option<&Secret>) -> Result<PrivateKeyDer<'static>, TlsError> {
+pub(super) fn private_key(
+    path: &Path,
+    password: Option<&Secret>,
+) -> Result<PrivateKeyDer<'static>, TlsError> {
     let wrong = |text: String| TlsError::File { path: path.display().to_string(), text };
     let pem = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
     let text = String::from_utf8_lossy(without_bom(&pem));
     let Some(encrypted) = encrypted_part(&text) else {
-        return PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| wrong(error.to_string()));
+        return PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| wrong(describe_pem(&error)));
     };
     let Some(password) = password else {
         return Err(wrong("the key is encrypted and no password is given".to_owned()));
@@ -126,11 +129,22 @@ fn roots(files: &TlsFiles) -> Result<RootCertStore, TlsError> {
     if roots.is_empty() { Err(TlsError::NoRoots) } else { Ok(roots) }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = |text: String| TlsError::File { path: path.display().to_string(), text };
     let pem = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
     let certificates = CertificateDer::pem_slice_iter(without_bom(&pem));
-    certificates.collect::<Result<_, _>>().map_err(|error| wrong(error.to_string()))
+    certificates.collect::<Result<_, _>>().map_err(|error| wrong(describe_pem(&error)))
+}
+
+/// The library's own texts for these errors have lists of bytes.
+fn describe_pem(error: &pem::Error) -> String {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => {
+            "it is cut short, and lacks a line `-----END …-----`".to_owned()
+        }
+        pem::Error::IllegalSectionStart { .. } => "its line `-----BEGIN …-----` is damaged".to_owned(),
+        _ => error.to_string(),
+    }
 }
 
 /// The TLS configuration is unusable. A retry may succeed once the file has been corrected.

@@ -19,6 +19,7 @@ use crate::connector::io::Parcel;
 use crate::connector::moving::GATEWAY;
 use crate::flink::{FlinkConfig, LaggingBoards};
 use crate::host::cluster::member::Order;
+use crate::host::connections::listener::input_event;
 use crate::host::event::Event;
 use crate::host::operator::admin;
 use crate::host::process::inbox::Inbox;
@@ -49,10 +50,13 @@ pub(super) fn watch(
         let binary = smol::unblock(of_binary).await;
         report_code(&binary).await;
         let mut starts = None;
-        let users = module.listener.as_ref().and_then(|listener| listener.users_file.as_ref());
-        while !module.endpoints.is_empty() || users.is_some() {
-            if let Some(file) = users.cloned()
-                && let Ok(hash) = smol::unblock(move || hash(&file, 0)).await
+        let files = module.listener.iter().flat_map(|listener| [&listener.users_file, &listener.access_file]);
+        let users: Vec<PathBuf> = files.flatten().cloned().collect();
+        while !module.endpoints.is_empty() || !users.is_empty() {
+            let files = users.clone();
+            if !files.is_empty()
+                && let Ok(hash) =
+                    smol::unblock(move || files.iter().try_fold(0, |seed, file| hash(file, seed))).await
             {
                 orders.input(MemberInput::Users(hash));
             }
@@ -99,8 +103,7 @@ pub(super) fn watch_versions(
                     let older = cluster.boards.into_iter().filter(|board| board.lacks_listener);
                     let older: Vec<_> = older.map(|board| board.name).collect();
                     is_done.store(older.is_empty(), Ordering::Relaxed);
-                    let parcel = Parcel::new(vec![Input::OlderBoards(older)]);
-                    main.push(Event::Parcel { session, group: KeyGroup::FIRST, parcel });
+                    main.push(input_event(session, Input::OlderBoards(older)));
                 }
             })));
             Timer::after(POLL_INTERVAL).await;

@@ -274,11 +274,7 @@ impl Shell {
             if let Some(address) = self.config.metrics {
                 metrics::listen(address, &executor, inbox)?;
             }
-            if let Some(broker) = &application.metrics {
-                let sessions = &application.sessions;
-                let boot = self.config.boot;
-                metrics::mqtt::publish(broker, data, sessions, boot, &executor, inbox)?;
-            }
+            metrics::publish(application, data, self.config.boot, &executor, inbox)?;
             self.servers.iter_mut().try_for_each(|server| server.start())?;
             if let Some(address) = self.config.page {
                 let clock = &self.clock;

@@ -1,10 +1,11 @@
 //! Metrics for Prometheus: `GET /metrics` on its own port, served on thread 0. `mqtt` publishes them to a
-//! broker.
+//! broker, and `listener` to the node's own listener.
 //!
 //! The port has no login and is read-only. It is off by default, and listens on loopback unless an address is
 //! given.
 
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +22,11 @@ use crate::host::http::server::{HttpServer, RequestsPerConnection, ResponseBody}
 use crate::host::process::inbox::Inbox;
 use crate::host::process::sensors;
 use crate::http::server::answer;
+use crate::module::Application;
+use crate::mqtt::listener::ListenerConfig;
 
-pub(in crate::host) mod mqtt;
+mod listener;
+mod mqtt;
 mod topics;
 
 pub use mqtt::node_name;
@@ -46,6 +50,21 @@ pub(in crate::host) fn listen(
     let inbox = Arc::clone(inbox);
     server.serve("metrics", listener, executor, async move |request| respond(&inbox, request).await).detach();
     Ok(())
+}
+
+/// Starts to publish the metrics over MQTT, if the module asks for that.
+pub(in crate::host) fn publish(
+    application: &Application,
+    data: &Path,
+    seed: u64,
+    executor: &Rc<LocalExecutor<'static>>,
+    inbox: &Arc<Inbox<Event>>,
+) -> Result<(), String> {
+    let Some(config) = &application.metrics else { return Ok(()) };
+    match application.of_kind::<ListenerConfig>().pop().filter(|_| config.broker.is_listener()) {
+        Some((index, _)) => listener::publish(config, index, executor, inbox),
+        None => mqtt::publish(config, data, &application.sessions, seed, executor, inbox),
+    }
 }
 
 async fn respond<B>(inbox: &Inbox<Event>, request: Request<B>) -> Response<ResponseBody> {

@@ -1,16 +1,19 @@
 //! `fogfun.mqtt.v1/listener`: the node's own MQTT server, and the ingresses and egresses at it.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Specification, WhenFull, http, mqtt};
 use crate::module::board::BoardProfile;
-use crate::module::declared::{Declared, FileUse};
+use crate::module::declared::{Declared, FileUse, NamedFile};
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
 use crate::module::yaml::{Value, Yaml};
 use crate::mqtt::config::Role;
-use crate::mqtt::listener::ListenerConfig;
+use crate::mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, TlsConfig};
+use crate::value::users::Users;
 
 pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {
     let Some(mut fields) = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/listener`", report) else { return };
@@ -22,6 +25,11 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
         address: address_node.and_then(|node| http::ip_address(node, report)),
         port: fields.number("port", 1, u16::MAX, report).unwrap_or(default.port),
         users_file: mqtt::file(fields.optional("usersFile"), FileUse::Users, &mut files, report),
+        access_file: mqtt::file(fields.optional("accessFile"), FileUse::Access, &mut files, report),
+        tls: fields.optional("tls").and_then(|node| read_tls(node, &mut files, report)),
+        packet_bytes_max: fields
+            .number("packetBytesMax", 1_024, PACKET_BYTES_MAX, report)
+            .unwrap_or(default.packet_bytes_max),
         is_login_optional: is_anonymous == Some(true),
         session_expiry: fields
             .duration("sessionExpiry", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, report)
@@ -43,6 +51,16 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     } else if let Some(node) = spec.find("anonymous").filter(|_| is_open && is_anonymous == Some(false)) {
         report.add(node.place, "a login requires `usersFile`", "add `usersFile: users`".to_owned());
     }
+    if let Some(node) =
+        spec.find("tls").filter(|_| config.tls.as_ref().is_some_and(|tls| tls.port == config.port))
+    {
+        let help = "give one of them another `port`".to_owned();
+        report.add(
+            node.begin(),
+            format!("the listener has the port {} with and without TLS", config.port),
+            help,
+        );
+    }
     if let Some(first) = &module.listener {
         let help = format!("the first is in line {}", first.place(&[]).line);
         report.add(spec.begin(), "a module may have only one listener", help);
@@ -51,7 +69,62 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     }
 }
 
+fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Option<TlsConfig> {
+    let mut fields = Fields::of(node, "`tls`", report)?;
+    let port = fields.number("port", 1, u16::MAX, report).unwrap_or(TLS_PORT);
+    let certificate = fields.required("certificateFile", "server.pem");
+    let certificate_file = mqtt::file(certificate, FileUse::ServerCertificate, files, report);
+    let key_file = mqtt::file(fields.required("keyFile", "server.key"), FileUse::ServerKey, files, report);
+    fields.finish(report);
+    Some(TlsConfig { port, certificate_file: certificate_file?, key_file: key_file? })
+}
+
+fn check_users(file: &NamedFile, bytes: &[u8], report: &mut Report) {
+    let path = file.path.display();
+    match Users::read(bytes) {
+        Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
+        Ok(users) if users.is_empty() => {
+            let help = format!("`fogfun passwd --file {path} NAME` adds one");
+            report.warn(file.place, format!("`{path}` has no user"), help);
+        }
+        Ok(_) => {}
+    }
+}
+
+fn check_access_list(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut Report) {
+    let path = file.path.display();
+    match AccessList::read(bytes) {
+        Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
+        Ok(list) if list.names_users() && config.users_file.is_none() => {
+            let message = format!("`{path}` has rules for users, but the listener checks no login");
+            report.add(file.place, message, "add `usersFile: users`".to_owned());
+        }
+        Ok(list) if list == AccessList::default() => {
+            let help = "add rules such as `user lamp` and `topic readwrite lamp/#`".to_owned();
+            report.warn(file.place, format!("`{path}` has no rule, so it forbids every topic"), help);
+        }
+        Ok(_) => {}
+    }
+}
+
 impl Specification {
+    /// Only checks the listener's files: the node reads them again when they change.
+    pub(in crate::module) fn check_files_of_listener(
+        &self,
+        read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+        report: &mut Report,
+    ) {
+        let Some(listener) = &self.listener else { return };
+        for file in &listener.files {
+            let Some(bytes) = file.read(read, report) else { continue };
+            match file.used_as {
+                FileUse::Users => check_users(file, &bytes, report),
+                FileUse::Access => check_access_list(file, &bytes, listener, report),
+                _ => file.check_pem(&bytes, report),
+            }
+        }
+    }
+
     /// Moves the ingresses and egresses at the listener out of the sessions. They imply the listener.
     pub(in crate::module) fn gather_at_listener(&mut self, report: &mut Report) {
         self.at_listener = self.sessions.extract_if(.., |session| session.broker.is_listener()).collect();
@@ -68,31 +141,41 @@ impl Specification {
                 }
             }
         }
-        if let Some(metrics) = self.metrics.as_ref().filter(|metrics| metrics.broker.is_listener()) {
-            let help = "give them the `address` of a broker, or use `--metrics`".to_owned();
-            report.add(metrics.place(&["address"]), "metrics cannot be published to the listener", help);
-        }
-        if let Some(first) = self.at_listener.first().filter(|_| self.listener.is_none()) {
-            let spec = Yaml { value: Value::Null, place: first.place(&["address"]) };
+        let metrics = self.metrics.as_ref().filter(|metrics| metrics.broker.is_listener());
+        let first = self.at_listener.first().map(|first| first.place(&["address"]));
+        if let Some(place) = first.or(metrics.map(|metrics| metrics.place(&["address"])))
+            && self.listener.is_none()
+        {
+            let spec = Yaml { value: Value::Null, place };
             self.listener = Some(Declared::new(ListenerConfig::default(), &spec, Vec::new()));
         }
         let Some(listener) = &mut self.listener else { return };
         Arc::make_mut(&mut listener.config).dead_letters_max.take_if(|_| self.when_full == WhenFull::Wait);
-        if let Some(http) = self.http.iter().find(|http| http.listen.port() == listener.port) {
-            let message = format!("`{}` and the listener have the same port {}", http.name, listener.port);
+        let ports = [Some(listener.port), listener.tls.as_ref().map(|tls| tls.port)];
+        if let Some(http) = self.http.iter().find(|http| ports.contains(&Some(http.listen.port()))) {
+            let message =
+                format!("`{}` and the listener have the same port {}", http.name, http.listen.port());
             report.add(http.place(&["port"]), message, None);
         }
     }
 
     /// Gives the listener a quarter of the workers' memory, and half of the base for queues and retained
     /// values.
-    pub(in crate::module) fn fit_listener(&mut self, board: &BoardProfile) {
+    pub(in crate::module) fn fit_listener(&mut self, board: &BoardProfile, report: &mut Report) {
         let Some(listener) = &mut self.listener else { return };
+        let place = listener.place(&["packetBytesMax"]);
         let config = Arc::make_mut(&mut listener.config);
         let accounts = board.worker_account_bytes() * u64::from(board.workers);
         config.memory_bytes = usize::try_from(accounts / 4).unwrap_or(usize::MAX);
         config.stored_bytes_max = board.mapped_base_bytes() / 4;
         config.receive_maximum = board.receive_maximum;
+        // A packet is in the buffer that reads it and in its record, and a queue holds two.
+        let bytes_max = PACKET_BYTES_DEFAULT.max(config.memory_bytes / 4);
+        if bytes_max < config.packet_bytes_max {
+            let message = format!("the listener's memory has room for packets of at most {bytes_max} bytes");
+            let help = "lower `packetBytesMax`, or raise `memory_bytes` in the board file".to_owned();
+            report.add(place, message, help);
+        }
         for session in
             self.at_listener.iter_mut().filter(|session| session.explicit("packetBytesMax").is_none())
         {
@@ -100,3 +183,7 @@ impl Specification {
         }
     }
 }
+
+const TLS_PORT: u16 = 8883;
+/// The highest `packetBytesMax`. A stored copy of such a packet must fit into the log of a small board.
+const PACKET_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -1,30 +1,33 @@
 //! A client session: its filters, queue and held packet ids, and its connection if it has one.
 //!
 //! A *persistent* session (`is_persistent`) is stored and outlives its connection; its client is then
-//! *absent*. A *clean* session writes nothing. An answer waits for the commit of what it claims:
+//! *absent*. A *clean* session writes nothing but a [retained will](super::will). An answer waits for the
+//! commit of what it claims:
 //!
 //! | answer | waits |
 //! |---|---|
 //! | PUBACK, PUBREC | for the record's effects, its copies for persistent sessions, and its retained value |
 //! | PUBCOMP, PUBREL, SUBACK, UNSUBACK | if the session is persistent |
-//! | CONNACK | if a stored session has ended |
+//! | CONNACK | if a stored session with its client id has ended |
 //! | PINGRESP | never |
 
 use embassy_time::{Duration, Instant};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::connect::Will;
+use super::access::{Action, Identity};
 use super::connection::{Arrival, Connection};
 use super::cursor::{Refusal, Version, code, refuse};
-use super::filters::Filters;
-use super::queue::{Delivery, Queue};
+use super::delivery::Delivery;
+use super::filters::{Filters, Pause, Subscriber};
+use super::queue::Queue;
 use super::reader::{Packet, Publish};
-use super::record::Record;
+use super::record::{Parts, Record};
 use super::stored::{StoredClient, client_key};
 use super::tree::{Options, Tree};
 use super::turn::{LAZILY, Turn, quoted};
 use super::unreleased::UnreleasedIds;
+use super::will::Will;
 use super::writer::{Answer, Welcome};
 use crate::mqtt::codec::fields::kind;
 use crate::mqtt::config::Qos;
@@ -59,7 +62,9 @@ pub(super) struct Client {
     absent_since: Instant,
     /// The number at which the queue goes on after a start, if it is empty then.
     unused_number: Option<u64>,
-    will: Option<Box<Will>>,
+    pub(super) will: Option<Box<Will>>,
+    /// Whether storage has a key of this session.
+    is_stored: bool,
     /// When to forget the held ids that the current connection has not used.
     forget_at: Option<Instant>,
 }
@@ -82,6 +87,8 @@ pub(super) enum Step {
     Again,
     /// Pass the record to the exchange, then call [`Client::acknowledge`].
     Publish(Publish),
+    /// Pass the record, which has QoS 0, to its subscribers now if that is possible.
+    Relay(Publish),
     /// The client has ended its connection.
     Left,
 }
@@ -110,7 +117,8 @@ impl Client {
                 .absent_since_ms
                 .map_or(now, |ms| Instant::from_millis(ms.min(now.as_millis()))),
             unused_number: stored.unused_number,
-            will: None,
+            will: stored.will.as_ref().and_then(Will::inherit).map(Box::new),
+            is_stored: is_persistent || stored.will.is_some(),
             forget_at: None,
         }
     }
@@ -120,14 +128,14 @@ impl Client {
     pub(super) fn attach(&mut self, mut arrival: Arrival, awaited: Option<Epoch>, turn: &mut Turn<'_>) {
         let expiry_s = granted_expiry_s(arrival.connect.expiry_s, turn);
         let is_present = awaited.is_none();
-        let receive_maximum = turn.common.config.receive_maximum;
-        let welcome = Welcome { is_present, client_id: &self.id, expiry_s, receive_maximum };
+        let config = &turn.common.config;
+        let welcome = Welcome { is_present, client_id: &self.id, expiry_s, config };
         let connack = (awaited.unwrap_or_default(), welcome.connack(&arrival.connect));
         self.is_expected = false;
         self.will = arrival.connect.will.take().map(Box::new);
         self.reached_at = Some(arrival.reached.latest());
         let may_be_given_up = arrival.may_be_given_up(turn.now);
-        self.connection = Some(Box::new(Connection::new(turn.now, arrival, self.origin, connack)));
+        self.connection = Some(Box::new(Connection::new(turn.now, arrival, self.origin, connack, config)));
         if may_be_given_up {
             self.await_return(turn.now);
         }
@@ -158,14 +166,26 @@ impl Client {
         self.will.take_if(|_| reason == Some(code::TAKEN_OVER) && connection.may_return(turn.now));
         // No DISCONNECT may precede the CONNACK [3.14.0-1].
         connection.writer.close(reason.filter(|_| connection.is_welcomed()), &mut turn.common.wire);
+        self.note_unpassed(connection.waiting_at_most_once(), "its connection has ended", turn);
         self.absent_since = turn.now;
         self.forget_at = None;
         let queued = self.queue.records();
         self.queue.on_disconnected();
         turn.common.status.discarded += queued.saturating_sub(self.queue.records());
         self.unreleased.on_disconnected();
+        let will = self.take_will_if_due(turn);
         self.store(turn);
-        self.take_will_if_due(turn.now)
+        will
+    }
+
+    /// Closes the socket of a client that holds memory which others need.
+    pub(super) fn cut_off(&mut self, turn: &mut Turn<'_>) {
+        let text =
+            format!("{} reads a large record too slowly, and the listener's memory is full", self.name());
+        turn.event("client-too-slow", &text);
+        if let Some(connection) = &mut self.connection {
+            connection.close_socket(turn);
+        }
     }
 
     /// Handles one packet, or lets one PUBLISH that waits go on.
@@ -181,21 +201,39 @@ impl Client {
             && allowance.may_publish
             && has_quota
             && turn.port.is_intake_open()
-            && let Some(publish) = connection.pop_waiting()
+            && let Some(publish) = connection.pop_waiting(turn)
         {
             return self.on_publish(publish, turn);
+        }
+        let dropped = connection.unblock(allowance.waiting_bytes_max, turn);
+        if 0 < dropped {
+            self.note_unpassed(dropped, "the node accepts no records", turn);
+            return Ok(Step::Again);
+        }
+        if connection.is_throttled {
+            match turn.common.retained.congested_until(turn.now) {
+                Some(until) => turn.retry_at(until),
+                None => connection.is_throttled = false,
+            }
         }
         match connection.next(turn.now, allowance.waiting_bytes_max)? {
             None if connection.is_over(turn.now, allowance.waiting_bytes_max) => return Ok(Step::Left),
             None => return Ok(Step::Done),
+            Some(Packet::Publish(publish))
+                if publish.qos == Qos::AtMostOnce && !connection.holds(publish.topic) =>
+            {
+                return Ok(Step::Relay(publish));
+            }
             Some(Packet::Publish(publish)) => {
                 // Some devices repeat a record each second, on the same connection. One PUBACK answers all.
-                if !publish.is_dup || !connection.writer.owes_puback(publish.id, publish.hash) {
-                    connection.push_waiting(publish);
+                if !publish.is_dup || !connection.has_copy_of(&publish) {
+                    connection.push_waiting(turn.now, publish);
                 } else {
                     turn.common.status.repeats += 1;
                 }
             }
+            // The damaged storage may hold the id, so the client must release it again after the repair.
+            Some(Packet::Ack { kind: kind::PUBREL, .. }) if turn.common.is_damaged => {}
             Some(Packet::Ack { kind: kind::PUBREL, id, .. }) => {
                 let held = self.unreleased.release(id, turn).inspect(|_| connection.forget_waiting(id));
                 let waits = self.is_persistent || held.is_some_and(|held| held.is_repeated);
@@ -229,6 +267,36 @@ impl Client {
         Ok(Step::Again)
     }
 
+    /// Checks that the client may write the record's topic, and also its response topic, on which another
+    /// client would answer for it. Counts the record otherwise.
+    pub(super) fn may_publish(&self, record: &Record, turn: &mut Turn<'_>) -> bool {
+        if turn.common.access.is_none() {
+            return true;
+        }
+        let parts = record.parts();
+        // The exchange refuses these topics to all clients.
+        if parts.topic.starts_with('$') {
+            return true;
+        }
+        let mut topics = std::iter::once(parts.topic).chain(parts.response_topic());
+        let Some(topic) = topics.find(|topic| !turn.common.allows(self.identity(), Action::Write, topic))
+        else {
+            return true;
+        };
+        let login = self
+            .user
+            .as_deref()
+            .map_or_else(|| "no login".to_owned(), |user| format!("the user {}", quoted(user)));
+        let text = format!(
+            "{}, with {login}, may not write {}, so its record is dropped",
+            self.name(),
+            quoted(topic)
+        );
+        turn.event("record-forbidden", &text);
+        turn.common.status.forbidden += 1;
+        false
+    }
+
     /// Answers a PUBLISH, once all that has happened so far is committed.
     pub(super) fn acknowledge(&mut self, publish: &Publish, reason: u8, turn: &mut Turn<'_>) {
         let Some(connection) = self.connection.as_mut().filter(|_| publish.qos != Qos::AtMostOnce) else {
@@ -247,7 +315,24 @@ impl Client {
     }
 
     /// Queues a record that leaves after `awaited`, and enforces the bounds of the queue.
-    pub(super) fn deliver(&mut self, delivery: Delivery, awaited: Epoch, turn: &mut Turn<'_>) {
+    pub(super) fn deliver(
+        &mut self,
+        delivery: Delivery,
+        parts: &Parts<'_>,
+        awaited: Epoch,
+        turn: &mut Turn<'_>,
+    ) {
+        // A retained record has replaced the value that is still to be read.
+        if self.filters.is_reading() && !parts.retain {
+            let (filters, mut subscriber) = self.as_subscriber();
+            if filters.send_ahead(parts.topic, &mut subscriber, turn) {
+                let text = format!("{} reads its retained values too slowly, and misses some", self.name());
+                turn.event("client-queue-full", &text);
+            }
+        }
+        // MQTT allows a record before its SUBACK, which may be far off while the node accepts no records.
+        let is_urgent = parts.is_relayed() && !turn.port.is_intake_open();
+        let awaited = if is_urgent { awaited } else { awaited.max(self.filters.awaited(parts.topic, turn)) };
         self.queue.push(delivery, self.connection.as_ref().map(|_| awaited), turn);
         // Dropping some more makes the next drop, and its event, rare.
         let bytes_max = turn.common.config.queue_bytes_max;
@@ -255,9 +340,10 @@ impl Client {
             let dropped = self.queue.drop_from_storage(bytes_max - bytes_max / 16, turn);
             self.note_dropped(dropped, "exceeds `queueBytesMax`", turn);
         }
-        if QUEUE_MEMORY_BYTES_MAX < self.queue.entry_bytes() {
-            let dropped = self.queue.drop_from_memory(QUEUE_MEMORY_BYTES_MAX / 16 * 15);
-            self.note_dropped(dropped, "exceeds 2 MiB of memory", turn);
+        let bytes_max = turn.common.config.queue_memory_bytes_max();
+        if bytes_max < self.queue.entry_bytes() {
+            let dropped = self.queue.drop_from_memory(bytes_max / 16 * 15);
+            self.note_dropped(dropped, &format!("exceeds {} MiB of memory", bytes_max >> 20), turn);
         }
     }
 
@@ -272,21 +358,17 @@ impl Client {
 
     /// Ends the client's turn: sends what may leave.
     pub(super) fn finish(&mut self, allowance: Allowance, turn: &mut Turn<'_>) {
-        let Some(connection) = self.connection.as_deref_mut() else { return };
-        if connection.is_welcomed() && !connection.is_ended() {
-            let mut discarded = self.queue.send(&mut connection.writer, turn);
-            if self.filters.is_reading() {
-                self.filters.read_retained(self.origin, &mut self.queue, turn);
-                discarded += self.queue.send(&mut connection.writer, turn);
-                if self.wants_retained() {
-                    turn.resume_soon();
-                }
+        self.send(turn);
+        if self.filters.is_reading() && self.connection.as_deref().is_some_and(Connection::is_open) {
+            let pause = self.read_retained(turn);
+            self.send(turn);
+            if pause == Pause::Done && self.wants_retained() {
+                turn.resume_soon();
             }
-            turn.common.status.discarded += discarded;
         }
-        self.connection
-            .iter_mut()
-            .for_each(|connection| connection.finish(allowance.waiting_bytes_max, turn));
+        if let Some(connection) = &mut self.connection {
+            connection.finish(allowance.waiting_bytes_max, turn);
+        }
     }
 
     /// Whether the client can go on without an input or a commit: once the exchange or storage can.
@@ -294,7 +376,9 @@ impl Client {
         let can_send = |connection: &Connection| {
             connection.writer.has_room() && (self.wants_retained() || self.queue.is_unread())
         };
-        self.connection.as_deref().is_some_and(|connection| connection.has_waiting() || can_send(connection))
+        self.connection.as_deref().is_some_and(|connection| {
+            connection.has_waiting() || connection.is_throttled || can_send(connection)
+        })
     }
 
     pub(super) fn awaits_commit(&self, turn: &Turn<'_>) -> bool {
@@ -305,8 +389,8 @@ impl Client {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let due = match &self.connection {
-            Some(connection) => [connection.poll_timeout(), self.forget_at],
-            None => [Some(self.expires_at()), self.will_due()],
+            Some(connection) => [connection.poll_timeout(), connection.stuck_at(), self.forget_at],
+            None => [self.expires_at(), self.will_due(), None],
         };
         due.into_iter().flatten().min()
     }
@@ -325,18 +409,38 @@ impl Client {
     }
 
     pub(super) fn is_expired(&self, now: Instant) -> bool {
-        self.connection.is_none() && self.expires_at() <= now
+        self.connection.is_none() && self.expires_at().is_some_and(|at| at <= now)
+    }
+
+    /// Since when the client of a persistent session has been absent, if its end would lose only filters.
+    pub(super) fn abandoned_since(&self) -> Option<Instant> {
+        let is_empty = self.queue.is_empty() && self.unreleased.count() == 0 && self.will.is_none();
+        (self.is_persistent && self.connection.is_none() && is_empty).then_some(self.absent_since)
     }
 
     /// Returns the will of an absent client whose delay has passed [3.1.3-9].
-    pub(super) fn take_will_if_due(&mut self, now: Instant) -> Option<Record> {
-        self.will_due()
-            .filter(|due| self.connection.is_none() && *due <= now)
-            .and_then(|_| self.take_will(now))
+    pub(super) fn take_will_if_due(&mut self, turn: &mut Turn<'_>) -> Option<Record> {
+        self.will_due().filter(|due| self.connection.is_none() && *due <= turn.now)?;
+        let will = self.take_will(turn);
+        self.store(turn);
+        will
     }
 
-    pub(super) fn take_will(&mut self, now: Instant) -> Option<Record> {
-        Some(self.will.take()?.record(now, self.origin))
+    /// Removes the will, and returns its record unless the access list forbids it.
+    pub(super) fn take_will(&mut self, turn: &mut Turn<'_>) -> Option<Record> {
+        let record = self.will.take()?.record(turn.now, self.origin);
+        self.may_publish(&record, turn).then_some(record)
+    }
+
+    /// Discards a will that has waited for the client's return.
+    pub(super) fn discard_held_will(&mut self, turn: &mut Turn<'_>) {
+        if self.will.take_if(|will| will.is_held()).is_some() {
+            self.store(turn);
+        }
+    }
+
+    pub(super) fn identity(&self) -> Identity<'_> {
+        Identity { client_id: &self.id, user: self.user.as_deref() }
     }
 
     /// The client in words, with its address if it is connected.
@@ -365,31 +469,78 @@ impl Client {
     /// QoS 2 record, and delivers that in place of the next record with the same id.
     pub(super) fn reserve_numbers(&mut self, turn: &mut Turn<'_>) {
         let next = self.queue.next_number();
-        if self.unused_number.unwrap_or(0) < next {
+        if self.is_persistent && self.unused_number.unwrap_or(0) < next {
             self.unused_number = Some(next.next_multiple_of(NUMBERS_RESERVED));
             self.store(turn);
         }
     }
 
-    /// Writes the session lazily, if it is persistent.
-    pub(super) fn store(&self, turn: &mut Turn<'_>) {
-        if self.is_persistent {
-            let absent_since_ms = self.connection.is_none().then(|| self.absent_since.as_millis());
-            let Self { incarnation, expiry_s, unused_number, .. } = *self;
-            let user = self.user.as_deref();
-            let is_expected = self.is_expected.then_some(true);
-            let reached_ms = self.reached_at.map(|time| time.as_millis());
-            let stored = StoredClient {
-                incarnation,
-                user,
-                expiry_s,
-                absent_since_ms,
-                unused_number,
-                reached_ms,
-                is_expected,
-            };
-            turn.write_lazily(client_key(&self.id), Some(to_cbor(&stored)), LAZILY);
+    /// Writes the session lazily, if it is persistent or has a retained will.
+    pub(super) fn store(&mut self, turn: &mut Turn<'_>) {
+        let will = self.will.as_deref().and_then(Will::to_stored);
+        // Storage that is stuck takes no new wills, which would pile up in memory with each new client id.
+        let stores_will =
+            will.is_some() && (self.is_stored || !turn.common.is_damaged && turn.port.has_room());
+        if !self.is_persistent && !stores_will {
+            return self.delete_stored_will(turn);
         }
+        let stored = StoredClient {
+            incarnation: self.incarnation,
+            user: self.user.as_deref(),
+            expiry_s: self.expiry_s,
+            absent_since_ms: self.connection.is_none().then(|| self.absent_since.as_millis()),
+            unused_number: self.unused_number,
+            reached_ms: self.reached_at.map(|time| time.as_millis()),
+            is_expected: self.is_expected.then_some(true),
+            will,
+            is_clean: (!self.is_persistent).then_some(true),
+        };
+        turn.write_lazily(client_key(&self.id), Some(to_cbor(&stored)), LAZILY);
+        self.is_stored = true;
+    }
+
+    /// Deletes the key of a clean session, if it has one.
+    pub(super) fn delete_stored_will(&mut self, turn: &mut Turn<'_>) {
+        if std::mem::take(&mut self.is_stored) {
+            turn.write_lazily(client_key(&self.id), None, LAZILY);
+        }
+    }
+
+    /// Counts records with QoS 0 that have waited in the connection in vain.
+    pub(super) fn note_unpassed(&self, count: u64, why: &str, turn: &mut Turn<'_>) {
+        if 0 < count {
+            let text =
+                format!("records with QoS 0 of {} do not reach the functions, because {why}", self.name());
+            turn.event("qos-0-dropped", &text);
+            turn.common.status.dropped += count;
+        }
+    }
+
+    fn send(&mut self, turn: &mut Turn<'_>) {
+        let Some(connection) = self.connection.as_deref_mut().filter(|it| it.is_open()) else { return };
+        let skipped = self.queue.give_up_skipped(&mut connection.writer, turn);
+        turn.common.status.discarded += self.queue.send(&mut connection.writer, turn);
+        if 0 < skipped {
+            self.dropped += skipped;
+            turn.common.status.dropped += skipped;
+            let text =
+                format!("{} has acknowledged later records but not this one, which is given up", self.name());
+            turn.event("record-unacknowledged", &text);
+        }
+    }
+
+    fn read_retained(&mut self, turn: &mut Turn<'_>) -> Pause {
+        let (filters, mut subscriber) = self.as_subscriber();
+        filters.read_retained(&mut subscriber, turn)
+    }
+
+    fn as_subscriber(&mut self) -> (&mut Filters, Subscriber<'_>) {
+        let identity = Identity { client_id: &self.id, user: self.user.as_deref() };
+        let is_connected = self.connection.is_some();
+        (
+            &mut self.filters,
+            Subscriber { identity, origin: self.origin, is_connected, queue: &mut self.queue },
+        )
     }
 
     /// Holds the will back for a while, in case the connection ends. A takeover meanwhile discards it.
@@ -438,6 +589,8 @@ impl Client {
         } else {
             0
         };
+        // A device needs few filters, and gets them even if others have filled the memory.
+        room = room.max(SMALL_SESSION_BYTES.saturating_sub(self.filters.memory_bytes()));
         let mut reasons = Vec::with_capacity(filters.len());
         for (filter, options) in filters {
             let options = Options { bits: options.bits | of_bridge, ..options };
@@ -453,7 +606,7 @@ impl Client {
         }
         self.answer_filters(Answer { reasons: reasons.into(), ..Answer::new(kind::SUBACK, id, 0) }, turn);
         // The retained values precede what the client's next packets cause.
-        self.filters.read_retained(self.origin, &mut self.queue, turn);
+        self.read_retained(turn);
     }
 
     fn answer_filters(&mut self, answer: Answer, turn: &mut Turn<'_>) {
@@ -470,24 +623,33 @@ impl Client {
         self.filters.is_reading() && self.queue.is_short()
     }
 
-    fn expires_at(&self) -> Instant {
-        self.absent_since + Duration::from_secs(self.expiry_s.into())
+    /// Returns `None` while the session only holds a will whose time is not known yet.
+    fn expires_at(&self) -> Option<Instant> {
+        let at = self.absent_since + Duration::from_secs(self.expiry_s.into());
+        match &self.will {
+            Some(will) if will.is_held() => Some(at.max(self.will_due()?)),
+            _ => Some(at),
+        }
     }
 
     fn will_due(&self) -> Option<Instant> {
-        Some(self.absent_since + Duration::from_secs(self.will.as_ref()?.delay_s.into()))
+        self.will.as_ref()?.due(self.absent_since)
     }
 }
 
-/// Lowers the expiry that a client asks for to `sessionExpiry`.
+/// Lowers the expiry that a client asks for to `sessionExpiry`, or to 0 if no session can be stored.
 pub(super) fn granted_expiry_s(wanted_s: u32, turn: &Turn<'_>) -> u32 {
+    if turn.common.is_damaged {
+        return 0;
+    }
     wanted_s.min(u32::try_from(turn.common.config.session_expiry.as_secs()).unwrap_or(u32::MAX))
 }
 
 /// About the memory of a session without filters, with its entries in the tables.
 pub(super) const SESSION_BYTES: usize = size_of::<Client>() + 256;
-/// The bytes of one queue in memory: twice the largest packet.
-pub(super) const QUEUE_MEMORY_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The memory for its filters, and as much for its will, that a session gets even if memory is full (chosen:
+/// six filters, where Tasmota has three). `connectionsMax` bounds the number of such sessions.
+pub(super) const SMALL_SESSION_BYTES: usize = 2 * 1024;
 /// The records for one write of their session. A start skips at most so many packet ids (chosen).
 const NUMBERS_RESERVED: u64 = 64;
 /// A client that resumes repeats its unfinished records at once. After this time it has forgotten the rest.

@@ -11,13 +11,18 @@ pub struct ListenerConfig {
     /// `None` stands for 127.0.0.1 and ::1.
     pub address: Option<IpAddr>,
     pub port: u16,
+    pub tls: Option<TlsConfig>,
     /// Without this file, logins are ignored.
     pub users_file: Option<PathBuf>,
+    /// Without this file, every client may read and write all topics.
+    pub access_file: Option<PathBuf>,
     /// Whether a client needs no login although there is a users file.
     pub is_login_optional: bool,
     /// The longest absence after which a persistent session ends.
     pub session_expiry: Duration,
     pub connections_max: usize,
+    /// The largest packet that a client may send, in bytes.
+    pub packet_bytes_max: usize,
     /// Bytes of storage for the queue of one persistent session.
     pub queue_bytes_max: u64,
     /// The records that one client may have unanswered.
@@ -28,6 +33,14 @@ pub struct ListenerConfig {
     pub stored_bytes_max: u64,
     /// The dead letters that one client may cause in one ingress since the start; `None` for any number.
     pub dead_letters_max: Option<u32>,
+}
+
+/// The second port, at which clients speak TLS.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TlsConfig {
+    pub port: u16,
+    pub certificate_file: PathBuf,
+    pub key_file: PathBuf,
 }
 
 impl ListenerConfig {
@@ -48,6 +61,22 @@ impl ListenerConfig {
     pub fn is_loopback(&self) -> bool {
         self.address.is_none_or(|address| address.is_loopback())
     }
+
+    /// The bytes of one queue in memory: twice the largest packet.
+    pub(super) fn queue_memory_bytes_max(&self) -> usize {
+        2 * self.packet_bytes_max.max(PACKET_BYTES_DEFAULT)
+    }
+
+    /// Each record costs a stored copy for each persistent session that subscribes to it, so these have a
+    /// bound too.
+    pub(super) fn persistent_sessions_max(&self) -> usize {
+        self.connections_max.max(CONNECTIONS_DEFAULT)
+    }
+
+    /// Connections with TLS may take half of the memory.
+    pub fn tls_connections_max(&self) -> usize {
+        self.memory_bytes / 2 / TLS_BYTES
+    }
 }
 
 /// The defaults of `module.yaml`, on the generic board.
@@ -56,10 +85,13 @@ impl Default for ListenerConfig {
         Self {
             address: None,
             port: 1883,
+            tls: None,
             users_file: None,
+            access_file: None,
             is_login_optional: false,
             session_expiry: Duration::from_secs(7 * 86_400),
-            connections_max: 1_024,
+            connections_max: CONNECTIONS_DEFAULT,
+            packet_bytes_max: PACKET_BYTES_DEFAULT,
             queue_bytes_max: 16 * 1024 * 1024,
             receive_maximum: 1_000,
             memory_bytes: 13 * 1024 * 1024,
@@ -72,5 +104,11 @@ impl Default for ListenerConfig {
 pub static NAME: TypeName = TypeName::from_static(crate::admin::LISTENER_NAME);
 /// The id of the listener's address. It hashes to key group 0, whose worker shares a thread with the sockets.
 pub const HOME_ID: &str = "exchange-53";
-/// The largest packet that a client may send, in bytes (chosen: eight times Zigbee2MQTT's list of devices).
-pub const PACKET_BYTES_MAX: usize = 1024 * 1024;
+/// The default of `packetBytesMax` (chosen: eight times Zigbee2MQTT's list of devices in a small home).
+pub const PACKET_BYTES_DEFAULT: usize = 1024 * 1024;
+const CONNECTIONS_DEFAULT: usize = 1_024;
+/// The memory of a connection's TLS, in bytes (measured: 8 KB when idle; the rest is for a record under way).
+pub(super) const TLS_BYTES: usize = 12 * 1024;
+/// A longer pause is trouble and not just load. No client gives up its connection for a shorter one, because
+/// this is the shortest keep-alive.
+pub(super) const STALL_MIN: embassy_time::Duration = embassy_time::Duration::from_secs(1);

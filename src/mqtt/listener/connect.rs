@@ -1,13 +1,12 @@
 //! Reads a client's CONNECT.
 
-use embassy_time::Instant;
 use smol_str::SmolStr;
 
 use super::cursor::{Cursor, Header, Refusal, Version, code, is_name, refuse};
 use super::io::Login;
-use super::record::{Parts, Record, expiry_ms};
+use super::record::{Parts, Record};
+use super::will::Will;
 use crate::mqtt::codec::fields::{kind, property};
-use crate::value::credentials::Secret;
 
 #[derive(Debug)]
 pub(super) struct Connect {
@@ -24,25 +23,6 @@ pub(super) struct Connect {
     pub(super) packet_bytes_max: u32,
     pub(super) will: Option<Will>,
     pub(super) login: Option<Login>,
-}
-
-#[derive(Debug)]
-pub(super) struct Will {
-    record: Record,
-    pub(super) delay_s: u32,
-    expiry_s: Option<u32>,
-}
-
-impl Will {
-    /// The record to publish now for the client with this hash of its id.
-    pub(super) fn record(&self, now: Instant, origin: u64) -> Record {
-        let expires_at_ms = self.expiry_s.map(|seconds| expiry_ms(now, seconds));
-        Record::new(&Parts { origin: Some(origin), expires_at_ms, ..self.record.parts() })
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.record.bytes().len()
-    }
 }
 
 impl Connect {
@@ -94,7 +74,7 @@ impl Connect {
             return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
         }
         let mut expiry_s = if is_v5 || is_clean_start { 0 } else { u32::MAX };
-        let mut receive_maximum = if is_v5 { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
+        let mut receive_maximum = if is_v5 || is_clean_start { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
         let mut packet_bytes_max = u32::MAX;
         let mut has_method = false;
         let mut has_data = false;
@@ -109,9 +89,11 @@ impl Connect {
             _ => {}
         })?;
         let client_id = body.text()?;
-        let will = has_will.then(|| read_will(&mut body, version, flags)).transpose()?;
-        let user = has_user.then(|| body.text()).transpose()?;
-        let password = if has_password { body.binary()? } else { &[] };
+        let will = has_will.then(|| read_will(&mut body, version, flags, keep_alive_s)).transpose()?;
+        // In MQTT 3.1 the length of the packet takes precedence over these two flags.
+        let is_omitted = |body: &Cursor<'_>| version == Version::V31 && body.0.is_empty();
+        let user = if has_user && !is_omitted(&body) { body.text()? } else { "" };
+        let password = if has_password && !is_omitted(&body) { body.binary()? } else { &[] };
         body.end()?;
         if has_method {
             return refuse(code::BAD_METHOD, "a request for enhanced authentication");
@@ -124,7 +106,6 @@ impl Connect {
         } else if (packet_bytes_max as usize) < connack_bytes_max(client_id, expiry_s) {
             return refuse(code::TOO_LARGE, "a Maximum Packet Size that is too small for CONNACK");
         }
-        let password = Secret(String::from_utf8_lossy(password).into_owned());
         Ok(Self {
             version,
             is_bridge: false,
@@ -135,12 +116,13 @@ impl Connect {
             receive_maximum,
             packet_bytes_max,
             will,
-            login: user.map(|user| Login { user: user.to_owned(), password }),
+            // Some clients send an empty name if they have no login.
+            login: (!user.is_empty()).then(|| Login { user: user.to_owned(), password: password.to_vec() }),
         })
     }
 }
 
-fn read_will(body: &mut Cursor<'_>, version: Version, flags: u8) -> Result<Will, Refusal> {
+fn read_will(body: &mut Cursor<'_>, version: Version, flags: u8, keep_alive_s: u16) -> Result<Will, Refusal> {
     use property::*;
     let mut delay_s = 0;
     let mut expiry_s = None;
@@ -161,7 +143,7 @@ fn read_will(body: &mut Cursor<'_>, version: Version, flags: u8) -> Result<Will,
     let retain = flags & 0x20 != 0;
     let properties = &properties[..];
     let record = Record::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() });
-    Ok(Will { record, delay_s, expiry_s })
+    Ok(Will::new(record, delay_s, expiry_s, keep_alive_s))
 }
 
 /// The bytes of MQTT 5's CONNACK, which may name an assigned client id and a lowered expiry.
@@ -175,5 +157,6 @@ const TLS_HANDSHAKE: u8 = 0x16;
 pub(super) const CONNECT_BYTES_MAX: usize = 16 * 1024;
 /// The longest client id, in bytes. It is part of a key.
 const CLIENT_ID_BYTES_MAX: usize = 255;
-/// The window of a client that announces none. Mosquitto uses the same.
+/// The window of a persistent session whose client cannot announce one, as at Mosquitto. A reconnect repeats
+/// all records in the window. A clean session repeats none, so only its socket bounds it.
 const RECEIVE_MAXIMUM_V311: u16 = 20;

@@ -3,6 +3,9 @@
 //! A PUBLISH waits here while the intake is closed, and the packets behind it go on. Only when too many wait
 //! is this one socket not read. Time in which the listener does not read is no silence of the client.
 //!
+//! A record with QoS 0 is relayed to its subscribers first, and waits only for the ingresses. If no PUBLISH
+//! has gone on for a second, the connection is *stuck*, and such records are dropped to make room.
+//!
 //! A client that is not read gets no PINGRESP, and may give up its connection although it is alive. So after
 //! such a *stall* it has one and a half times its keep-alive to return, before its will is published.
 //! A client also gets time to return if its connection has waited long for its admission, or if a standby
@@ -13,14 +16,18 @@ use std::net::SocketAddr;
 
 use embassy_time::{Duration, Instant};
 
+use super::config::{ListenerConfig, STALL_MIN, TLS_BYTES};
 use super::connect::Connect;
 use super::cursor::{Refusal, code};
+use super::held::PLACE_BYTES;
 use super::io::{Output, Reached};
 use super::reader::{Packet, Publish, Reader};
+use super::topics::TopicHash;
 use super::turn::Turn;
 use super::writer::Writer;
 use crate::connector::io::ConnectionNumber;
 use crate::mqtt::codec::fields::kind;
+use crate::mqtt::config::Qos;
 use crate::state::epoch::Epoch;
 
 #[derive(Debug)]
@@ -29,11 +36,15 @@ pub(super) struct Connection {
     pub(super) writer: Writer,
     pub(super) is_bridge: bool,
     pub(super) is_resumed: bool,
+    /// Whether the client's next packets wait until storage has taken the retained values.
+    pub(super) is_throttled: bool,
+    is_encrypted: bool,
     /// The CONNACK, until its epoch is committed. All packets wait for it.
     connack: Option<(Epoch, Vec<u8>)>,
     reader: Reader,
     waiting: VecDeque<Publish>,
     waiting_bytes: usize,
+    progress: Progress,
     reading: Reading,
     /// Whether the socket is closed. What it has brought is still handled.
     is_ended: bool,
@@ -57,6 +68,14 @@ enum Reading {
     Choked,
 }
 
+/// Whether the PUBLISHes that wait go on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// One has gone on at this time, or the first has begun to wait.
+    At(Instant),
+    Stuck,
+}
+
 /// What a connection brings to its session.
 pub(super) struct Arrival {
     pub(super) connection: ConnectionNumber,
@@ -65,6 +84,7 @@ pub(super) struct Arrival {
     pub(super) connect: Connect,
     /// The bytes behind the CONNECT.
     pub(super) bytes: Vec<u8>,
+    pub(super) is_encrypted: bool,
     pub(super) is_paused: bool,
     pub(super) is_ended: bool,
 }
@@ -78,18 +98,27 @@ impl Arrival {
 
 impl Connection {
     /// `origin` is the hash of the client id.
-    pub(super) fn new(now: Instant, arrival: Arrival, origin: u64, connack: (Epoch, Vec<u8>)) -> Self {
-        let Arrival { connection, peer, connect, bytes, is_paused, is_ended, .. } = arrival;
+    pub(super) fn new(
+        now: Instant,
+        arrival: Arrival,
+        origin: u64,
+        connack: (Epoch, Vec<u8>),
+        config: &ListenerConfig,
+    ) -> Self {
+        let Arrival { connection, peer, connect, bytes, is_encrypted, is_paused, is_ended, .. } = arrival;
         let keep_alive_s = u64::from(connect.keep_alive_s);
         Self {
             peer,
             writer: Writer::new(connection, &connect),
             is_bridge: connect.is_bridge,
             is_resumed: false,
+            is_throttled: false,
+            is_encrypted,
             connack: Some(connack),
-            reader: Reader::new(connect.version, origin, bytes),
+            reader: Reader::new(connect.version, origin, config.packet_bytes_max, bytes),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            progress: Progress::At(now),
             reading: if is_paused { Reading::Paused } else { Reading::On },
             is_ended,
             silence_max: (0 < keep_alive_s).then(|| Duration::from_millis(1_500 * keep_alive_s)),
@@ -138,13 +167,100 @@ impl Connection {
         if self.wanted_reading(bytes_max) == Reading::On { self.reader.next(now) } else { Ok(None) }
     }
 
-    pub(super) fn push_waiting(&mut self, publish: Publish) {
+    pub(super) fn push_waiting(&mut self, now: Instant, publish: Publish) {
+        if self.waiting.is_empty() && self.progress != Progress::Stuck {
+            self.progress = Progress::At(now);
+        }
         self.waiting_bytes += bytes_of(&publish);
         self.waiting.push_back(publish);
     }
 
-    pub(super) fn pop_waiting(&mut self) -> Option<Publish> {
+    /// Returns the first PUBLISH that waits, unless one in another connection must go on before it.
+    pub(super) fn pop_waiting(&mut self, turn: &mut Turn<'_>) -> Option<Publish> {
+        if self.waiting.front()?.is_delayed_by(&turn.common.held) {
+            turn.resume_soon();
+            return None;
+        }
+        self.progress = Progress::At(turn.now);
         self.waiting.pop_front().inspect(|publish| self.waiting_bytes -= bytes_of(publish))
+    }
+
+    /// Removes the first record with QoS 0 that has waited for others of its topic, and is free now. Returns
+    /// it with its index.
+    pub(super) fn take_freed(&mut self, is_free: impl Fn(&Publish) -> bool) -> Option<(usize, Publish)> {
+        let is_freed = |it: &Publish| it.qos == Qos::AtMostOnce && it.place.is_some() && is_free(it);
+        let index = self.waiting.iter().position(is_freed)?;
+        let mut publish = self.waiting.remove(index)?;
+        self.waiting_bytes -= bytes_of(&publish);
+        publish.place = None;
+        Some((index, publish))
+    }
+
+    /// Puts back what [`take_freed`](Self::take_freed) has removed.
+    pub(super) fn put_back(&mut self, index: usize, publish: Publish) {
+        self.waiting_bytes += bytes_of(&publish);
+        self.waiting.insert(index, publish);
+    }
+
+    /// Whether an earlier copy of this record waits, for its turn or for its PUBACK.
+    pub(super) fn has_copy_of(&self, publish: &Publish) -> bool {
+        let is_copy = |it: &Publish| (it.qos, it.id, it.hash) == (Qos::AtLeastOnce, publish.id, publish.hash);
+        self.waiting.iter().any(is_copy) || self.writer.owes_puback(publish.id, publish.hash)
+    }
+
+    /// Whether a record of this topic waits that its subscribers have not got.
+    pub(super) fn holds(&self, topic: TopicHash) -> bool {
+        self.waiting.iter().any(|publish| publish.topic == topic && !publish.is_relayed)
+    }
+
+    /// When the connection counts as stuck, unless a PUBLISH goes on before.
+    pub(super) fn stuck_at(&self) -> Option<Instant> {
+        match self.progress {
+            Progress::At(time) if self.has_waiting() => Some(time + STALL_MIN),
+            _ => None,
+        }
+    }
+
+    /// Drops the oldest records with QoS 0 of a stuck connection, until the socket can be read again. Returns
+    /// how many.
+    pub(super) fn unblock(&mut self, bytes_max: usize, turn: &mut Turn<'_>) -> u64 {
+        if self.stuck_at().is_some_and(|at| at <= turn.now) {
+            self.progress = Progress::Stuck;
+        }
+        if self.progress != Progress::Stuck || !self.has_waiting() {
+            return 0;
+        }
+        // The client has left, so its records need no socket to wait.
+        if !self.is_ended && self.reader.peek() == Some(kind::DISCONNECT) {
+            self.close_socket(turn);
+        }
+        // While memory is short, nothing is kept for a client that has left. None of it was acknowledged.
+        if self.is_ended && bytes_max < SMALL_BYTES_MAX {
+            let dropped = self.waiting_at_most_once();
+            self.waiting.clear();
+            self.waiting_bytes = 0;
+            return dropped;
+        }
+        let mut dropped = 0;
+        while bytes_max < self.waiting_bytes
+            && let Some(at) = self.waiting.iter().position(|publish| publish.qos == Qos::AtMostOnce)
+            && let Some(publish) = self.waiting.remove(at)
+        {
+            self.waiting_bytes -= bytes_of(&publish);
+            dropped += 1;
+        }
+        dropped
+    }
+
+    /// The records with QoS 0 that wait. The client sends all others again.
+    pub(super) fn waiting_at_most_once(&self) -> u64 {
+        self.waiting.iter().filter(|publish| publish.qos == Qos::AtMostOnce).count() as u64
+    }
+
+    /// Closes the socket. What it has brought is still handled.
+    pub(super) fn close_socket(&mut self, turn: &mut Turn<'_>) {
+        turn.common.wire.push(Output::Close { connection: self.writer.connection });
+        self.on_closed();
     }
 
     /// Drops the repeats of a record that is released. They would count as new ones.
@@ -157,10 +273,13 @@ impl Connection {
     pub(super) fn finish(&mut self, bytes_max: usize, turn: &mut Turn<'_>) {
         self.reader.compact();
         if !self.is_ended {
-            self.writer.finish(&mut turn.common.wire);
+            self.writer.finish(turn);
         }
         if self.waiting.is_empty() {
             self.waiting.shrink_to(1);
+        }
+        for publish in self.waiting.iter_mut().filter(|it| !it.is_relayed && it.place.is_none()) {
+            publish.place = Some(turn.common.held.insert(publish.topic, publish.qos));
         }
         let wanted = self.wanted_reading(bytes_max);
         let before = std::mem::replace(&mut self.reading, wanted);
@@ -207,6 +326,11 @@ impl Connection {
         self.connack.is_none()
     }
 
+    /// Whether records can be sent to the client.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_welcomed() && !self.is_ended
+    }
+
     pub(super) fn is_ended(&self) -> bool {
         self.is_ended
     }
@@ -246,7 +370,8 @@ impl Connection {
     /// The memory that the connection takes, apart from large packets.
     pub(super) fn memory_bytes(&self) -> usize {
         let packets = self.reader.unread_bytes() + self.waiting_bytes - self.large_memory_bytes();
-        size_of::<Self>() + packets + self.reader.alias_bytes() + self.writer.answer_bytes()
+        let of_tls = if self.is_encrypted { TLS_BYTES } else { 0 };
+        size_of::<Self>() + of_tls + packets + self.reader.alias_bytes() + self.writer.answer_bytes()
     }
 
     fn grace_end(&self, now: Instant) -> Instant {
@@ -258,7 +383,7 @@ impl Connection {
         // A DISCONNECT must not overtake the records before it.
         let is_full = bytes_max < self.waiting_bytes
             || self.has_waiting() && self.reader.peek() == Some(kind::DISCONNECT);
-        if self.connack.is_some() || is_full {
+        if self.connack.is_some() || is_full || self.is_throttled {
             Reading::Paused
         } else if self.writer.answer_bytes() <= ANSWERS_PER_WAITING * bytes_max {
             Reading::On
@@ -271,7 +396,7 @@ impl Connection {
 }
 
 fn bytes_of(publish: &Publish) -> usize {
-    size_of::<Publish>() + publish.record.bytes().len()
+    size_of::<Publish>() + PLACE_BYTES + publish.record.bytes().len()
 }
 
 /// The bytes of PUBLISHes that may wait in one connection, and of a packet that needs no special care.
@@ -280,8 +405,6 @@ pub(super) const SMALL_BYTES_MAX: usize = 16 * 1024;
 const ANSWERS_PER_WAITING: usize = 16;
 /// The longest pause within a large packet.
 const PACKET_SILENCE_MAX: Duration = Duration::from_secs(10);
-/// No client gives up its connection for a shorter pause: this is the shortest keep-alive.
-const STALL_MIN: Duration = Duration::from_secs(1);
 /// How long a will waits for a client that has lost its connection through the boards (chosen: a standby
 /// restarts in less, and devices try again within ten seconds).
 const RETURN_TIME_MAX: Duration = Duration::from_secs(30);

@@ -91,8 +91,8 @@ impl SubscribedConnectors {
             let is_open = self.closed.is_empty() && turn.port.is_intake_open();
             let page = retained::read_page(&reading.filter, &reading.after, turn);
             let Some(page) = page.filter(|page| is_open || page.records.is_empty()) else { return false };
-            for record in page.records {
-                turn.port.post(reading.ingress, record.into_message(Purpose::Retained));
+            for value in page.records {
+                turn.port.post(reading.ingress, value.record().clone().into_message(Purpose::Retained));
             }
             let retained_after = page.after.as_deref().map(Into::into);
             let value =
@@ -110,15 +110,16 @@ impl SubscribedConnectors {
 
     /// Passes a record to each connector that takes it. Returns whether there is one.
     pub(super) fn pass(&self, record: &Record, parts: &Parts<'_>, turn: &mut Turn<'_>) -> bool {
-        let takes = |it: &Subscription| it.pattern.captures(parts.topic).is_some();
-        let ingresses = self.ingresses.iter().filter(|(_, config)| subscriptions(config).iter().any(takes));
-        let births = self.births.iter().filter(|(topic, _)| parts.payload == BIRTH && topic == parts.topic);
         let mut is_taken = false;
-        for to in ingresses.map(|(index, _)| *index).chain(births.map(|(_, index)| *index)) {
+        for to in self.matching(parts) {
             turn.port.post(to, record.clone().into_message(Purpose::Published));
             is_taken = true;
         }
         is_taken
+    }
+
+    pub(super) fn is_taken(&self, parts: &Parts<'_>) -> bool {
+        self.matching(parts).next().is_some()
     }
 
     pub(super) fn on_intake(&mut self, ingress: ConnectorIndex, is_closed: bool) {
@@ -141,6 +142,14 @@ impl SubscribedConnectors {
         };
         let all = self.ingresses.iter().flat_map(|(_, config)| subscriptions(config));
         all.min_by_key(distance).map(|subscription| subscription.pattern.text.as_str())
+    }
+
+    fn matching(&self, parts: &Parts<'_>) -> impl Iterator<Item = ConnectorIndex> {
+        let takes = move |it: &Subscription| it.pattern.captures(parts.topic).is_some();
+        let ingresses =
+            self.ingresses.iter().filter(move |(_, config)| subscriptions(config).iter().any(takes));
+        let births = self.births.iter().filter(|(topic, _)| parts.payload == BIRTH && topic == parts.topic);
+        ingresses.map(|(index, _)| *index).chain(births.map(|(_, index)| *index))
     }
 }
 

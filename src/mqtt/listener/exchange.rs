@@ -4,23 +4,31 @@
 //! sessions may take several epochs, in the order of incarnations. The record is stored meanwhile, with the
 //! last incarnation that is served, and later records wait behind it.
 //!
-//! Invariant: the frame that commits a record holds its copies, or the record itself.
+//! A client's record with QoS 0 is *relayed*: its subscribers get it at once, whatever storage and the
+//! intake do. Only its copy for the ingresses waits, in the client's connection.
+//!
+//! Invariants:
+//! - The frame that commits a record holds its copies, or the record itself.
+//! - No record is relayed while an earlier one of its topic waits here.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use super::access::Action;
 use super::clients::Clients;
 use super::connectors::SubscribedConnectors;
 use super::cursor::code;
+use super::delivery::Delivery;
 use super::filters::add_identifier;
-use super::queue::Delivery;
 use super::record::{Parts, Record};
 use super::retained;
 use super::stored::{EXCHANGE, StoredDelivery, queued_key};
+use super::topics::{TopicHash, WaitingTopics};
 use super::tree::{Options, Tree};
-use super::turn::{Shared, Turn, quoted};
+use super::turn::{Turn, quoted};
 use crate::mqtt::config::Qos;
 use crate::mqtt::topic::check_topic_name;
+use crate::state::epoch::Epoch;
 use crate::state::value::to_cbor;
 
 #[derive(Default)]
@@ -29,6 +37,7 @@ pub(super) struct Exchange {
     pub(super) connectors: SubscribedConnectors,
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
+    waiting_topics: WaitingTopics,
     /// The memory that queues have gained since the last commit.
     fresh_bytes: usize,
     /// The subscriptions that match a record. Kept to save an allocation.
@@ -41,6 +50,13 @@ struct Waiting {
     record: Record,
     /// The last persistent session that has its copy; `None` if nothing is served.
     served: Option<u64>,
+}
+
+/// Who takes a record.
+struct Found {
+    subscriptions: Vec<(u64, Options)>,
+    /// Whether an ingress or an egress does.
+    is_taken: bool,
 }
 
 enum Spread {
@@ -80,6 +96,42 @@ impl Exchange {
         code::SUCCESS
     }
 
+    /// Whether a record of this topic must wait, because an earlier one does.
+    pub(super) fn holds(&self, topic: TopicHash) -> bool {
+        self.waiting.front().is_some_and(|first| self.waiting_topics.contains(topic, first.number))
+    }
+
+    /// Passes a client's record with QoS 0 to its subscribers. Returns whether a connector takes it too.
+    pub(super) fn relay(&mut self, record: &Record, clients: &mut Clients, turn: &mut Turn<'_>) -> bool {
+        let parts = record.parts();
+        if refusal_of(&parts, turn).is_some() {
+            return false;
+        }
+        let is_taken = self.connectors.is_taken(&parts);
+        if keep(record, &parts, turn) {
+            let found = Found { subscriptions: self.find(&parts), is_taken };
+            self.finish_spread(record, &parts, found, None, clients, turn);
+        }
+        is_taken
+    }
+
+    /// Passes one of the node's metrics to its subscribers. It is retained in memory only.
+    pub(super) fn relay_metric(
+        &mut self,
+        topic: &str,
+        payload: &str,
+        clients: &mut Clients,
+        turn: &mut Turn<'_>,
+    ) {
+        let payload = payload.as_bytes();
+        let record =
+            Record::new(&Parts { topic, payload, retain: true, origin: Some(0), ..Parts::default() });
+        let parts = record.parts();
+        retained::retain_metric(&record, &parts, turn);
+        let found = Found { subscriptions: self.find(&parts), is_taken: false };
+        self.finish_spread(&record, &parts, found, None, clients, turn);
+    }
+
     /// Goes on with the records that wait, while there is room.
     pub(super) fn resume(&mut self, clients: &mut Clients, turn: &mut Turn<'_>) {
         while let Some(mut waiting) = self.waiting.pop_front_if(|_| turn.has_room()) {
@@ -116,6 +168,11 @@ impl Exchange {
     }
 
     fn push_waiting(&mut self, waiting: Waiting) {
+        let front = self.waiting.front().map_or(waiting.number, |first| first.number);
+        if self.waiting.is_empty() {
+            self.waiting_topics.clear();
+        }
+        self.waiting_topics.insert(TopicHash::of(waiting.record.parts().topic), waiting.number, front);
         self.waiting_bytes += waiting.memory_bytes();
         self.waiting.push_back(waiting);
     }
@@ -130,76 +187,85 @@ impl Exchange {
         let parts = record.parts();
         let mut is_taken = served.is_some();
         if served.is_none() {
-            if parts.topic.starts_with(BRIDGE_STATE) {
-                turn.common.status.discarded += 1;
-                return Spread::Done(code::NO_SUBSCRIBERS);
-            }
-            // Subscribers disconnect at a control character.
-            if parts.topic.starts_with('$') || check_topic_name(parts.topic).is_err() {
-                let why = "begins with `$`, has a control character or too many levels";
-                turn.event("topic-refused", &format!("dropped a record: {} {why}", quoted(parts.topic)));
-                turn.common.status.dropped += 1;
-                return Spread::Done(code::TOPIC_INVALID);
+            if let Some(reason) = refusal_of(&parts, turn) {
+                return Spread::Done(reason);
             }
             is_taken = self.connectors.pass(record, &parts, turn);
-            if let Some(bytes) = parts.skipped_bytes {
-                let text = format!(
-                    "skipped a record of {bytes} bytes on {}: the limit is 1 MiB",
-                    quoted(parts.topic)
-                );
-                turn.event("packet-too-large", &text);
-                turn.common.status.dropped += 1;
+            if !keep(record, &parts, turn) {
                 return Spread::Done(code::SUCCESS);
             }
-            if parts.retain {
-                retained::retain(record, &parts, turn);
-            }
         }
+        let found = Found { subscriptions: self.find(&parts), is_taken };
+        self.finish_spread(record, &parts, found, served, clients, turn)
+    }
+
+    /// Returns the subscriptions that match a record, in the order of their sessions.
+    fn find(&mut self, parts: &Parts<'_>) -> Vec<(u64, Options)> {
         let mut found = std::mem::take(&mut self.found);
-        self.tree.find(Some(parts.topic), &mut found);
+        self.tree.find(parts.topic, &mut found);
         found.sort_unstable_by_key(|(incarnation, _)| *incarnation);
-        if parts.origin.is_none() && !is_taken && !parts.retain && !is_heard(parts.qos(), &found) {
-            turn.common.status.unheard += 1;
-            parts.topic.clone_into(&mut turn.common.status.unheard_topic);
+        found
+    }
+
+    /// Copies a record to its subscribers, or counts that nothing has taken it.
+    fn finish_spread(
+        &mut self,
+        record: &Record,
+        parts: &Parts<'_>,
+        Found { mut subscriptions, is_taken }: Found,
+        served: Option<u64>,
+        clients: &mut Clients,
+        turn: &mut Turn<'_>,
+    ) -> Spread {
+        let status = &mut turn.common.status;
+        if parts.origin.is_none() && !is_taken && !parts.retain && !is_heard(parts.qos(), &subscriptions) {
+            status.unheard += 1;
+            parts.topic.clone_into(&mut status.unheard_topic);
         }
-        let spread = if !found.is_empty() {
-            self.copy((turn.share(record.clone()), &parts), &found, served, clients, turn)
+        if parts.origin.is_some() && served.is_none() && !parts.topic.starts_with('$') {
+            status.without_ingress += u64::from(!is_taken);
+            status.relayed += u64::from(!subscriptions.is_empty());
+        }
+        let spread = if !subscriptions.is_empty() {
+            self.copy(record, parts, &subscriptions, served, clients, turn)
         } else if is_taken || parts.retain {
             Spread::Done(code::SUCCESS)
         } else {
             if parts.origin.is_some() {
-                turn.common.status.unrouted += 1;
-                parts.topic.clone_into(&mut turn.common.status.unrouted_topic);
+                status.unrouted += 1;
+                parts.topic.clone_into(&mut status.unrouted_topic);
             }
             Spread::Done(code::NO_SUBSCRIBERS)
         };
-        found.clear();
-        self.found = found;
+        subscriptions.clear();
+        self.found = subscriptions;
         spread
     }
 
     /// Gives each session one copy, with the highest QoS and all identifiers of its filters [3.3.4-2, -4].
     fn copy(
         &mut self,
-        (record, parts): (Rc<Shared>, &Parts<'_>),
+        record: &Record,
+        parts: &Parts<'_>,
         found: &[(u64, Options)],
         served: Option<u64>,
         clients: &mut Clients,
         turn: &mut Turn<'_>,
     ) -> Spread {
-        let is_stored = |(incarnation, options): &(u64, Options)| {
-            clients.get(*incarnation).is_some_and(|it| it.queue.stores(parts.qos().min(options.qos())))
-        };
-        if found.iter().any(is_stored) {
-            turn.port.commit();
-        }
-        let awaited = turn.awaited();
+        let awaited = awaited_by_copies(parts, found, clients, turn);
+        let record = turn.common.pool.share(record, parts);
         let mut last = None;
         let mut is_full = false;
-        self.fresh_bytes += record.bytes().len() + found.len() * COPY_BYTES;
+        if !turn.is_committed(awaited) {
+            self.fresh_bytes += record.bytes().len() + found.len() * COPY_BYTES;
+        }
         for filters in found.chunk_by(|one, other| one.0 == other.0) {
             let incarnation = filters[0].0;
-            let Some(client) = clients.touch(incarnation) else { continue };
+            let Some(slot) = clients.touch_slot(incarnation) else { continue };
+            let client = &mut slot.client;
+            if !turn.common.allows(client.identity(), Action::Read, parts.topic) {
+                continue;
+            }
             let mut qos = None;
             let mut retain = false;
             let mut identifiers = Vec::new();
@@ -217,15 +283,73 @@ impl Exchange {
                     continue;
                 }
                 last = Some(incarnation);
-            } else if served.is_some() {
+            } else if served.is_some() || client.connection.is_none() {
                 continue;
             }
-            client.deliver(Delivery { record: Rc::clone(&record), qos, retain, identifiers }, awaited, turn);
-            clients.recount(incarnation);
+            let delivery = Delivery { record: Rc::clone(&record), qos, retain, identifiers };
+            client.deliver(delivery, parts, awaited, turn);
+            if slot.has_queue_grown() {
+                clients.recount(incarnation);
+            }
         }
+        drop(record);
         clients.shed(turn);
         last.filter(|_| is_full).map_or(Spread::Done(code::SUCCESS), Spread::Until)
     }
+}
+
+/// Returns the epoch after whose commit the copies of a record may leave.
+fn awaited_by_copies(
+    parts: &Parts<'_>,
+    found: &[(u64, Options)],
+    clients: &Clients,
+    turn: &mut Turn<'_>,
+) -> Epoch {
+    if parts.is_relayed() {
+        return Epoch::default();
+    }
+    let is_stored = |(incarnation, options): &(u64, Options)| {
+        clients.get(*incarnation).is_some_and(|it| it.queue.stores(parts.qos().min(options.qos())))
+    };
+    if found.iter().any(is_stored) {
+        turn.port.commit();
+    }
+    turn.awaited()
+}
+
+/// Counts a record whose topic the listener does not take, and returns the reason code for its publisher.
+fn refusal_of(parts: &Parts<'_>, turn: &mut Turn<'_>) -> Option<u8> {
+    if parts.topic.starts_with(BRIDGE_STATE) {
+        turn.common.status.discarded += 1;
+        return Some(code::NO_SUBSCRIBERS);
+    }
+    // Subscribers disconnect at a control character.
+    if parts.topic.starts_with('$') || check_topic_name(parts.topic).is_err() {
+        let why = "begins with `$`, has a control character or too many levels";
+        turn.event("topic-refused", &format!("dropped a record: {} {why}", quoted(parts.topic)));
+        turn.common.status.dropped += 1;
+        return Some(code::TOPIC_INVALID);
+    }
+    None
+}
+
+/// Retains a record that asks for it. Returns false if the record is dropped, because its payload was too
+/// large to be read.
+fn keep(record: &Record, parts: &Parts<'_>, turn: &mut Turn<'_>) -> bool {
+    // A skipped payload is empty, so it removes the older value.
+    if parts.retain {
+        retained::retain(record, parts, turn);
+    }
+    if let Some(bytes) = parts.skipped_bytes {
+        let topic = quoted(parts.topic);
+        let bytes_max = turn.common.config.packet_bytes_max;
+        let text =
+            format!("a record of {bytes} bytes on {topic} was dropped: `packetBytesMax` is {bytes_max}");
+        turn.event("packet-too-large", &text);
+        turn.common.status.dropped += 1;
+        return false;
+    }
+    true
 }
 
 impl Waiting {
@@ -250,6 +374,6 @@ pub(super) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
 /// Below this topic a Mosquitto that bridges says, unasked, whether it is connected. That is no trouble.
 const BRIDGE_STATE: &str = "$SYS/broker/connection/";
 /// The memory that queues may gain between two commits: half of what one of them holds.
-const FRESH_BYTES_MAX: usize = super::client::QUEUE_MEMORY_BYTES_MAX / 2;
+const FRESH_BYTES_MAX: usize = super::config::PACKET_BYTES_DEFAULT;
 /// About the memory of a record's entry in a queue.
 const COPY_BYTES: usize = 64;

@@ -1,17 +1,26 @@
 //! The filters of one session, and how far each has read the retained values.
+//!
+//! Invariant: a retained value never follows a newer record of its topic. If such a record comes while a
+//! filter is still reading, the value is sent ahead of it, and the reading skips that topic later.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use smol_str::SmolStr;
 
+use super::access::{Action, Identity};
 use super::cursor::code;
-use super::queue::{Delivery, Queue};
+use super::delivery::Delivery;
+use super::queue::Queue;
 use super::retained::{self, COST_MAX};
-use super::stored::{StoredFilter, filter_key};
-use super::tree::{Options, Tree, filter_bytes, is_filter};
+use super::shared::Shared;
+use super::stored::{StoredFilter, filter_key, retained_key};
+use super::topics::TopicHash;
+use super::tree::{Options, Tree, filter_bytes, is_filter, matches};
 use super::turn::Turn;
 use crate::mqtt::codec::fields::{property, put_variable};
 use crate::small_map::SmallMap;
+use crate::state::epoch::Epoch;
 use crate::state::value::to_cbor;
 
 #[derive(Debug, Default)]
@@ -19,9 +28,39 @@ pub(super) struct Filters {
     incarnation: u64,
     is_persistent: bool,
     all: SmallMap<SmolStr, Options>,
-    /// The filters that still get retained values, each with the key behind which these begin.
-    readings: VecDeque<(SmolStr, Vec<u8>)>,
+    /// The filters that still get retained values.
+    readings: VecDeque<Reading>,
+    /// The new filters whose SUBACK waits for the commit of `unconfirmed_until`.
+    unconfirmed: Vec<SmolStr>,
+    unconfirmed_until: Epoch,
     memory_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Reading {
+    filter: SmolStr,
+    /// The key behind which the unread values begin.
+    after: Vec<u8>,
+    /// The hashes of the topics behind that key whose values were sent ahead of their turn.
+    sent_ahead: Vec<u64>,
+}
+
+/// The session for which retained values are read.
+pub(super) struct Subscriber<'a> {
+    pub(super) identity: Identity<'a>,
+    /// The hash of the client id.
+    pub(super) origin: u64,
+    pub(super) is_connected: bool,
+    pub(super) queue: &'a mut Queue,
+}
+
+/// Why a reading of retained values has paused.
+#[derive(PartialEq, Eq)]
+pub(super) enum Pause {
+    /// The queue is long, or no value is left.
+    Done,
+    /// The turn has arranged a retry.
+    Retry,
 }
 
 impl Filters {
@@ -29,9 +68,14 @@ impl Filters {
         Self { incarnation, is_persistent: stored_as.is_some(), ..Self::default() }
     }
 
-    pub(super) fn recover(&mut self, stored: &StoredFilter<'_>, tree: &mut Tree) {
-        self.add(stored.filter.into(), Options { bits: stored.options, identifier: stored.identifier }, tree);
-        self.readings.extend(stored.retained_after.map(|after| (stored.filter.into(), after.to_vec())));
+    pub(super) fn recover(&mut self, stored: StoredFilter<'_>, tree: &mut Tree) {
+        let filter = SmolStr::from(stored.filter);
+        self.add(filter.clone(), Options { bits: stored.options, identifier: stored.identifier }, tree);
+        if let Some(after) = stored.retained_after {
+            let sent_ahead = stored.sent_ahead.unwrap_or_default();
+            self.memory_bytes += size_of_val(sent_ahead.as_slice());
+            self.readings.push_back(Reading { filter, after: after.to_vec(), sent_ahead });
+        }
     }
 
     /// Adds or replaces a filter, and returns its reason code. `room` is the memory left for new ones.
@@ -52,12 +96,22 @@ impl Filters {
             *room = left;
         }
         if options.wants_retained(is_new) {
-            self.readings.retain(|(other, _)| is_new || *other != filter);
-            self.readings.push_back((filter.clone(), Vec::new()));
+            if !is_new {
+                self.end_reading_of(&filter);
+            }
+            self.readings.push_back(Reading {
+                filter: filter.clone(),
+                after: Vec::new(),
+                sent_ahead: Vec::new(),
+            });
         }
-        let reading = self.readings.iter().rev().find(|(other, _)| *other == filter);
-        self.store(&filter, options, reading.map(|(_, after)| &after[..]), turn);
-        self.add(filter, options, tree);
+        self.add(filter.clone(), options, tree);
+        self.store(&filter, self.readings.iter().rev().find(|reading| reading.filter == filter), turn);
+        if is_new && self.is_persistent {
+            self.forget_confirmed(turn);
+            self.unconfirmed.push(filter);
+            self.unconfirmed_until = turn.awaited();
+        }
         options.qos() as u8
     }
 
@@ -67,7 +121,8 @@ impl Filters {
             return code::NO_SUBSCRIPTION;
         }
         self.memory_bytes -= filter_bytes(filter);
-        self.readings.retain(|(other, _)| other != filter);
+        self.end_reading_of(filter);
+        self.unconfirmed.retain(|other| other != filter);
         tree.remove(filter, self.incarnation);
         if self.is_persistent {
             turn.write(filter_key(self.incarnation, filter), None);
@@ -79,37 +134,85 @@ impl Filters {
         self.all.keys().for_each(|filter| tree.remove(filter, self.incarnation));
     }
 
-    /// Adds retained values to the queue while that is short. `origin` is the hash of the client id.
-    pub(super) fn read_retained(&mut self, origin: u64, queue: &mut Queue, turn: &mut Turn<'_>) {
+    /// The epoch for which a record of this topic must wait, so that it follows the SUBACK of its filter.
+    pub(super) fn awaited(&mut self, topic: &str, turn: &Turn<'_>) -> Epoch {
+        self.forget_confirmed(turn);
+        let is_unconfirmed = self.unconfirmed.iter().any(|filter| matches(filter, topic));
+        if is_unconfirmed { self.unconfirmed_until } else { Epoch::default() }
+    }
+
+    /// Adds retained values to the queue while that is short.
+    pub(super) fn read_retained(&mut self, subscriber: &mut Subscriber<'_>, turn: &mut Turn<'_>) -> Pause {
         let mut cost = 0;
-        while let Some((filter, after)) = self.readings.front().filter(|_| queue.is_short()) {
+        while let Some(reading) = self.readings.front().filter(|_| subscriber.queue.is_short()) {
             if COST_MAX <= cost {
-                return turn.resume_soon();
-            } else if self.is_persistent && !turn.has_room() {
-                return;
+                turn.resume_soon();
+                return Pause::Retry;
+            } else if self.is_persistent && !turn.has_room() || !turn.may_read_page() {
+                return Pause::Retry;
             }
-            let Some(page) = retained::read_page(filter, after, turn) else { return };
-            let options = self.all.get(filter).copied().unwrap_or_default();
-            self.store(filter, options, page.after.as_deref(), turn);
-            for record in page.records {
-                let qos = record.parts().qos().min(options.qos());
-                let is_own = record.parts().origin == Some(origin);
-                if !is_own || !options.is_no_local() {
-                    let mut identifiers = Vec::new();
-                    add_identifier(options, &mut identifiers);
-                    let delivery = Delivery { record: turn.share(record), qos, retain: true, identifiers };
-                    queue.push(delivery, Some(turn.awaited()), turn);
-                }
-            }
+            let Some(page) = retained::read_page(&reading.filter, &reading.after, turn) else {
+                return Pause::Retry;
+            };
             cost += page.cost;
+            let is_unsent = |record: &Rc<Shared>| !reading.sent_ahead.contains(&record.topic_hash.0);
+            let mut records: Vec<_> = page.records.into_iter().filter(is_unsent).collect();
+            // A value that waits for its commit would hold up those behind it.
+            records.sort_by_key(|record| turn.common.retained.awaited(record));
+            let filter = reading.filter.clone();
             match page.after {
-                Some(after) => self.readings[0].1 = after,
-                None => _ = self.readings.pop_front(),
+                Some(after) => {
+                    self.readings[0].after = after;
+                    self.store(&filter, self.readings.front(), turn);
+                }
+                None => self.end_reading(0, turn),
+            }
+            for record in records {
+                self.queue_value(&filter, record, subscriber, turn);
             }
         }
         if self.readings.is_empty() {
             self.readings.shrink_to_fit();
         }
+        Pause::Done
+    }
+
+    /// Queues the retained value of a topic now, for each filter that has not read it yet. Returns whether a
+    /// filter has given up its other values instead, because this has happened too often.
+    pub(super) fn send_ahead(
+        &mut self,
+        topic: &str,
+        subscriber: &mut Subscriber<'_>,
+        turn: &mut Turn<'_>,
+    ) -> bool {
+        let value = match retained::read_page(topic, &[], turn) {
+            Some(page) if page.records.is_empty() => return false,
+            // A value that cannot be read now is skipped, because it would come too late.
+            page => page.and_then(|mut page| page.records.pop()),
+        };
+        let key = retained_key(topic);
+        let TopicHash(hash) = TopicHash::of(topic);
+        let mut has_given_up = false;
+        for at in (0..self.readings.len()).rev() {
+            let reading = &mut self.readings[at];
+            if key <= reading.after || !matches(&reading.filter, topic) || reading.sent_ahead.contains(&hash)
+            {
+                continue;
+            }
+            let filter = reading.filter.clone();
+            if SENT_AHEAD_MAX <= reading.sent_ahead.len() {
+                has_given_up = true;
+                self.end_reading(at, turn);
+            } else {
+                reading.sent_ahead.push(hash);
+                self.memory_bytes += size_of_val(&hash);
+                self.store(&filter, self.readings.get(at), turn);
+            }
+            if let Some(value) = &value {
+                self.queue_value(&filter, Rc::clone(value), subscriber, turn);
+            }
+        }
+        has_given_up
     }
 
     pub(super) fn is_reading(&self) -> bool {
@@ -120,6 +223,28 @@ impl Filters {
         self.memory_bytes
     }
 
+    fn queue_value(
+        &self,
+        filter: &str,
+        record: Rc<Shared>,
+        subscriber: &mut Subscriber<'_>,
+        turn: &mut Turn<'_>,
+    ) {
+        let options = self.all.get(filter).copied().unwrap_or_default();
+        let parts = record.parts();
+        let is_unwanted = options.is_no_local() && parts.origin == Some(subscriber.origin);
+        if is_unwanted || !turn.common.allows(subscriber.identity, Action::Read, parts.topic) {
+            return;
+        }
+        let qos = parts.qos().min(options.qos());
+        // The SUBACK of a persistent session waits for a commit, and so does its progress.
+        let awaited = if self.is_persistent { turn.awaited() } else { turn.common.retained.awaited(&record) };
+        let mut identifiers = Vec::new();
+        add_identifier(options, &mut identifiers);
+        let delivery = Delivery { record, qos, retain: true, identifiers };
+        subscriber.queue.push(delivery, subscriber.is_connected.then_some(awaited), turn);
+    }
+
     fn add(&mut self, filter: SmolStr, options: Options, tree: &mut Tree) {
         let bytes = filter_bytes(&filter);
         tree.insert(&filter, self.incarnation, options);
@@ -128,13 +253,44 @@ impl Filters {
         }
     }
 
-    fn store(&self, filter: &str, options: Options, after: Option<&[u8]>, turn: &mut Turn<'_>) {
-        if self.is_persistent {
-            let Options { bits: options, identifier } = options;
-            let value =
-                to_cbor(&StoredFilter { filter, options, identifier, retained_after: after.map(Into::into) });
-            turn.write(filter_key(self.incarnation, filter), Some(value));
+    fn forget_confirmed(&mut self, turn: &Turn<'_>) {
+        if !self.unconfirmed.is_empty() && turn.is_committed(self.unconfirmed_until) {
+            self.unconfirmed = Vec::new();
         }
+    }
+
+    /// Ends a reading, and stores that.
+    fn end_reading(&mut self, at: usize, turn: &mut Turn<'_>) {
+        if let Some(reading) = self.remove_reading(at) {
+            self.store(&reading.filter, None, turn);
+        }
+    }
+
+    fn end_reading_of(&mut self, filter: &str) {
+        if let Some(at) = self.readings.iter().position(|reading| reading.filter == filter) {
+            self.remove_reading(at);
+        }
+    }
+
+    fn remove_reading(&mut self, at: usize) -> Option<Reading> {
+        let reading = self.readings.remove(at)?;
+        self.memory_bytes -= size_of_val(reading.sent_ahead.as_slice());
+        Some(reading)
+    }
+
+    fn store(&self, filter: &str, reading: Option<&Reading>, turn: &mut Turn<'_>) {
+        if !self.is_persistent {
+            return;
+        }
+        let options = self.all.get(filter).copied().unwrap_or_default();
+        let stored = StoredFilter {
+            filter,
+            options: options.bits,
+            identifier: options.identifier,
+            retained_after: reading.map(|reading| reading.after.as_slice().into()),
+            sent_ahead: reading.map(|reading| reading.sent_ahead.clone()).filter(|all| !all.is_empty()),
+        };
+        turn.write(filter_key(self.incarnation, filter), Some(to_cbor(&stored)));
     }
 }
 
@@ -145,3 +301,6 @@ pub(super) fn add_identifier(options: Options, properties: &mut Vec<u8>) {
         put_variable(properties, options.identifier as usize);
     }
 }
+
+/// The values that one reading sends ahead of their turn. They add 9 KiB to the stored filter (chosen).
+const SENT_AHEAD_MAX: usize = if cfg!(test) { 8 } else { 1_024 };

@@ -23,6 +23,7 @@ enum Stage {
     Incomplete {
         peer: SocketAddr,
         reached: Reached,
+        is_encrypted: bool,
         bytes: Vec<u8>,
         due: Instant,
     },
@@ -42,13 +43,22 @@ impl Handshakes {
         reached: Reached,
     ) {
         let due = now + CONNECT_TIME_MAX;
-        self.0.insert(connection, Stage::Incomplete { peer, reached, bytes: Vec::new(), due });
+        let stage = Stage::Incomplete { peer, reached, is_encrypted: false, bytes: Vec::new(), due };
+        self.0.insert(connection, stage);
+    }
+
+    pub(super) fn on_encrypted(&mut self, connection: ConnectionNumber) {
+        if let Some(Stage::Incomplete { is_encrypted, .. }) = self.0.get_mut(&connection) {
+            *is_encrypted = true;
+        }
     }
 
     pub(super) fn on_received(&mut self, connection: ConnectionNumber, received: &[u8], turn: &mut Turn<'_>) {
-        let (peer, reached, bytes) = match self.0.get_mut(&connection) {
+        let (peer, reached, is_encrypted, bytes) = match self.0.get_mut(&connection) {
             None => return,
-            Some(Stage::Incomplete { peer, reached, bytes, .. }) => (*peer, *reached, bytes),
+            Some(Stage::Incomplete { peer, reached, is_encrypted, bytes, .. }) => {
+                (*peer, *reached, *is_encrypted, bytes)
+            }
             Some(Stage::Complete { arrival, .. }) => {
                 arrival.bytes.extend_from_slice(received);
                 if CONNECT_BYTES_MAX < arrival.bytes.len() && !std::mem::replace(&mut arrival.is_paused, true)
@@ -80,8 +90,16 @@ impl Handshakes {
         }
         turn.common.wire.push(Output::Admit { connection, login: connect.login.clone() });
         let bytes = bytes[length..].to_vec();
-        let arrival =
-            Arrival { connection, peer, reached, connect, bytes, is_paused: false, is_ended: false };
+        let arrival = Arrival {
+            connection,
+            peer,
+            reached,
+            connect,
+            bytes,
+            is_encrypted,
+            is_paused: false,
+            is_ended: false,
+        };
         self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: None });
     }
 

@@ -8,20 +8,23 @@ use smol_str::SmolStr;
 
 use super::catch_up::CatchUp;
 use super::cleanup::Cleanup;
-use super::client::{Allowance, Client, SESSION_BYTES, Step, granted_expiry_s};
+use super::client::{Allowance, Client, SESSION_BYTES, SMALL_SESSION_BYTES, Step, granted_expiry_s};
 use super::clients::Clients;
-use super::config::PACKET_BYTES_MAX;
+use super::connect::Connect;
 use super::connection::{Arrival, SMALL_BYTES_MAX};
 use super::connectors::SubscribedConnectors;
 use super::cursor::{Refusal, code};
 use super::exchange::{Exchange, is_heard};
 use super::handshakes::{BRAKE, CONNECT_TIME_MAX, Handshakes};
+use super::inherited::InheritedWills;
 use super::io::{Input, Output};
 use super::outdated::{CLOSE_AWAITED, EndedSessions, Order, only_qos_0};
+use super::reader::Publish;
 use super::record::{Purpose, Record};
 use super::retained;
 use super::stored::{EXCHANGE, StoredClient, client_key, incarnation_of, number_of};
 use super::turn::{Turn, advance, quoted};
+use super::will::Will;
 use super::writer::turn_away;
 use crate::connector::io::{ConnectorIndex, Notice};
 use crate::state::epoch::Epoch;
@@ -35,16 +38,21 @@ pub(super) struct Hub {
     handshakes: Handshakes,
     cleanup: Cleanup,
     ended: EndedSessions,
+    wills: InheritedWills,
     /// The highest incarnation in use.
     incarnation: u64,
     /// The secret from which assigned client ids derive.
     seed: u64,
-    /// The epoch in which a stored session has last ended.
-    ended_in: Epoch,
+    /// The stored sessions whose end may be uncommitted: the hash of each client id, and the epoch.
+    ending: Vec<(u64, Epoch)>,
+    /// The epoch in which the start has ended the sessions that it could not use.
+    ended_at_start: Epoch,
     /// No timeout of a connection or session is due before this time.
     sweep_at: Option<Instant>,
     /// The topics for whose subscribers egresses wait.
     awaited: Vec<Record>,
+    /// The memory of the wills that were published since storage last had room.
+    late_will_bytes: usize,
     is_stopping: bool,
 }
 
@@ -60,16 +68,26 @@ impl Hub {
         *self = Self { catch_up, ..Self::new(std::mem::take(&mut self.exchange.connectors), self.seed) };
         let now = turn.now;
         let mut ended = Vec::new();
+        let mut sessions = 0;
         let mut restarted = Vec::new();
         let expiry_s_max = granted_expiry_s(u32::MAX, turn);
         turn.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
-            let stored = minicbor::decode::<StoredClient<'_>>(value).ok().filter(|_| !is_outdated);
+            let stored = minicbor::decode::<StoredClient<'_>>(value).ok();
+            let is_persistent = stored.as_ref().is_none_or(|stored| stored.is_clean.is_none());
+            let stored = stored.filter(|_| !is_outdated);
             if let (Ok(id), Some(mut stored)) = (str::from_utf8(&key[PREFIX_BYTES..]), stored) {
                 stored.expiry_s = stored.expiry_s.min(expiry_s_max);
-                self.incarnation = self.incarnation.max(stored.incarnation);
-                self.clients.insert(Client::new(id.into(), &stored, true, now));
-                restarted.extend(stored.absent_since_ms.is_none().then_some(stored.incarnation));
+                let client = Client::new(id.into(), &stored, is_persistent, now);
+                if let Some(will) = &client.will {
+                    self.wills.insert(will, client.incarnation);
+                }
+                if is_persistent && stored.absent_since_ms.is_none() {
+                    restarted.push(client.incarnation);
+                }
+                self.incarnation = self.incarnation.max(client.incarnation);
+                self.clients.insert(client);
             } else {
+                sessions += u64::from(is_persistent);
                 ended.push(key.to_vec());
             }
             ControlFlow::Continue(())
@@ -84,15 +102,20 @@ impl Hub {
         }
         retained::measure(turn)?;
         self.exchange.connectors.recover(turn)?;
-        restarted.into_iter().filter_map(|it| self.clients.get(it)).for_each(|client| client.store(turn));
-        if !ended.is_empty() {
-            let sessions = ended.len();
+        for incarnation in restarted {
+            if let Some(client) = self.clients.get_mut(incarnation) {
+                client.store(turn);
+            }
+        }
+        if 0 < sessions {
             let why = "storage was restored or has lost data";
             let text = format!("{sessions} persistent sessions have ended with {lost} queued records: {why}");
             turn.common.status.dropped += lost;
             turn.event("client-sessions-ended", &text);
-            ended.into_iter().for_each(|key| turn.write(key, None));
-            self.ended_in = turn.awaited();
+        }
+        for key in ended {
+            turn.write(key, None);
+            self.ended_at_start = turn.awaited();
         }
         for incarnation in self.clients.iter().map(|client| client.incarnation).collect::<Vec<_>>() {
             self.clients.touch(incarnation);
@@ -119,7 +142,7 @@ impl Hub {
             }
             (_, Some(client)) => {
                 if let Ok(stored) = minicbor::decode(value) {
-                    client.filters.recover(&stored, &mut self.exchange.tree);
+                    client.filters.recover(stored, &mut self.exchange.tree);
                 }
             }
         }
@@ -128,9 +151,17 @@ impl Hub {
 
     pub(super) fn handle_input(&mut self, input: Input, turn: &mut Turn<'_>) {
         match input {
-            Input::OlderBoards(_) => {}
-            Input::UsersUnread(text) => turn.event("users-unread", &text),
-            Input::UsersRead => turn.common.status.troubles.retain(|it| it.kind != "users-unread"),
+            // The listener has taken these when they came.
+            Input::OlderBoards(_) | Input::Access(_) => {}
+            Input::Revoked(users) => self.revoke(&users, turn),
+            Input::Trouble { kind, text } => turn.event(kind, &text),
+            Input::Mended { kind } => turn.common.status.troubles.retain(|trouble| trouble.kind != kind),
+            Input::Metrics(metrics) => {
+                for (topic, payload) in metrics {
+                    self.exchange.relay_metric(&topic, &payload, &mut self.clients, turn);
+                }
+            }
+            Input::Encrypted { connection } => self.handshakes.on_encrypted(connection),
             Input::Opened { connection, peer, reached } => {
                 self.handshakes.on_opened(turn.now, connection, peer, reached);
                 advance(&mut self.sweep_at, turn.now + CONNECT_TIME_MAX);
@@ -149,6 +180,12 @@ impl Hub {
             Input::Admitted { connection, is_login_right } => {
                 if let Some(arrival) = self.handshakes.on_admitted(connection, is_login_right, turn) {
                     self.on_arrival(arrival, turn);
+                }
+            }
+            Input::Congested { connection } => {
+                let client = self.clients.touch_connected(connection);
+                if let Some(accepted) = client.and_then(|client| client.connection.as_mut()) {
+                    accepted.writer.on_congested(turn.now);
                 }
             }
             Input::Drained { connection } => {
@@ -176,6 +213,10 @@ impl Hub {
         if self.exchange.is_congested() && turn.port.uncommitted().is_none() {
             self.exchange.on_committed();
         }
+        if 0 < self.late_will_bytes && turn.port.has_room() {
+            self.late_will_bytes = 0;
+        }
+        retained::write_unwritten(turn);
         if !self.is_stopping {
             self.exchange.resume(&mut self.clients, turn);
         }
@@ -192,6 +233,8 @@ impl Hub {
         }
         while let Some(incarnation) = self.clients.pop_touched() {
             turn.common.status.turns += 1;
+            let memory_bytes = self.clients.memory_bytes(turn.common.pool.bytes());
+            turn.common.is_memory_short = turn.common.config.memory_bytes / 4 * 3 < memory_bytes;
             if let Err(refusal) = self.serve_client(incarnation, turn) {
                 self.expel(incarnation, refusal, turn);
             }
@@ -205,8 +248,10 @@ impl Hub {
             if let Some(due) = self.clients.get(incarnation).and_then(Client::poll_timeout) {
                 advance(&mut self.sweep_at, due);
             }
+            self.clients.shed_from_memory(turn);
         }
-        if self.exchange.is_congested() && turn.port.uncommitted().is_none() {
+        if turn.common.held.take_freed() || self.exchange.is_congested() && turn.port.uncommitted().is_none()
+        {
             turn.resume_soon();
         }
         if !self.is_stopping {
@@ -239,7 +284,7 @@ impl Hub {
         self.awaited.retain(|record| {
             let parts = record.parts();
             let mut found = Vec::new();
-            self.exchange.tree.find(Some(parts.topic), &mut found);
+            self.exchange.tree.find(parts.topic, &mut found);
             let is_heard = is_heard(parts.qos(), &found);
             if let Some(of) = parts.origin.and_then(|it| it.try_into().ok()).filter(|_| is_heard) {
                 turn.port.notify(Notice::Intake { of: ConnectorIndex(of), is_closed: false });
@@ -248,7 +293,8 @@ impl Hub {
         });
     }
 
-    pub(super) fn publish(&mut self, record: Record, turn: &mut Turn<'_>) -> u8 {
+    fn publish(&mut self, record: Record, turn: &mut Turn<'_>) -> u8 {
+        self.wills.on_published(&record, &mut self.clients, turn);
         self.exchange.publish(record, &mut self.clients, turn)
     }
 
@@ -256,9 +302,12 @@ impl Hub {
         self.sweep_at.into_iter().chain(self.catch_up.poll_timeout()).min()
     }
 
-    /// Takes no more records from clients, and publishes no wills.
+    /// Takes no more records from clients, and publishes no wills. The retained ones stay stored.
     pub(super) fn begin_stop(&mut self) {
         self.is_stopping = true;
+        for will in self.clients.iter_mut().filter_map(|client| client.will.as_mut()) {
+            will.hold();
+        }
     }
 
     pub(super) fn close_all(&mut self, turn: &mut Turn<'_>) {
@@ -270,27 +319,24 @@ impl Hub {
     }
 
     fn serve_client(&mut self, incarnation: u64, turn: &mut Turn<'_>) -> Result<(), Refusal> {
-        let Some(connection) =
-            self.clients.get_mut(incarnation).and_then(|client| client.connection.as_mut())
-        else {
-            return Ok(());
-        };
+        let Some(connection) = self.clients.connection_mut(incarnation) else { return Ok(()) };
         connection.release(turn);
+        if connection.has_waiting() {
+            self.relay_freed(incarnation, turn);
+        }
         loop {
             let allowance = self.allowance(turn);
             let Some(client) = self.clients.get_mut(incarnation) else { return Ok(()) };
             let filter_bytes = client.filters.memory_bytes();
             match client.step(allowance, &mut self.exchange.tree, turn)? {
-                Step::Again if filter_bytes == client.filters.memory_bytes() => {}
-                Step::Again => self.clients.recount(incarnation),
-                Step::Publish(publish) => {
-                    turn.common.status.received += 1;
-                    let reason = self.publish(publish.record.clone(), turn);
-                    self.clients
-                        .get_mut(incarnation)
-                        .into_iter()
-                        .for_each(|it| it.acknowledge(&publish, reason, turn));
+                Step::Again if client.filters.memory_bytes() <= filter_bytes => {}
+                Step::Again => {
+                    self.clients.recount(incarnation);
+                    // The next SUBSCRIBE may have a thousand filters.
+                    self.make_room(turn.common.config.memory_bytes / 32, turn);
                 }
+                Step::Publish(publish) => self.accept(incarnation, &publish, turn),
+                Step::Relay(publish) => self.relay(incarnation, publish, turn),
                 Step::Left => {
                     self.disconnect(incarnation, None, turn);
                     return Ok(());
@@ -305,9 +351,66 @@ impl Hub {
         }
     }
 
+    /// Takes a client's record while the intake is open, and answers it.
+    fn accept(&mut self, incarnation: u64, publish: &Publish, turn: &mut Turn<'_>) {
+        let record = &publish.record;
+        if publish.is_relayed {
+            self.exchange.connectors.pass(record, &record.parts(), turn);
+            return;
+        }
+        turn.common.status.received += 1;
+        let is_allowed = self.clients.get(incarnation).is_some_and(|client| client.may_publish(record, turn));
+        let reason = if is_allowed { self.publish(record.clone(), turn) } else { code::NOT_AUTHORIZED };
+        if let Some(client) = self.clients.get_mut(incarnation) {
+            client.acknowledge(publish, reason, turn);
+        }
+    }
+
+    /// Passes a client's record with QoS 0 to its subscribers. It then waits only if an ingress takes it.
+    fn relay(&mut self, incarnation: u64, mut publish: Publish, turn: &mut Turn<'_>) {
+        let is_held = self.exchange.holds(publish.topic) || publish.is_delayed_by(&turn.common.held);
+        let waits = is_held || self.pass_to_subscribers(incarnation, &mut publish, turn);
+        let is_throttled = publish.is_retained && turn.common.retained.congested_until(turn.now).is_some();
+        if (waits || is_throttled)
+            && let Some(connection) = self.clients.connection_mut(incarnation)
+        {
+            connection.is_throttled = is_throttled;
+            if waits {
+                connection.push_waiting(turn.now, publish);
+            }
+        }
+    }
+
+    /// Relays the client's records with QoS 0 that have waited for others which are gone now.
+    fn relay_freed(&mut self, incarnation: u64, turn: &mut Turn<'_>) {
+        while let Some(connection) = self.clients.connection_mut(incarnation)
+            && let Some((index, mut publish)) = connection
+                .take_freed(|it| !self.exchange.holds(it.topic) && !it.is_delayed_by(&turn.common.held))
+        {
+            if self.pass_to_subscribers(incarnation, &mut publish, turn)
+                && let Some(connection) = self.clients.connection_mut(incarnation)
+            {
+                connection.put_back(index, publish);
+            }
+        }
+    }
+
+    /// Relays a record with QoS 0, unless it is forbidden. Returns whether an ingress is to get it too.
+    fn pass_to_subscribers(&mut self, incarnation: u64, publish: &mut Publish, turn: &mut Turn<'_>) -> bool {
+        turn.common.status.received += 1;
+        let record = &publish.record;
+        if !self.clients.get(incarnation).is_some_and(|client| client.may_publish(record, turn)) {
+            return false;
+        }
+        publish.is_relayed = true;
+        self.wills.on_published(record, &mut self.clients, turn);
+        self.exchange.relay(record, &mut self.clients, turn)
+    }
+
     fn check_large(&mut self, incarnation: u64, turn: &Turn<'_>) -> Result<(), Refusal> {
         self.clients.recount(incarnation);
-        let bytes_max = (turn.common.config.memory_bytes / 2).clamp(PACKET_BYTES_MAX, LARGE_BYTES_MAX);
+        let config = &turn.common.config;
+        let bytes_max = (config.memory_bytes / 2).min(LARGE_BYTES_MAX).max(config.packet_bytes_max);
         let text = "a large packet while those of other clients fill the memory";
         if self.clients.usage().large <= bytes_max {
             Ok(())
@@ -321,7 +424,7 @@ impl Hub {
         let used = self.clients.usage().sessions;
         let bytes_max = turn.common.config.memory_bytes;
         Allowance {
-            may_publish: self.exchange.is_open() && !self.is_stopping,
+            may_publish: self.exchange.is_open() && !self.is_stopping && !turn.common.is_damaged,
             waiting_bytes_max: if used < bytes_max / 2 { SMALL_BYTES_MAX } else { SMALL_BYTES_MAX / 64 },
             room: (bytes_max / 4 * 3).saturating_sub(used),
         }
@@ -394,6 +497,10 @@ impl Hub {
             takeovers = (since, count + u32::from(is_live(old)));
             let incarnation = old.incarnation;
             let is_same_user = old.user.as_deref() == user;
+            self.wills.remove(incarnation);
+            if let Some(old) = self.clients.get_mut(incarnation) {
+                old.discard_held_will(turn);
+            }
             self.disconnect(incarnation, Some(code::TAKEN_OVER), turn);
             let is_left = self.clients.get(incarnation).is_some_and(|old| !old.is_expired(turn.now));
             resumed = (is_left && is_same_user && !connect.is_clean_start).then_some(incarnation);
@@ -402,24 +509,72 @@ impl Hub {
                 self.report_replaced(incarnation, how, turn);
                 self.end(incarnation, turn);
             }
-        } else if self.allowance(turn).room < SESSION_BYTES {
-            let text = format!("the client {} gets no session: memory is full", quoted(&connect.client_id));
-            turn.event("listener-memory", &text);
+        }
+        let Some(incarnation) = resumed.or_else(|| self.begin_session(connect, turn)) else {
             return turn_away(connection, connect.version, code::QUOTA_EXCEEDED, &mut turn.common.wire);
-        }
-        if resumed.is_none() {
-            self.incarnation += 1;
-            let id =
-                if connect.client_id.is_empty() { self.assigned_id() } else { connect.client_id.clone() };
-            let stored = StoredClient { incarnation: self.incarnation, user, ..StoredClient::default() };
-            self.clients.insert(Client::new(id, &stored, 0 < connect.expiry_s, turn.now));
-        }
-        let incarnation = resumed.unwrap_or(self.incarnation);
+        };
         self.clients.assign(connection, Some(incarnation));
         if let Some(client) = self.clients.touch(incarnation) {
+            let ends = self.ending.iter().filter(|(origin, _)| *origin == client.origin);
+            let ended_in = ends.map(|(_, epoch)| *epoch).fold(self.ended_at_start, Epoch::max);
             client.takeovers = takeovers;
-            client.attach(arrival, resumed.is_none().then_some(self.ended_in), turn);
+            client.attach(arrival, resumed.is_none().then_some(ended_in), turn);
         }
+        if self.is_stopping {
+            self.begin_stop();
+        } else {
+            self.wills.on_connected(turn.now, &mut self.clients);
+        }
+    }
+
+    /// Creates a session, and returns its incarnation. Logs the reason if there is no room for it.
+    fn begin_session(&mut self, connect: &Connect, turn: &mut Turn<'_>) -> Option<u64> {
+        let is_persistent = 0 < granted_expiry_s(connect.expiry_s, turn);
+        let will_bytes = connect.will.as_ref().map_or(0, Will::memory_bytes);
+        let sessions_max = turn.common.config.persistent_sessions_max();
+        if is_persistent && sessions_max <= self.clients.persistent() && !self.evict_abandoned(turn) {
+            let id = quoted(&connect.client_id);
+            let why = format!("{sessions_max} others are connected, or have records that wait for them");
+            turn.event(
+                "listener-sessions-full",
+                &format!("the client {id} gets no persistent session: {why}"),
+            );
+            return None;
+        }
+        let is_small = !is_persistent && will_bytes <= SMALL_SESSION_BYTES;
+        if !is_small && !self.make_room(SESSION_BYTES + will_bytes, turn) {
+            let text = format!("the client {} gets no session: memory is full", quoted(&connect.client_id));
+            turn.event("listener-memory", &text);
+            return None;
+        }
+        self.incarnation += 1;
+        let id = if connect.client_id.is_empty() { self.assigned_id() } else { connect.client_id.clone() };
+        let user = connect.login.as_ref().map(|login| login.user.as_str());
+        let stored = StoredClient { incarnation: self.incarnation, user, ..StoredClient::default() };
+        self.clients.insert(Client::new(id, &stored, is_persistent, turn.now));
+        Some(self.incarnation)
+    }
+
+    /// Ends abandoned sessions until this much memory is left for others. Returns whether it is.
+    fn make_room(&mut self, bytes: usize, turn: &mut Turn<'_>) -> bool {
+        while self.allowance(turn).room < bytes {
+            if !self.evict_abandoned(turn) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Ends the session that has been abandoned the longest. Returns whether there was one.
+    fn evict_abandoned(&mut self, turn: &mut Turn<'_>) -> bool {
+        let Some(client) = self.clients.longest_abandoned().filter(|_| turn.port.has_room()) else {
+            return false;
+        };
+        let text =
+            format!("the empty session of {}, which is absent, has made room for another", client.name());
+        turn.event("client-session-evicted", &text);
+        self.end(client.incarnation, turn);
+        true
     }
 
     fn report_replaced(&self, incarnation: u64, how: &str, turn: &mut Turn<'_>) {
@@ -437,6 +592,18 @@ impl Hub {
     fn assigned_id(&self) -> SmolStr {
         let hash = digest(&SHA256, [self.seed, self.incarnation].map(u64::to_be_bytes).as_flattened());
         format!("auto-{}", hex::encode(&hash.as_ref()[..16])).into()
+    }
+
+    /// Disconnects the clients of these users. Their sessions stay.
+    fn revoke(&mut self, users: &[String], turn: &mut Turn<'_>) {
+        let is_revoked = |client: &&Client| client.user.as_ref().is_some_and(|user| users.contains(user));
+        let revoked = self.clients.iter().filter(|client| is_live(client)).filter(is_revoked);
+        let revoked: Vec<_> = revoked.map(|client| (client.incarnation, client.name())).collect();
+        for (incarnation, name) in revoked {
+            let text = format!("{name} is disconnected, because its user was removed or has a new password");
+            turn.event("client-revoked", &text);
+            self.disconnect(incarnation, Some(code::NOT_AUTHORIZED), turn);
+        }
     }
 
     fn expel(&mut self, incarnation: u64, Refusal { code, text }: Refusal, turn: &mut Turn<'_>) {
@@ -475,15 +642,31 @@ impl Hub {
         turn.common.status.dropped += client.queue.records();
         if client.is_persistent {
             turn.write(client_key(&client.id), None);
-            self.ended_in = turn.awaited();
+            self.ending.retain(|(_, epoch)| !turn.is_committed(*epoch));
+            self.ending.push((client.origin, turn.awaited()));
             SESSION_KINDS.into_iter().for_each(|kind| self.cleanup.add(kind, incarnation));
+        } else {
+            client.delete_stored_will(turn);
         }
-        self.publish_will(client.take_will(turn.now), turn);
+        let will = client.take_will(turn);
+        self.publish_will(will, turn);
     }
 
     fn publish_will(&mut self, will: Option<Record>, turn: &mut Turn<'_>) {
-        if let Some(will) = will.filter(|_| !self.is_stopping) {
+        let Some(will) = will.filter(|_| !self.is_stopping) else { return };
+        if !turn.common.is_damaged && !turn.port.has_room() {
+            self.late_will_bytes += WILL_BYTES + will.bytes().len();
+        }
+        if turn.common.config.memory_bytes / 4 < self.late_will_bytes {
+            let topic = quoted(will.parts().topic);
+            let text = format!("a will on {topic} is dropped: storage is stuck, and others fill the memory");
+            turn.event("listener-memory", &text);
+            turn.common.status.dropped += 1;
+        } else if !turn.common.is_damaged {
             self.publish(will, turn);
+        } else if self.exchange.relay(&will, &mut self.clients, turn) {
+            turn.event("qos-0-dropped", "a will does not reach the functions, because storage is damaged");
+            turn.common.status.dropped += 1;
         }
     }
 
@@ -518,15 +701,15 @@ impl Hub {
             if let Err(refusal) = client.handle_timeout(turn) {
                 self.expel(incarnation, refusal, turn);
             } else if client.is_expired(now) {
-                let text = format!(
-                    "the session of {} has expired, with {} records",
-                    client.name(),
-                    client.queue.records()
-                );
-                turn.event("client-expired", &text);
+                if client.is_persistent {
+                    let records = client.queue.records();
+                    let text =
+                        format!("the session of {} has expired, with {records} records", client.name());
+                    turn.event("client-expired", &text);
+                }
                 self.end(incarnation, turn);
             } else {
-                let will = client.take_will_if_due(now);
+                let will = client.take_will_if_due(turn);
                 self.publish_will(will, turn);
             }
         }
@@ -539,6 +722,8 @@ fn is_live(client: &Client) -> bool {
 
 /// The kinds of keys that begin with an incarnation.
 const SESSION_KINDS: [Kind; 3] = [Kind::Filter, Kind::Held, Kind::Queued];
+/// About the memory that a published will takes until its commit, apart from its record.
+const WILL_BYTES: usize = 256;
 /// The bytes of all large packets that are incomplete.
 const LARGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// After this many takeovers of a client id within this time, each further one is braked.

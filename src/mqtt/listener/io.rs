@@ -1,28 +1,45 @@
 //! What the listener and its sockets exchange: parcels with a `Vec` of inputs, or a `Vec` of outputs.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use embassy_time::Instant;
 
+use super::access::AccessList;
 use crate::connector::io::ConnectionNumber;
-use crate::value::credentials::Secret;
 
 #[derive(Debug, Clone)]
 pub enum Input {
     /// The members of the cluster that are not known to read the listener's keys. A listener that has never
     /// stored any begins to serve once there are none.
     OlderBoards(Vec<String>),
-    /// The changed users file cannot be read, for this reason.
-    UsersUnread(String),
-    /// The users file can be read again.
-    UsersRead,
+    /// The access list, at the start and after each change of its file. A listener with `accessFile` begins
+    /// to serve once it has one.
+    Access(Arc<AccessList>),
+    /// These users have been removed from the file of users, or have another password now.
+    Revoked(Vec<String>),
+    /// The shell has met a trouble that `status` is to show, such as a file that it cannot read.
+    Trouble {
+        kind: &'static str,
+        text: String,
+    },
+    /// The trouble of this kind is over.
+    Mended {
+        kind: &'static str,
+    },
+    /// The node's metrics that have changed, as topics and payloads. An empty payload clears a topic.
+    Metrics(Vec<(String, String)>),
     /// A client has connected. Numbers ascend. If a follower has passed the connection on, this input comes
     /// again before the first bytes, with the client's own address and time.
     Opened {
         connection: ConnectionNumber,
         peer: SocketAddr,
         reached: Reached,
+    },
+    /// The client of a new connection speaks TLS. This input comes before the first bytes.
+    Encrypted {
+        connection: ConnectionNumber,
     },
     /// The shell has closed a new connection, because it has `connections_max` others.
     TurnedAway {
@@ -38,7 +55,11 @@ pub enum Input {
         connection: ConnectionNumber,
         is_login_right: bool,
     },
-    /// Answers [`Output::Drain`].
+    /// The socket has not taken all transmitted bytes. `Drained` follows once it has.
+    Congested {
+        connection: ConnectionNumber,
+    },
+    /// Answers [`Output::Drain`], or follows `Congested`.
     Drained {
         connection: ConnectionNumber,
     },
@@ -91,14 +112,22 @@ pub enum Output {
         connection: ConnectionNumber,
         is_wanted: bool,
     },
-    /// Close the socket behind the transmitted bytes. No input answers this.
+    /// Close the socket behind the transmitted bytes, or at once if many of them are unwritten. No input
+    /// answers this.
     Close {
         connection: ConnectionNumber,
     },
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Login {
     pub user: String,
-    pub password: Secret,
+    /// MQTT allows any bytes.
+    pub password: Vec<u8>,
+}
+
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
+    }
 }

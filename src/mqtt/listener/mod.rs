@@ -12,17 +12,22 @@
 //! |---|---|
 //! | `cursor`, `connect`, `reader`, `writer` | the strict codec, built on `codec::fields` |
 //! | `handshakes`, `outdated`, `connection` | a connection before, at and after its admission |
-//! | `client`, `filters`, `unreleased`, `queue` | one session |
-//! | `exchange`, `tree`, `retained`, `connectors` | the way of a record to all that take it |
-//! | `record`, `stored`, `cleanup` | what is stored |
+//! | `held` | the order of the records that wait in connections |
+//! | `client`, `filters`, `unreleased`, `will`, `inherited` | one session |
+//! | `queue`, `unnumbered`, `topics`, `delivery` | the records that wait for one session |
+//! | `exchange`, `tree`, `connectors`, `access` | the way of a record to all that take it |
+//! | `retained`, `unwritten` | the retained values |
+//! | `record`, `shared`, `stored`, `cleanup` | a record in memory, and what is stored |
 //! | `catch_up` | the clients for which timers wait after a start |
 //! | `hub`, `clients`, `turn` | the wiring |
 //!
-//! Invariant: an answer or a record leaves only when what it claims is committed.
+//! Invariant: an answer or a record leaves only when what it claims is committed. A client's record with
+//! QoS 0 claims nothing, so it leaves at once.
 //!
 //! It does not know sockets, passwords or the boards. docs/internals/decisions/0022-the-listener.md gives the
 //! reasons.
 
+mod access;
 mod catch_up;
 mod cleanup;
 mod client;
@@ -32,20 +37,28 @@ mod connect;
 mod connection;
 mod connectors;
 mod cursor;
+mod delivery;
 mod exchange;
 mod filters;
 mod handshakes;
+mod held;
 mod hub;
+mod inherited;
 pub mod io;
 mod outdated;
 mod queue;
 mod reader;
 pub(super) mod record;
 mod retained;
+mod shared;
 mod stored;
+mod topics;
 mod tree;
 mod turn;
+mod unnumbered;
 mod unreleased;
+mod unwritten;
+mod will;
 mod writer;
 
 use std::ops::ControlFlow;
@@ -62,8 +75,9 @@ use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
 use crate::value::TypeName;
+pub use access::{AccessError, AccessList};
 use client::Client;
-pub use config::{HOME_ID, ListenerConfig, NAME, PACKET_BYTES_MAX};
+pub use config::{HOME_ID, ListenerConfig, NAME, PACKET_BYTES_DEFAULT, TlsConfig};
 use connectors::{SubscribedConnectors, mark_key};
 use hub::Hub;
 use io::{Input, Output};
@@ -94,12 +108,15 @@ impl ConnectorConfig for ListenerConfig {
     fn open(self: Arc<Self>, _: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
         let is_outdated =
             matches!(opening.start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
-        Box::new(Listener {
-            hub: Hub::new(SubscribedConnectors::of(opening.module), opening.seed),
-            common: Common::new(self),
-            phase: Phase::Unread { is_outdated, older_boards: None },
-            inputs: Vec::new(),
-        })
+        Box::new(Listener::new(self, &opening, Phase::Unread { is_outdated, older_boards: None }))
+    }
+
+    /// The listener still relays QoS 0 between its clients.
+    fn open_without_storage(self: Arc<Self>, opening: Opening<'_>) -> Option<Box<dyn Connector>> {
+        let mut listener =
+            Listener::new(self, &opening, Phase::Unread { is_outdated: false, older_boards: None });
+        listener.common.is_damaged = true;
+        Some(Box::new(listener))
     }
 }
 
@@ -136,6 +153,7 @@ impl Connector for Listener {
         match input {
             ConnectorInput::Committed { epoch } => {
                 self.common.committed = epoch;
+                self.common.retained.on_committed(epoch);
                 self.hub.exchange.on_committed();
                 self.hub.clients.touch_awaiting();
             }
@@ -145,7 +163,7 @@ impl Connector for Listener {
             ConnectorInput::Notice(Notice::Hold(Hold::After(_) | Hold::Nothing)) => self.hub.catch_up.end(),
             ConnectorInput::Stop { deadline } => {
                 self.hub.begin_stop();
-                self.phase = match self.is_open() {
+                self.phase = match self.has_served() {
                     true => Phase::Stopping { patience: Some(deadline.min(now + PATIENCE)), deadline },
                     false => Phase::Stopped { has_served: false },
                 };
@@ -161,6 +179,7 @@ impl Connector for Listener {
                 (Input::OlderBoards(names), Phase::Unread { older_boards, .. }) => {
                     *older_boards = Some(names.clone())
                 }
+                (Input::Access(access), _) => self.common.access = Some(Arc::clone(access)),
                 _ => self.inputs.push(input.clone()),
             }
         }
@@ -226,7 +245,7 @@ impl Connector for Listener {
     }
 
     fn awaited(&self) -> Option<&'static str> {
-        let is_awaited = !self.is_open() || self.hub.catch_up.awaits_client();
+        let is_awaited = !self.has_served() || self.hub.catch_up.awaits_client();
         is_awaited.then_some("the clients that were connected")
     }
 
@@ -247,8 +266,17 @@ impl Connector for Listener {
 }
 
 impl Listener {
-    /// Whether the exchange knows all filters, so that it can take records.
+    fn new(config: Arc<ListenerConfig>, opening: &Opening<'_>, phase: Phase) -> Self {
+        let hub = Hub::new(SubscribedConnectors::of(opening.module), opening.seed);
+        Self { hub, common: Common::new(config), phase, inputs: Vec::new() }
+    }
+
+    /// Whether the exchange knows all filters, so that it can take results.
     fn is_open(&self) -> bool {
+        self.has_served() && !self.common.is_damaged
+    }
+
+    fn has_served(&self) -> bool {
         matches!(self.phase, Phase::Serving | Phase::Stopping { .. } | Phase::Stopped { has_served: true })
     }
 
@@ -258,10 +286,10 @@ impl Listener {
         let mut status = ListenerStatus {
             is_serving: matches!(self.phase, Phase::Serving),
             connected: clients.connections() as u64,
-            absent: (clients.iter().count() - clients.connections()) as u64,
+            absent: clients.iter().filter(|it| it.is_persistent && it.connection.is_none()).count() as u64,
             queued: clients.iter().map(|client| client.queue.records()).sum(),
             queued_bytes: clients.usage().stored,
-            memory_bytes: clients.memory_bytes(self.common.shared_bytes()) as u64,
+            memory_bytes: clients.memory_bytes(self.common.pool.bytes()) as u64,
             memory_bytes_max: self.common.config.memory_bytes as u64,
             ..counted.clone()
         };
@@ -281,8 +309,9 @@ impl Listener {
                 .iter()
                 .position(|it| *it)
         };
-        let ranked =
-            (0..4).flat_map(|wanted| clients.iter().filter(move |client| rank(client) == Some(wanted)));
+        // The other sessions only hold a will.
+        let listed = || clients.iter().filter(|client| client.is_persistent || client.connection.is_some());
+        let ranked = (0..4).flat_map(|wanted| listed().filter(move |client| rank(client) == Some(wanted)));
         status.clients = ranked.take(CLIENTS_LISTED_MAX).map(client_status).collect();
         status
     }
@@ -292,6 +321,13 @@ impl Phase {
     /// Advances the start as far as possible.
     fn begin(&mut self, hub: &mut Hub, turn: &mut Turn<'_>) {
         turn.common.retry_at = None;
+        if turn.common.config.access_file.is_some() && turn.common.access.is_none() {
+            return;
+        }
+        if turn.common.is_damaged {
+            *self = Self::Serving;
+            return turn.common.wire.push(Output::Ready);
+        }
         if let Self::Unread { is_outdated, older_boards } = self {
             // An older board that is elected could not read the log. Once such keys exist, waiting is futile.
             let mut may_store = older_boards.as_ref().is_some_and(Vec::is_empty);

@@ -4,24 +4,27 @@
 //! number   settled ……… in flight ……… unsent ……… on storage, some also in memory ……… next
 //! ```
 //! Each record with QoS 1 or 2 has a number, and the packet id 1 + number mod 65,534. A persistent session
-//! stores it until its handshake ends, and reads it back by pages. All other records are only in memory; one
-//! with QoS 0 has the number of the next record behind it.
+//! stores it until its handshake ends, and reads it back by pages. All other records are only in memory.
+//!
+//! A record with QoS 0 is [unnumbered](super::unnumbered), and passes the numbered ones if they wait for a
+//! commit or for the window. Only if one of these has its topic does it get a number, and wait behind it.
 //!
 //! Invariants:
-//! - A record leaves once all that happened before it is committed.
+//! - A record leaves once the epoch that it awaits is committed, and after the earlier ones of its topic.
 //! - PUBREL leaves once the stored record is emptied. So no crash sends a PUBLISH behind its PUBREL.
 //! - A packet id is used again only when its earlier record is gone from storage.
 //! - A full queue drops its oldest records, but none that is known to be in flight.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::rc::Rc;
 
-use super::cursor::code;
-use super::record::Record;
+use super::cursor::{Version, code};
+use super::delivery::{Delivery, Repeat};
 use super::stored::{StoredDelivery, number_of, queued_key, session_prefix};
-use super::turn::{SOON, Shared, Turn};
-use super::writer::{Answer, Sending, Writer};
+use super::topics::WaitingTopics;
+use super::turn::{SOON, Turn};
+use super::unnumbered::Unnumbered;
+use super::writer::{Answer, WINDOW_MAX, Writer};
 use crate::mqtt::codec::fields::kind;
 use crate::mqtt::config::Qos;
 use crate::state::epoch::Epoch;
@@ -35,6 +38,9 @@ pub(super) struct Queue {
     entries: VecDeque<Entry>,
     /// The memory of the entries, with their records.
     entry_bytes: usize,
+    /// The topics of the unsent records that have a number, on storage too.
+    topics: WaitingTopics,
+    unnumbered: Unnumbered,
     flights: VecDeque<Flight>,
     next: u64,
     /// The lowest number that the current connection has not sent.
@@ -43,6 +49,11 @@ pub(super) struct Queue {
     dup_below: u64,
     /// Records below this number are in flight, or were when a connection ended.
     droppable: u64,
+    /// The highest number that the client has acknowledged.
+    acknowledged: u64,
+    /// The stored records from this number on are committed with `stored_in`, and the others already.
+    uncommitted: u64,
+    stored_in: Epoch,
     /// Records below this number are finished, as of the commit of `settled_in`.
     settled: u64,
     settled_in: Epoch,
@@ -50,16 +61,6 @@ pub(super) struct Queue {
     /// The stored entries whose record is gone, and of which only PUBREL is left.
     stored_releases: u64,
     stored_bytes: u64,
-}
-
-/// A record as one session gets it.
-#[derive(Debug)]
-pub(super) struct Delivery {
-    pub(super) record: Rc<Shared>,
-    pub(super) qos: Qos,
-    pub(super) retain: bool,
-    /// The subscription identifiers, as properties on the wire.
-    pub(super) identifiers: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -94,6 +95,7 @@ impl Queue {
         }
         self.next = number + 1;
         self.dup_below = number + 1;
+        self.topics.forget_below(self.next);
         self.stored_records += 1;
         self.stored_releases += u64::from(stored_bytes_of(value) == RELEASE_BYTES);
         self.stored_bytes += u64::from(stored_bytes_of(value));
@@ -109,45 +111,84 @@ impl Queue {
 
     /// Adds a record that leaves after `awaited`, which is `None` if the client is absent.
     pub(super) fn push(&mut self, delivery: Delivery, awaited: Option<Epoch>, turn: &mut Turn<'_>) {
-        let number = self.next;
-        let mut stored_bytes = 0;
-        self.next += u64::from(delivery.qos != Qos::AtMostOnce);
-        if let Some(incarnation) = self.stored_as.filter(|_| delivery.qos != Qos::AtMostOnce) {
-            let Delivery { record, qos, retain, identifiers } = &delivery;
-            let record = Some(record.bytes().into());
-            let qos = *qos as u8;
-            let retain = *retain;
-            let value = to_cbor(&StoredDelivery { record, qos, retain, identifiers, served: None });
-            stored_bytes = stored_bytes_of(&value);
-            self.stored_records += 1;
-            self.stored_bytes += u64::from(stored_bytes);
-            turn.write(queued_key(incarnation, number), Some(value));
+        let topic = delivery.record.topic_hash;
+        let front = self.first_unsent();
+        if delivery.qos == Qos::AtMostOnce {
+            let Some(awaited) = awaited else { return };
+            if front == self.next || !self.topics.contains(topic, front) {
+                return self.unnumbered.push(delivery, self.next, awaited, turn);
+            }
         }
-        if let Some(awaited) = awaited.filter(|_| stored_bytes == 0 || self.entry_bytes < COPIES_BYTES_MAX) {
+        let number = self.next;
+        self.next += 1;
+        let stored_bytes = self.store(number, &delivery, turn);
+        let Some(awaited) = awaited else { return self.topics.forget_below(self.next) };
+        self.topics.insert(topic, number, front);
+        if stored_bytes == 0 || self.entry_bytes < COPIES_BYTES_MAX {
             let entry = Entry { number, awaited, delivery: Some(delivery), stored_bytes };
             self.entry_bytes += entry.memory_bytes();
             self.entries.push_back(entry);
         }
     }
 
-    /// Sends what is committed, while the window and the socket have room. Returns how many records had
-    /// expired or were too large for the client.
+    /// Sends what may leave, while the socket has room. Returns how many records had expired or were too
+    /// large for the client.
     pub(super) fn send(&mut self, writer: &mut Writer, turn: &mut Turn<'_>) -> u64 {
         let mut discarded = 0;
-        while writer.has_room()
-            && self.is_ready(writer, turn)
-            && let Some(entry) = self.entries.pop_front()
-        {
-            self.entry_bytes -= entry.memory_bytes();
-            discarded += u64::from(!self.send_entry(&entry, writer, turn));
+        while writer.has_room() {
+            // This may find that the first unsent records were dropped, so it comes before the comparison.
+            let is_ready = self.is_ready(writer, turn);
+            let precedes = self.unnumbered.first_precedes(turn.common.committed);
+            let is_unnumbered_first = precedes.is_some_and(|number| number <= self.first_unsent());
+            let is_sent = if !is_unnumbered_first
+                && is_ready
+                && let Some(entry) = self.entries.pop_front()
+            {
+                self.entry_bytes -= entry.memory_bytes();
+                self.send_entry(&entry, writer, turn)
+            } else if let Some(delivery) = self.unnumbered.pop(turn.common.committed) {
+                !delivery.record.is_expired(turn.now) && delivery.send(None, Repeat::First, writer, turn)
+            } else {
+                break;
+            };
+            discarded += u64::from(!is_sent);
         }
+        self.unnumbered.shrink();
         if self.entries.is_empty() {
             self.entries.shrink_to(4);
+        }
+        if self.first_unsent() == self.next {
+            self.topics.clear();
         }
         if self.flights.is_empty() {
             self.flights.shrink_to(4);
         }
         discarded
+    }
+
+    /// Gives up the records whose acknowledgement the client has skipped, once their packet ids or their
+    /// places in the window are needed. Some devices never acknowledge a record that exceeds their buffer.
+    /// Returns how many.
+    pub(super) fn give_up_skipped(&mut self, writer: &mut Writer, turn: &mut Turn<'_>) -> u64 {
+        let acknowledged = self.acknowledged;
+        let needed = self.first_unsent() + WINDOW_MAX as u64;
+        // The window of MQTT 5 is the client's own, and must not be exceeded.
+        let needs_window = writer.version != Version::V5 && writer.window <= self.flights.len();
+        let is_in_the_way = |flight: &mut Flight| {
+            let holds_id = flight.number < acknowledged && flight.number + PACKET_IDS <= needed;
+            let is_long_skipped =
+                flight.expects == kind::PUBACK && flight.number + LATER_ACKS_MIN <= acknowledged;
+            holds_id || needs_window && is_long_skipped
+        };
+        let mut count = 0;
+        while let Some(mut flight) = self.flights.pop_front_if(is_in_the_way) {
+            count += u64::from(flight.expects != kind::PUBCOMP);
+            if flight.expects == kind::PUBREC {
+                flight = self.release(flight, writer, turn);
+            }
+            self.delete(flight.number, flight.stored_bytes, turn);
+        }
+        count
     }
 
     /// Handles PUBACK, PUBREC or PUBCOMP.
@@ -163,6 +204,7 @@ impl Queue {
             }
             Some((at, flight)) if flight.expects == ack => {
                 self.flights.remove(at);
+                self.acknowledged = self.acknowledged.max(flight.number);
                 self.delete(flight.number, flight.stored_bytes, turn);
             }
             // A PUBREL would free the id of a record that is still to be sent again.
@@ -178,6 +220,8 @@ impl Queue {
         self.unsent = self.flights.front().map_or(self.unsent, |flight| flight.number);
         self.entries = VecDeque::new();
         self.flights = VecDeque::new();
+        self.unnumbered = Unnumbered::default();
+        self.topics.forget_below(self.next);
         self.entry_bytes = 0;
     }
 
@@ -185,10 +229,16 @@ impl Queue {
     pub(super) fn drop_from_memory(&mut self, bytes_max: usize) -> u64 {
         self.forget_copies();
         let mut dropped = 0;
-        while let Some(entry) = self.entries.pop_front_if(|_| bytes_max < self.entry_bytes) {
-            self.entry_bytes -= entry.memory_bytes();
+        while bytes_max < self.entry_bytes() {
+            let precedes = self.unnumbered.first_precedes(ANY_EPOCH);
+            let is_oldest = |entry: &mut Entry| precedes.is_none_or(|number| entry.number < number);
+            match self.entries.pop_front_if(is_oldest) {
+                Some(entry) => self.entry_bytes -= entry.memory_bytes(),
+                None => drop(self.unnumbered.pop(ANY_EPOCH)),
+            }
             dropped += 1;
         }
+        self.unnumbered.shrink();
         self.entries.shrink_to(self.entries.len() + self.entries.len() / 4);
         dropped
     }
@@ -223,7 +273,8 @@ impl Queue {
 
     /// Whether the next record waits for a commit.
     pub(super) fn awaits_commit(&self, turn: &Turn<'_>) -> bool {
-        self.entries.front().is_some_and(|entry| !turn.is_committed(entry.awaited.max(self.settled_in)))
+        let waits = |entry: &Entry| !turn.is_committed(entry.awaited.max(self.settled_in));
+        self.entries.front().is_some_and(waits) || self.unnumbered.awaits_commit(turn)
     }
 
     /// Whether the next record is on storage, and could not be read.
@@ -233,7 +284,7 @@ impl Queue {
 
     /// Whether so little waits that a page of retained values may follow.
     pub(super) fn is_short(&self) -> bool {
-        self.entry_bytes < PAGE_BYTES
+        self.entry_bytes() < PAGE_BYTES
             && self.stored_records <= (self.flights.len() + self.entries.len()) as u64
     }
 
@@ -241,29 +292,66 @@ impl Queue {
     pub(super) fn records(&self) -> u64 {
         let unstored = self.entries.iter().filter(|entry| entry.stored_bytes == 0).count();
         let flights = if self.stored_as.is_some() { 0 } else { self.flights.len() };
-        self.stored_records.saturating_sub(self.stored_releases) + (unstored + flights) as u64
+        self.stored_records.saturating_sub(self.stored_releases)
+            + (unstored + flights + self.unnumbered.len()) as u64
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.flights.is_empty() && self.stored_records == 0
+        self.entries.is_empty()
+            && self.flights.is_empty()
+            && self.stored_records == 0
+            && self.unnumbered.len() == 0
     }
 
     /// The memory of the entries, with their records.
     pub(super) fn entry_bytes(&self) -> usize {
-        self.entry_bytes
+        self.entry_bytes + self.unnumbered.entry_bytes()
     }
 
     /// The memory of the queue without its records, which are shared.
     pub(super) fn own_bytes(&self) -> usize {
-        self.entries.capacity() * size_of::<Entry>() + self.flights.capacity() * size_of::<Flight>()
+        self.entries.capacity() * size_of::<Entry>()
+            + self.flights.capacity() * size_of::<Flight>()
+            + self.topics.memory_bytes()
+            + self.unnumbered.own_bytes()
     }
 
     pub(super) fn stored_bytes(&self) -> u64 {
         self.stored_bytes
     }
 
+    /// The number of the first numbered record that may still have to leave, or else of the next one.
+    fn first_unsent(&self) -> u64 {
+        if self.is_unread() {
+            self.unsent
+        } else {
+            self.entries.front().map_or(self.next, |entry| entry.number)
+        }
+    }
+
+    /// Stores a record, unless it is only to be in memory. Returns its stored bytes.
+    fn store(&mut self, number: u64, delivery: &Delivery, turn: &mut Turn<'_>) -> u32 {
+        let Some(incarnation) = self.stored_as.filter(|_| delivery.qos != Qos::AtMostOnce) else { return 0 };
+        let value = to_cbor(&StoredDelivery {
+            record: Some(delivery.record.bytes().into()),
+            qos: delivery.qos as u8,
+            retain: delivery.retain,
+            identifiers: &delivery.identifiers,
+            served: None,
+        });
+        let stored_bytes = stored_bytes_of(&value);
+        self.stored_records += 1;
+        self.stored_bytes += u64::from(stored_bytes);
+        turn.write(queued_key(incarnation, number), Some(value));
+        if turn.is_committed(self.stored_in) {
+            self.uncommitted = number;
+        }
+        self.stored_in = turn.awaited();
+        stored_bytes
+    }
+
     fn is_ready(&mut self, writer: &Writer, turn: &mut Turn<'_>) -> bool {
-        if self.is_unread() && self.read_page(turn).is_none() {
+        if self.is_unread() && (!turn.may_read_page() || self.read_page(turn).is_none()) {
             return false;
         }
         let Some(entry) = self.entries.front().filter(|entry| turn.is_committed(entry.awaited)) else {
@@ -287,23 +375,21 @@ impl Queue {
     /// Returns false if the record is discarded instead.
     fn send_entry(&mut self, entry: &Entry, writer: &mut Writer, turn: &mut Turn<'_>) -> bool {
         let Entry { number, stored_bytes, .. } = *entry;
-        let Some(Delivery { record, qos, retain, identifiers }) = &entry.delivery else {
+        let Some(delivery) = &entry.delivery else {
             writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id_of(number), code::SUCCESS), turn);
             self.pass(number, Some(Flight { number, expects: kind::PUBCOMP, stored_bytes }));
             return true;
         };
-        let parts = record.parts();
-        let id = (*qos != Qos::AtMostOnce).then(|| id_of(number));
+        let id = (delivery.qos != Qos::AtMostOnce).then(|| id_of(number));
         let is_dup = id.is_some() && number < self.dup_below;
         let was_in_flight = id.is_some() && number < self.droppable;
-        let flags = u8::from(is_dup) << 3 | (*qos as u8) << 1 | u8::from(*retain);
-        let is_sent = (was_in_flight || !parts.is_expired(turn.now))
-            && writer.publish(record, &parts, &Sending { flags, id, identifiers }, turn);
-        turn.common.status.sent += u64::from(is_sent);
-        let expects = if *qos == Qos::ExactlyOnce { kind::PUBREC } else { kind::PUBACK };
+        let repeat = if is_dup { Repeat::Again } else { Repeat::First };
+        let is_sent = (was_in_flight || !delivery.record.is_expired(turn.now))
+            && delivery.send(id, repeat, writer, turn);
+        let expects = if delivery.qos == Qos::ExactlyOnce { kind::PUBREC } else { kind::PUBACK };
         let flight = Flight { number, expects, stored_bytes };
         let flight = match id {
-            None => return is_sent,
+            None => None,
             Some(_) if is_sent => Some(flight),
             Some(_) if is_dup && expects == kind::PUBREC => Some(self.release(flight, writer, turn)),
             Some(_) => {
@@ -362,6 +448,8 @@ impl Queue {
     /// Reads the stored records that precede the entries in memory, or a page of them.
     fn read_page(&mut self, turn: &mut Turn<'_>) -> Option<()> {
         let end = self.entries.front().map_or(self.next, |entry| entry.number);
+        let pool = turn.common.pool.clone();
+        let all_so_far = turn.awaited();
         let mut page = Vec::new();
         let mut bytes = 0;
         self.scan(self.unsent, turn, &mut |number, value| {
@@ -369,21 +457,31 @@ impl Queue {
                 return ControlFlow::Break(());
             }
             bytes += value.len() + size_of::<Entry>();
-            page.push((number, value.to_vec()));
-            ControlFlow::Continue(())
-        })?;
-        self.unsent = page.first().map_or(end, |(number, _)| *number);
-        for (number, value) in page.into_iter().rev() {
             // A value that cannot be decoded leaves as a PUBREL, which ends its handshake.
-            let stored: StoredDelivery<'_> = minicbor::decode(&value).unwrap_or_default();
-            let delivery = stored.record.and_then(|bytes| Record::decode(bytes)).map(|record| Delivery {
-                record: turn.share(record),
+            let stored: StoredDelivery<'_> = minicbor::decode(value).unwrap_or_default();
+            let delivery = stored.record.and_then(|bytes| pool.load(bytes)).map(|record| Delivery {
+                record,
                 qos: if stored.qos == Qos::AtLeastOnce as u8 { Qos::AtLeastOnce } else { Qos::ExactlyOnce },
                 retain: stored.retain,
                 identifiers: stored.identifiers.to_vec(),
             });
-            let entry =
-                Entry { number, awaited: turn.awaited(), delivery, stored_bytes: stored_bytes_of(&value) };
+            let awaited = match delivery {
+                None => all_so_far,
+                Some(_) if number < self.uncommitted => Epoch::default(),
+                Some(_) => self.stored_in,
+            };
+            page.push(Entry { number, awaited, delivery, stored_bytes: stored_bytes_of(value) });
+            ControlFlow::Continue(())
+        })?;
+        self.unsent = page.first().map_or(end, |entry| entry.number);
+        // If the page is the whole queue, its topics are known again.
+        if end == self.next && bytes < PAGE_BYTES {
+            self.topics.clear();
+        }
+        for entry in page.into_iter().rev() {
+            if let Some(delivery) = &entry.delivery {
+                self.topics.insert(delivery.record.topic_hash, entry.number, self.unsent);
+            }
             self.entry_bytes += entry.memory_bytes();
             self.entries.push_front(entry);
         }
@@ -406,8 +504,7 @@ impl Queue {
 
 impl Entry {
     fn memory_bytes(&self) -> usize {
-        let of_record = |delivery: &Delivery| delivery.record.bytes().len() + delivery.identifiers.len();
-        size_of::<Self>() + self.delivery.as_ref().map_or(0, of_record)
+        size_of::<Self>() + self.delivery.as_ref().map_or(0, Delivery::memory_bytes)
     }
 }
 
@@ -420,6 +517,8 @@ fn stored_bytes_of(value: &[u8]) -> u32 {
     u32::try_from(19 + value.len()).unwrap_or(u32::MAX)
 }
 
+/// A record that is dropped need not be committed.
+const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 /// The bytes of a stored entry without its record.
 const RELEASE_BYTES: u32 = 24;
 /// Some clients cannot take the packet id 65,535.
@@ -430,3 +529,5 @@ pub(super) const PAGE_BYTES: usize = 32 * 1024;
 const COPIES_BYTES_MAX: usize = 256 * 1024;
 /// The stored records that one call drops, which bounds its part of a frame.
 const DROPPED_AT_ONCE: usize = 1_024;
+/// The later records that a client must have acknowledged, before an earlier one counts as skipped (chosen).
+const LATER_ACKS_MIN: u64 = 100;

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 
 use embassy_time::Instant;
 use smol_str::SmolStr;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::config::PACKET_BYTES_MAX;
 use super::cursor::{Cursor, Header, Refusal, TRUNCATED, Version, code, is_name, refuse};
+use super::held::{HeldRecords, Place};
 use super::record::{Parts, Record, expiry_ms};
+use super::topics::TopicHash;
 use super::tree::Options;
 use crate::mqtt::codec::fields::{kind, property};
 use crate::mqtt::config::Qos;
@@ -22,6 +23,7 @@ pub(super) struct Reader {
     version: Version,
     /// The hash of the client id.
     origin: u64,
+    packet_bytes_max: usize,
     bytes: Vec<u8>,
     /// How many of `bytes` are consumed.
     consumed: usize,
@@ -61,16 +63,30 @@ pub(super) struct Publish {
     pub(super) qos: Qos,
     pub(super) id: u16,
     pub(super) is_dup: bool,
-    /// The hash of topic and payload.
+    pub(super) is_retained: bool,
+    /// Whether the subscribers have the record already, so that it only waits for the ingresses.
+    pub(super) is_relayed: bool,
+    /// `None` unless the record waits beyond its client's turn.
+    pub(super) place: Option<Box<Place>>,
+    pub(super) topic: TopicHash,
+    /// The hash of topic and payload; 0 with QoS 0.
     pub(super) hash: u64,
+}
+
+impl Publish {
+    /// Whether the record must wait for one that another connection holds.
+    pub(super) fn is_delayed_by(&self, held: &HeldRecords) -> bool {
+        !self.is_relayed && held.delay(self.topic, self.qos, self.place.as_deref())
+    }
 }
 
 impl Reader {
     /// `bytes` have arrived behind the CONNECT.
-    pub(super) fn new(version: Version, origin: u64, bytes: Vec<u8>) -> Self {
+    pub(super) fn new(version: Version, origin: u64, packet_bytes_max: usize, bytes: Vec<u8>) -> Self {
         Self {
             version,
             origin,
+            packet_bytes_max,
             bytes,
             consumed: 0,
             skipping: None,
@@ -80,6 +96,10 @@ impl Reader {
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
+        // Doubling the buffer of a large packet would take memory that is not counted.
+        if self.bytes.capacity() < self.bytes.len() + bytes.len() {
+            self.bytes.reserve_exact(bytes.len() + self.bytes.len() / 8);
+        }
         self.bytes.extend_from_slice(bytes);
     }
 
@@ -120,9 +140,9 @@ impl Reader {
     fn read(&mut self, now: Instant, bytes: &[u8]) -> Result<Option<Packet>, Refusal> {
         let Some(Header { first, start, end }) = Header::read(bytes, self.version)? else { return Ok(None) };
         let is_publish = first & 0xF0 == kind::PUBLISH;
-        if PACKET_BYTES_MAX < end {
+        if self.packet_bytes_max < end {
             if self.version == Version::V5 || !is_publish {
-                return refuse(code::TOO_LARGE, "a packet of more than 1 MiB");
+                return refuse(code::TOO_LARGE, "a packet that exceeds `packetBytesMax`");
             }
             // Such a client cannot be told the limit, and would send the packet again for ever.
             match self.publish(now, first, Cursor(&bytes[start..]), u32::try_from(end).ok()) {
@@ -195,8 +215,20 @@ impl Reader {
             expires_at_ms,
             skipped_bytes,
         };
-        let hash = xxh3_64_with_seed(payload, xxh3_64(topic.as_bytes()));
-        Ok(Publish { record: Record::new(&parts), qos, id, is_dup, hash })
+        let topic = TopicHash::of(topic);
+        let hash = if qos == Qos::AtMostOnce { 0 } else { xxh3_64_with_seed(payload, topic.0) };
+        let record = Record::new(&parts);
+        Ok(Publish {
+            record,
+            qos,
+            id,
+            is_dup,
+            is_retained: retain,
+            is_relayed: false,
+            place: None,
+            topic,
+            hash,
+        })
     }
 
     fn resolve(&mut self, alias: u32, topic: &str) -> Result<&str, Refusal> {
@@ -206,6 +238,9 @@ impl Reader {
         if !topic.is_empty() {
             let before = self.aliases.insert(alias, topic.to_owned());
             self.alias_bytes = self.alias_bytes + topic.len() - before.map_or(0, |before| before.len());
+        }
+        if ALIAS_BYTES_MAX < self.alias_bytes {
+            return refuse(code::QUOTA_EXCEEDED, "topic aliases for more than 4 KiB of topics");
         }
         let unknown = Refusal { code: code::PROTOCOL_ERROR, text: "a topic alias that it has not defined" };
         self.aliases.get(&alias).map(String::as_str).ok_or(unknown)
@@ -295,5 +330,7 @@ fn is_reason_of(first: u8, reason: u8) -> bool {
 const AUTH: u8 = 0xF0;
 /// The topic aliases of one connection (chosen; Mosquitto has 10).
 pub(super) const ALIASES_MAX: u8 = 16;
+/// The topics of all aliases of one connection, in bytes (chosen: 256 for each).
+const ALIAS_BYTES_MAX: usize = 4 * 1024;
 /// The filters in one packet, which take 256 KiB when they are decoded. Home Assistant sends some hundred.
 const FILTERS_MAX: usize = 8_192;

@@ -133,12 +133,12 @@ impl Record {
         &self.0
     }
 
-    /// Returns the payload of these parts of this record. A large one is shared instead of copied.
-    pub(super) fn payload(&self, parts: &Parts<'_>) -> Bytes {
-        if parts.payload.len() < SHARED_BYTES_MIN {
-            Bytes::copy_from_slice(parts.payload)
+    /// Returns a part of this record. A large one is shared instead of copied.
+    pub(super) fn slice(&self, part: &[u8]) -> Bytes {
+        if part.len() < SHARED_BYTES_MIN {
+            Bytes::copy_from_slice(part)
         } else {
-            self.0.to_bytes().slice_ref(parts.payload)
+            self.0.to_bytes().slice_ref(part)
         }
     }
 
@@ -146,7 +146,7 @@ impl Record {
     pub(in crate::mqtt) fn received(&self, parts: &Parts<'_>, purpose: Purpose) -> ReceivedPublish {
         let mut publish = ReceivedPublish {
             topic: parts.topic.into(),
-            payload: self.payload(parts),
+            payload: self.slice(parts.payload),
             qos: parts.qos(),
             retain: purpose == Purpose::Retained,
             user_properties: Vec::new(),
@@ -175,6 +175,18 @@ impl<'a> Parts<'a> {
 
     pub(super) fn qos(&self) -> Qos {
         Qos::from_number(self.qos).unwrap_or(Qos::ExactlyOnce)
+    }
+
+    /// Whether a client has published the record with QoS 0. Such a record claims nothing, so it waits for
+    /// no commit.
+    pub(super) fn is_relayed(&self) -> bool {
+        self.origin.is_some() && self.qos() == Qos::AtMostOnce
+    }
+
+    pub(super) fn response_topic(&self) -> Option<&'a str> {
+        let mut properties = Cursor(self.properties);
+        let mut all = std::iter::from_fn(|| properties.property().ok());
+        all.find(|one| one.id == property::RESPONSE_TOPIC).map(|one| one.text)
     }
 
     pub(super) fn is_expired(&self, now: Instant) -> bool {

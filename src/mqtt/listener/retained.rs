@@ -1,46 +1,101 @@
-//! The retained values. They are only on storage, sorted by topic, so a filter reads the range of its fixed
+//! The retained values. They are on storage, sorted by topic, so a filter reads the range of its fixed
 //! prefix.
 //!
 //! A subscriber reads each value at its turn, a page at a time. So it never gets a value that a newer one has
 //! replaced.
+//!
+//! | the value of | is written | leaves for a new subscriber |
+//! |---|---|---|
+//! | a result, or a client's record with QoS 1 or 2 | with its record | after that commit |
+//! | a client's record with QoS 0 | lazily; while storage has no room, it waits in memory | at once |
+//! | one of the node's metrics, below `$` | never | at once |
+//!
+//! Invariant: a value that cannot be retained removes the older value of its topic.
 
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
+use std::rc::Rc;
 
 use super::queue::PAGE_BYTES;
 use super::record::{Parts, Record};
+use super::shared::Shared;
 use super::stored::{retained_key, retained_prefix};
+use super::topics::TopicHash;
 use super::tree::matches;
 use super::turn::{LAZILY, Turn, quoted};
+use super::unwritten::{RECORD_BYTES, Values, memory_bytes};
+
+/// Some of the values that match a filter.
+pub(super) struct Page {
+    pub(super) records: Vec<Rc<Shared>>,
+    /// The key behind which the next page begins; `None` after the last.
+    pub(super) after: Option<Vec<u8>>,
+    /// The keys that were looked at, and one for the search.
+    pub(super) cost: usize,
+}
+
+/// The value that a topic has had until now.
+#[derive(Clone, Copy)]
+struct Before {
+    /// The bytes of its key and its value. They are 0 if only its delete waits to be written.
+    bytes: u64,
+    /// Whether storage has just the value that is to replace it.
+    is_same: bool,
+}
 
 /// Stores or deletes the value of the record's topic [3.3.1-5 to -7].
 pub(super) fn retain(record: &Record, parts: &Parts<'_>, turn: &mut Turn<'_>) {
     let key = retained_key(parts.topic);
-    let mut before = None;
-    turn.scan(&key, &[], &mut |found, value| {
-        before = (found == key).then(|| (key.len() + value.len(), value == record.bytes()));
-        ControlFlow::Break(())
-    });
-    let status = &mut turn.common.status;
+    let before = value_before(&key, record, turn);
+    let is_same = before.is_some_and(|before| before.is_same);
+    let waits = !is_same && (turn.common.is_damaged || parts.is_relayed() && !turn.port.has_room());
     let bytes = (key.len() + record.bytes().len()) as u64;
-    let is_kept = !parts.payload.is_empty();
-    match before {
-        Some((_, true)) => return,
-        Some((bytes, _)) => forget(bytes, turn),
-        None if !is_kept => return,
-        None if turn.common.config.stored_bytes_max < status.retained_bytes + bytes => {
-            let text = format!(
-                "retained values fill their part of the base; {} is not retained",
-                quoted(parts.topic)
-            );
-            return turn.event("retained-full", &text);
-        }
-        None => {}
+    let bytes_before = before.map_or(0, |before| before.bytes);
+    let is_kept = !parts.payload.is_empty()
+        && (bytes <= bytes_before || fits_base(bytes - bytes_before, parts, turn))
+        && (!waits || fits_memory(record, parts, turn));
+    if 0 < bytes_before {
+        uncount(bytes_before, turn);
     }
     if is_kept {
         turn.common.status.retained += 1;
         turn.common.status.retained_bytes += bytes;
     }
-    turn.write(key, is_kept.then(|| record.bytes().to_vec()));
+    let is_changed = if before.is_some() { !is_same } else { is_kept };
+    let value = is_kept.then_some(record);
+    if !is_changed {
+        // The acknowledgement also claims what a lazy write has done before.
+        if !parts.is_relayed() && turn.common.lazy_due.is_some() {
+            turn.port.commit();
+        }
+    } else if waits {
+        let value = value.map(|record| turn.common.pool.share(record, parts));
+        keep_unwritten(key, value, turn);
+    } else {
+        write(key, value, parts, turn);
+    }
+}
+
+/// Keeps or clears the value of a metric, in memory only.
+pub(super) fn retain_metric(record: &Record, parts: &Parts<'_>, turn: &mut Turn<'_>) {
+    let key = retained_key(parts.topic);
+    if parts.payload.is_empty() {
+        turn.common.retained.metrics.remove(&key);
+    } else {
+        let value = turn.common.pool.share(record, parts);
+        turn.common.retained.metrics.insert(key, Some(value));
+    }
+}
+
+/// Writes the values that have waited in memory, while storage has room.
+pub(super) fn write_unwritten(turn: &mut Turn<'_>) {
+    while !turn.common.retained.unwritten.is_empty() && !turn.common.is_damaged && turn.port.has_room() {
+        let retained = &mut turn.common.retained;
+        let Some((key, value)) = retained.unwritten.pop_first() else { break };
+        retained.unwritten_bytes -= memory_bytes(&key, value.as_deref());
+        retained.congested_since = None;
+        turn.write_lazily(key, value.map(|value| value.bytes().to_vec()), LAZILY);
+        note_congestion(turn);
+    }
 }
 
 /// Counts the values at a start.
@@ -57,55 +112,183 @@ pub(super) fn measure(turn: &mut Turn<'_>) -> Option<()> {
     Some(())
 }
 
-/// Some of the values that match a filter.
-pub(super) struct Page {
-    pub(super) records: Vec<Record>,
-    /// The key behind which the next page begins; `None` after the last.
-    pub(super) after: Option<Vec<u8>>,
-    /// The keys that were looked at, and one for the search.
-    pub(super) cost: usize,
-}
-
 /// Reads the next values behind the key `after`, and deletes those that have expired.
 pub(super) fn read_page(filter: &str, after: &[u8], turn: &mut Turn<'_>) -> Option<Page> {
     let fixed = filter.find(['+', '#']).map(|at| filter[..at].strip_suffix('/').unwrap_or(""));
     let prefix = fixed.map_or_else(|| retained_key(filter), retained_prefix);
-    let mut page = Page { records: Vec::new(), after: None, cost: 1 };
+    let pool = turn.common.pool.clone();
     let now = turn.now;
+    let mut page = Page { records: Vec::new(), after: None, cost: 1 };
     let mut bytes = 0;
     let mut expired = Vec::new();
-    turn.scan(&prefix, after, &mut |key, value| {
-        match Parts::decode(value) {
-            Some(parts) if parts.is_expired(now) => expired.push((key.to_vec(), key.len() + value.len())),
+    scan(filter, &prefix, after, turn, &mut |key, value| {
+        match value.parts() {
+            Some(parts) if parts.is_expired(now) => {
+                if let Value::Stored(stored) = value {
+                    expired.push((key.to_vec(), (key.len() + stored.len()) as u64));
+                }
+            }
             Some(parts) if matches(filter, parts.topic) => {
-                page.records.extend(Record::decode(value));
-                bytes += value.len() + RECORD_BYTES;
+                let record = match value {
+                    Value::Stored(stored) => pool.load(stored),
+                    Value::InMemory(record) => Some(Rc::clone(record)),
+                };
+                bytes += record.as_ref().map_or(0, |record| record.bytes().len()) + RECORD_BYTES;
+                page.records.extend(record);
             }
             _ => {}
         }
         page.cost += 1;
-        page.after =
-            (fixed.is_some() && (PAGE_BYTES <= bytes || COST_MAX <= page.cost)).then(|| key.to_vec());
-        if fixed.is_none() || page.after.is_some() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        let is_full = PAGE_BYTES <= bytes || COST_MAX <= page.cost;
+        page.after = (fixed.is_some() && is_full).then(|| key.to_vec());
+        if fixed.is_none() || is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     for (key, bytes) in expired {
-        forget(bytes, turn);
+        uncount(bytes, turn);
         turn.write_lazily(key, None, LAZILY);
     }
     Some(page)
 }
 
-fn forget(bytes: usize, turn: &mut Turn<'_>) {
+#[derive(Clone, Copy)]
+enum Value<'a> {
+    Stored(&'a [u8]),
+    InMemory(&'a Rc<Shared>),
+}
+
+impl<'a> Value<'a> {
+    fn parts(self) -> Option<Parts<'a>> {
+        match self {
+            Self::Stored(bytes) => Parts::decode(bytes),
+            Self::InMemory(record) => Some(record.parts()),
+        }
+    }
+}
+
+type Visit<'a> = dyn FnMut(&[u8], Value<'_>) -> ControlFlow<()> + 'a;
+
+/// Visits, in order, the newest values whose keys have `prefix` and are greater than `after`.
+fn scan(filter: &str, prefix: &[u8], after: &[u8], turn: &mut Turn<'_>, visit: &mut Visit<'_>) -> Option<()> {
+    if filter.starts_with('$') {
+        let _all_visited = visit_memory(in_range(&turn.common.retained.metrics, prefix, after), visit);
+        return Some(());
+    }
+    // The scan borrows the turn, and does not look at these values.
+    let unwritten = std::mem::take(&mut turn.common.retained.unwritten);
+    let mut newer = in_range(&unwritten, prefix, after).peekable();
+    let mut flow = ControlFlow::Continue(());
+    let scanned = turn.scan(prefix, after, &mut |key, value| {
+        let earlier = std::iter::from_fn(|| newer.next_if(|(other, _)| other.as_slice() <= key));
+        flow = visit_memory(earlier, visit);
+        if flow.is_continue() && !unwritten.contains_key(key) {
+            flow = visit(key, Value::Stored(value));
+        }
+        flow
+    });
+    if scanned.is_some() && flow.is_continue() {
+        let _all_visited = visit_memory(&mut newer, visit);
+    }
+    drop(newer);
+    turn.common.retained.unwritten = unwritten;
+    scanned
+}
+
+fn in_range<'a>(
+    values: &'a Values,
+    prefix: &'a [u8],
+    after: &'a [u8],
+) -> impl Iterator<Item = (&'a Vec<u8>, &'a Option<Rc<Shared>>)> {
+    let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
+    values.range::<[u8], _>((from, Bound::Unbounded)).take_while(move |(key, _)| key.starts_with(prefix))
+}
+
+fn visit_memory<'a>(
+    values: impl Iterator<Item = (&'a Vec<u8>, &'a Option<Rc<Shared>>)>,
+    visit: &mut Visit<'_>,
+) -> ControlFlow<()> {
+    for (key, value) in values {
+        if let Some(record) = value {
+            visit(key, Value::InMemory(record))?;
+        }
+    }
+    ControlFlow::Continue(())
+}
+
+fn value_before(key: &[u8], record: &Record, turn: &mut Turn<'_>) -> Option<Before> {
+    let bytes_with = |value: &[u8]| (key.len() + value.len()) as u64;
+    if let Some(unwritten) = turn.common.retained.unwritten.get(key) {
+        let bytes = unwritten.as_ref().map_or(0, |value| bytes_with(value.bytes()));
+        return Some(Before { bytes, is_same: false });
+    }
+    let mut before = None;
+    turn.scan(key, &[], &mut |found, value| {
+        let is_same = value == record.bytes();
+        before = (found == key).then(|| Before { bytes: bytes_with(value), is_same });
+        ControlFlow::Break(())
+    });
+    before
+}
+
+fn fits_base(growth: u64, parts: &Parts<'_>, turn: &mut Turn<'_>) -> bool {
+    let fits = turn.common.status.retained_bytes + growth <= turn.common.config.stored_bytes_max;
+    if !fits {
+        let topic = quoted(parts.topic);
+        let text = format!("retained values fill their part of the base; {topic} is not retained");
+        turn.event("retained-full", &text);
+    }
+    fits
+}
+
+fn fits_memory(record: &Record, parts: &Parts<'_>, turn: &mut Turn<'_>) -> bool {
+    let fits = turn.common.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(turn);
+    if !fits {
+        let topic = quoted(parts.topic);
+        let text = format!("storage takes no retained values, and memory is full; {topic} is not retained");
+        turn.event("retained-unwritten", &text);
+    }
+    fits
+}
+
+fn write(key: Vec<u8>, value: Option<&Record>, parts: &Parts<'_>, turn: &mut Turn<'_>) {
+    let topic = TopicHash::of(parts.topic);
+    let value = value.map(|record| record.bytes().to_vec());
+    turn.common.retained.forget_unwritten(&key);
+    if parts.is_relayed() {
+        turn.write_lazily(key, value, LAZILY);
+        turn.common.retained.uncommitted.remove(&topic);
+    } else {
+        turn.write(key, value);
+        let awaited = turn.awaited();
+        turn.common.retained.uncommitted.insert(topic, awaited);
+    }
+}
+
+fn keep_unwritten(key: Vec<u8>, value: Option<Rc<Shared>>, turn: &mut Turn<'_>) {
+    let retained = &mut turn.common.retained;
+    retained.forget_unwritten(&key);
+    if let Some(value) = &value {
+        retained.uncommitted.remove(&value.topic_hash);
+    }
+    retained.unwritten_bytes += memory_bytes(&key, value.as_deref());
+    retained.unwritten.insert(key, value);
+    note_congestion(turn);
+}
+
+fn note_congestion(turn: &mut Turn<'_>) {
+    if unwritten_bytes_max(turn) / 2 < turn.common.retained.unwritten_bytes {
+        turn.common.retained.congested_since.get_or_insert(turn.now);
+    }
+}
+
+fn unwritten_bytes_max(turn: &Turn<'_>) -> usize {
+    turn.common.config.memory_bytes / 4
+}
+
+fn uncount(bytes: u64, turn: &mut Turn<'_>) {
     let status = &mut turn.common.status;
     status.retained = status.retained.saturating_sub(1);
-    status.retained_bytes = status.retained_bytes.saturating_sub(bytes as u64);
+    status.retained_bytes = status.retained_bytes.saturating_sub(bytes);
 }
 
 /// The keys that one subscriber may look at before others get their turn (chosen: a millisecond or two).
 pub(super) const COST_MAX: usize = 2_048;
-/// About the memory of a record in a queue, beyond its bytes.
-const RECORD_BYTES: usize = 64;

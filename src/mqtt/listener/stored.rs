@@ -37,6 +37,24 @@ pub(super) struct StoredClient<'a> {
     /// `Some(true)` if the client is absent only because the node has ended.
     #[n(6)]
     pub(super) is_expected: Option<bool>,
+    /// The client's will, if it is retained. Older versions ignore it.
+    #[b(7)]
+    pub(super) will: Option<StoredWill<'a>>,
+    /// `Some(true)` if the session is clean, and stored only for its will. To older versions it has expired.
+    #[n(8)]
+    pub(super) is_clean: Option<bool>,
+}
+
+#[derive(Encode, Decode)]
+pub(super) struct StoredWill<'a> {
+    #[cbor(b(0), with = "minicbor::bytes")]
+    pub(super) record: &'a [u8],
+    #[n(1)]
+    pub(super) delay_s: u32,
+    #[n(2)]
+    pub(super) expiry_s: Option<u32>,
+    #[n(3)]
+    pub(super) keep_alive_s: u16,
 }
 
 #[derive(Encode, Decode, Default)]
@@ -50,6 +68,9 @@ pub(super) struct StoredFilter<'a> {
     /// The key behind which retained values are still to be read; `None` if all are.
     #[b(3)]
     pub(super) retained_after: Option<&'a ByteSlice>,
+    /// The hashes of the topics behind that key whose values were sent ahead of their turn.
+    #[n(4)]
+    pub(super) sent_ahead: Option<Vec<u64>>,
 }
 
 #[derive(Encode, Decode, Default)]

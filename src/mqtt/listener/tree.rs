@@ -73,27 +73,54 @@ impl Tree {
         }
     }
 
-    /// Appends the subscriptions that match the levels of a topic, which does not begin with `$`.
-    pub(super) fn find(&self, levels: Option<&str>, found: &mut Vec<(u64, Options)>) {
-        if let Some(all) = self.children.get("#") {
+    /// Appends the subscriptions that match a topic.
+    pub(super) fn find(&self, topic: &str, found: &mut Vec<(u64, Options)>) {
+        if !topic.starts_with('$') {
+            return self.find_levels(Some(topic), found);
+        }
+        // No wildcard matches a first level that begins with `$` [4.7.2-1].
+        let (level, rest) = split(topic);
+        if let Some(child) = self.children.get(level) {
+            child.find_levels(rest, found);
+        }
+    }
+
+    fn find_levels(&self, levels: Option<&str>, found: &mut Vec<(u64, Options)>) {
+        if let Some(all) = self.wildcard("#") {
             found.extend_from_slice(all.subscribers.as_slice());
         }
         let Some((level, rest)) = levels.map(split) else {
             return found.extend_from_slice(self.subscribers.as_slice());
         };
-        for child in [level, "+"].into_iter().filter_map(|name| self.children.get(name)) {
-            child.find(rest, found);
+        if let Some(child) = self.children.get(level) {
+            child.find_levels(rest, found);
         }
+        if let Some(any) = self.wildcard("+") {
+            any.find_levels(rest, found);
+        }
+    }
+
+    /// Wildcards sort before letters and digits, so the first child shows at most levels that there is none.
+    fn wildcard(&self, name: &str) -> Option<&Self> {
+        let (first, _) = self.children.as_slice().first()?;
+        if name.as_bytes().first() < first.as_bytes().first() { None } else { self.children.get(name) }
     }
 }
 
-/// Whether a filter matches a topic that does not begin with `$`.
 pub(super) fn matches(filter: &str, topic: &str) -> bool {
+    matches_by(filter, topic, |wanted, level| wanted == level)
+}
+
+/// Whether a filter matches a topic, if `is_level` compares the filter's levels that are no wildcards.
+pub(super) fn matches_by(filter: &str, topic: &str, is_level: impl Fn(&str, &str) -> bool) -> bool {
+    if topic.starts_with('$') && filter.starts_with(['+', '#']) {
+        return false;
+    }
     let mut levels = topic.split('/');
     for wanted in filter.split('/') {
         match (wanted, levels.next()) {
             ("#", _) => return true,
-            (_, Some(level)) if wanted == "+" || wanted == level => {}
+            (_, Some(level)) if wanted == "+" || is_level(wanted, level) => {}
             _ => return false,
         }
     }
@@ -116,5 +143,7 @@ pub(super) fn filter_bytes(filter: &str) -> usize {
 }
 
 fn split(levels: &str) -> (&str, Option<&str>) {
-    levels.split_once('/').map_or((levels, None), |(level, rest)| (level, Some(rest)))
+    // Levels are so short that this is faster than `split_once`.
+    let slash = levels.bytes().position(|byte| byte == b'/');
+    slash.map_or((levels, None), |at| (&levels[..at], Some(&levels[at + 1..])))
 }

@@ -1,15 +1,16 @@
 //! What all parts of the listener use during one call: time, storage, the wire, and the list of troubles.
 
-use std::cell::Cell;
-use std::ops::{ControlFlow, Deref};
-use std::rc::Rc;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 
+use super::access::{AccessList, Action, Identity};
 use super::config::ListenerConfig;
+use super::held::HeldRecords;
 use super::io::Output;
-use super::record::Record;
+use super::shared::Pool;
+use super::unwritten::Retained;
 use crate::admin::{ListenerStatus, ListenerTrouble};
 use crate::connector::ExchangePort;
 use crate::connector::io::{ConnectionNumber, Parcel};
@@ -33,8 +34,17 @@ pub(super) struct Common {
     pub(super) retry_at: Option<Instant>,
     /// The counters and troubles. The other fields are set on request.
     pub(super) status: ListenerStatus,
-    /// The bytes of all [`Shared`] records.
-    shared_bytes: Rc<Cell<usize>>,
+    pub(super) pool: Pool,
+    pub(super) held: HeldRecords,
+    pub(super) retained: Retained,
+    /// `None` if there is no access list, or until the shell has read it.
+    pub(super) access: Option<Arc<AccessList>>,
+    /// Whether the listener's key group is damaged. It then reads and writes no key, and only relays.
+    pub(super) is_damaged: bool,
+    /// Whether so much memory is in use that sessions must take turns to read from storage.
+    pub(super) is_memory_short: bool,
+    /// When the next session may read although memory is short.
+    next_read: Option<Instant>,
 }
 
 impl Common {
@@ -42,8 +52,8 @@ impl Common {
         Self { config, ..Self::default() }
     }
 
-    pub(super) fn shared_bytes(&self) -> usize {
-        self.shared_bytes.get()
+    pub(super) fn allows(&self, client: Identity<'_>, action: Action, topic: &str) -> bool {
+        self.access.as_ref().is_none_or(|access| access.allows(client, action, topic))
     }
 }
 
@@ -59,12 +69,14 @@ impl Turn<'_> {
 
     /// Writes or deletes a key, and asks for a commit.
     pub(super) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        assert!(!self.common.is_damaged, "a listener with damaged keys stores nothing");
         self.port.keys().write(key, value);
         self.port.commit();
     }
 
     /// Writes or deletes a key with the next frame, or after `delay` at the latest.
     pub(super) fn write_lazily(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, delay: Duration) {
+        assert!(!self.common.is_damaged, "a listener with damaged keys stores nothing");
         self.port.keys().write(key, value);
         advance(&mut self.common.lazy_due, self.now + delay);
     }
@@ -76,6 +88,9 @@ impl Turn<'_> {
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Option<()> {
+        if self.common.is_damaged {
+            return Some(());
+        }
         let Err(error) = self.port.keys().scan(prefix, after, visit) else { return Some(()) };
         self.event("listener-unread", &format!("cannot read sessions, queues or retained values: {error}"));
         self.retry_in(UNREAD_RETRY);
@@ -96,14 +111,28 @@ impl Turn<'_> {
         self.retry_in(Duration::from_millis(1));
     }
 
-    fn retry_in(&mut self, delay: Duration) {
-        advance(&mut self.common.retry_at, self.now + delay);
+    /// Whether a session may read a page of records into memory. If not, it arranges a retry.
+    ///
+    /// While memory is short, a page is still read now and then. That sheds what stalled clients hold.
+    pub(super) fn may_read_page(&mut self) -> bool {
+        if !self.common.is_memory_short {
+            return true;
+        }
+        let may_read = self.common.next_read.is_none_or(|due| due <= self.now);
+        if may_read {
+            self.common.next_read = Some(self.now + ROOM_RETRY);
+        } else {
+            self.retry_in(ROOM_RETRY);
+        }
+        may_read
     }
 
-    pub(super) fn share(&self, record: Record) -> Rc<Shared> {
-        let shared = Shared { record, all_bytes: Rc::clone(&self.common.shared_bytes) };
-        shared.all_bytes.update(|all| all + shared.memory_bytes());
-        Rc::new(shared)
+    pub(super) fn retry_at(&mut self, at: Instant) {
+        advance(&mut self.common.retry_at, at);
+    }
+
+    fn retry_in(&mut self, delay: Duration) {
+        self.retry_at(self.now + delay);
     }
 
     /// Counts and logs an event, and keeps the latest of each kind for `status`.
@@ -133,33 +162,6 @@ pub(super) fn advance(due: &mut Option<Instant>, at: Instant) {
 /// Quotes a client's text for the log and for `status`.
 pub(super) fn quoted(text: &str) -> String {
     format!("`{}`", text.escape_debug().take(QUOTED_CHARS_MAX).collect::<String>())
-}
-
-/// A record in the queues of any number of sessions. Its memory counts once.
-#[derive(Debug)]
-pub(super) struct Shared {
-    record: Record,
-    all_bytes: Rc<Cell<usize>>,
-}
-
-impl Shared {
-    fn memory_bytes(&self) -> usize {
-        2 * size_of::<Self>() + self.record.bytes().len()
-    }
-}
-
-impl Deref for Shared {
-    type Target = Record;
-
-    fn deref(&self) -> &Record {
-        &self.record
-    }
-}
-
-impl Drop for Shared {
-    fn drop(&mut self) {
-        self.all_bytes.update(|all| all - self.memory_bytes());
-    }
 }
 
 /// The outputs of a turn. Consecutive packets for one connection become one `Transmit`.

@@ -4,15 +4,20 @@
 //! - PUBACKs and PUBRECs leave in the order of their records [4.6.0-2, -3].
 //! - Answers end with their connection, since the next one may use their packet ids for other records.
 //! - The shell buffers at most [`UNWRITTEN_BYTES_MAX`] of records for the socket, and one more packet.
+//! - A large record counts towards the listener's memory until the socket has taken it.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
-use super::config::PACKET_BYTES_MAX;
+use embassy_time::Instant;
+
+use super::config::ListenerConfig;
 use super::connect::Connect;
 use super::cursor::{Version, code};
 use super::io::Output;
 use super::reader::ALIASES_MAX;
-use super::record::{Parts, Record, SHARED_BYTES_MIN};
+use super::record::SHARED_BYTES_MIN;
+use super::shared::Shared;
 use super::turn::{Turn, Wire};
 use crate::connector::io::ConnectionNumber;
 use crate::mqtt::codec::fields::{PublishLayout, kind, property, put_binary, put_variable};
@@ -32,8 +37,17 @@ pub(super) struct Writer {
     unanswered: usize,
     /// The bytes that were transmitted since the socket was last known to have taken all.
     unwritten: usize,
-    /// While the shell owes `Drained`: the bytes of answers since it was asked.
-    draining: Option<usize>,
+    /// A large record among those bytes, and how many of them are shared with it.
+    in_socket: Option<(Rc<Shared>, usize)>,
+    /// Set while the shell owes `Drained`.
+    draining: Option<Draining>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Draining {
+    since: Instant,
+    /// The bytes of the answers that were written since then.
+    answer_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +95,7 @@ impl Writer {
             answer_bytes: 0,
             unanswered: 0,
             unwritten: 0,
+            in_socket: None,
             draining: None,
         }
     }
@@ -119,83 +134,110 @@ impl Writer {
 
     /// The bytes of the answers that wait: for a commit, or for the client to read.
     pub(super) fn answer_bytes(&self) -> usize {
-        self.answer_bytes + self.draining.unwrap_or(0)
+        self.answer_bytes + self.draining.map_or(0, |draining| draining.answer_bytes)
     }
 
-    /// What the shell buffers for a client that reads slowly. Large payloads are shared.
+    /// What the shell buffers for a client that reads slowly, without the shared parts of a large record.
     pub(super) fn buffered_bytes(&self) -> usize {
-        self.draining.map_or(0, |_| self.unwritten.min(2 * UNWRITTEN_BYTES_MAX))
+        let shared_bytes = self.in_socket.as_ref().map_or(0, |(_, bytes)| *bytes);
+        self.draining.map_or(0, |_| self.unwritten - shared_bytes)
+    }
+
+    /// Since when the listener has waited for the socket to take its bytes.
+    pub(super) fn draining_since(&self) -> Option<Instant> {
+        self.draining.map(|draining| draining.since)
+    }
+
+    /// Whether the socket holds more than any client's socket may.
+    pub(super) fn holds_large_packet(&self) -> bool {
+        self.in_socket.is_some()
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.unwritten < UNWRITTEN_BYTES_MAX
+        self.unwritten < UNWRITTEN_BYTES_MAX && self.draining.is_none()
     }
 
     /// Ends the turn. If the socket may be full, asks the shell to report when it has room.
-    pub(super) fn finish(&mut self, wire: &mut Wire) {
-        if !self.has_room() && self.draining.is_none() {
-            self.draining = Some(0);
-            wire.push(Output::Drain { connection: self.connection });
+    pub(super) fn finish(&mut self, turn: &mut Turn<'_>) {
+        if UNWRITTEN_BYTES_MAX <= self.unwritten && self.draining.is_none() {
+            self.on_congested(turn.now);
+            turn.common.wire.push(Output::Drain { connection: self.connection });
         }
         if self.answers.is_empty() {
             self.answers.shrink_to(4);
         }
     }
 
+    pub(super) fn on_congested(&mut self, now: Instant) {
+        self.draining.get_or_insert(Draining { since: now, answer_bytes: 0 });
+    }
+
     pub(super) fn on_drained(&mut self) {
         self.unwritten = 0;
+        self.in_socket = None;
         self.draining = None;
     }
 
     /// Sends a PUBLISH. Returns false if it exceeds the client's Maximum Packet Size [3.1.2-24].
     pub(super) fn publish(
         &mut self,
-        record: &Record,
-        parts: &Parts<'_>,
+        record: &Rc<Shared>,
         sending: &Sending<'_>,
         turn: &mut Turn<'_>,
     ) -> bool {
-        let left_ms = parts.expires_at_ms.map(|at_ms| at_ms.saturating_sub(turn.now.as_millis()));
+        let left_ms = record.expires_at_ms.map(|at_ms| at_ms.saturating_sub(turn.now.as_millis()));
         let expiry_s = left_ms.map(|left_ms| u32::try_from(left_ms.div_ceil(1_000)).unwrap_or(u32::MAX));
-        let properties = parts.properties.len() + sending.identifiers.len() + expiry_s.map_or(0, |_| 5);
         let is_v5 = self.version == Version::V5;
+        let properties = if is_v5 { record.properties() } else { &[] };
+        let payload = record.payload();
         let layout = PublishLayout {
             flags: sending.flags,
-            topic: parts.topic.as_bytes(),
+            topic: record.topic(),
             id: sending.id,
-            property_bytes: is_v5.then_some(properties),
-            payload_bytes: parts.payload.len(),
+            property_bytes: is_v5
+                .then(|| properties.len() + sending.identifiers.len() + expiry_s.map_or(0, |_| 5)),
+            payload_bytes: payload.len(),
         };
         let bytes = layout.packet_bytes();
         if self.packet_bytes_max < bytes {
             return false;
         }
         self.unwritten += bytes;
-        let out = turn.common.wire.to(self.connection);
-        layout.put_start(out);
+        let wire = &mut turn.common.wire;
+        let mut shared_bytes = 0;
+        layout.put_start(wire.to(self.connection));
         if is_v5 {
             if let Some(seconds) = expiry_s {
-                put_number(out, property::MESSAGE_EXPIRY, seconds);
+                put_number(wire.to(self.connection), property::MESSAGE_EXPIRY, seconds);
             }
-            out.extend_from_slice(parts.properties);
-            out.extend_from_slice(sending.identifiers);
+            shared_bytes += self.put_part(record, properties, wire);
+            wire.to(self.connection).extend_from_slice(sending.identifiers);
         }
-        if parts.payload.len() < SHARED_BYTES_MIN {
-            out.extend_from_slice(parts.payload);
-        } else {
-            turn.common
-                .wire
-                .push(Output::Transmit { connection: self.connection, bytes: record.payload(parts) });
+        shared_bytes += self.put_part(record, payload, wire);
+        if UNWRITTEN_BYTES_MAX <= bytes {
+            self.in_socket = Some((Rc::clone(record), shared_bytes));
         }
         true
     }
 
     /// Closes the connection. An MQTT 5 client first hears the reason, if there is one.
     pub(super) fn close(&self, reason: Option<u8>, wire: &mut Wire) {
+        // Mosquitto gives no reason for a stop either, and `mosquitto_sub` 2.0.11 exits if it hears one.
+        let reason = reason.filter(|reason| *reason != code::SHUTTING_DOWN);
         if let Some(reason) = reason.filter(|_| self.version == Version::V5) {
             wire.to(self.connection).extend_from_slice(&[kind::DISCONNECT, 2, reason, 0]);
         }
         wire.push(Output::Close { connection: self.connection });
+    }
+
+    /// Appends a part of a record. Returns how many bytes are shared with the record instead of copied.
+    fn put_part(&self, record: &Shared, part: &[u8], wire: &mut Wire) -> usize {
+        if part.len() < SHARED_BYTES_MIN {
+            wire.to(self.connection).extend_from_slice(part);
+            return 0;
+        }
+        wire.push(Output::Transmit { connection: self.connection, bytes: record.slice(part) });
+        part.len()
     }
 
     fn write_answer(&mut self, answer: &Answer, wire: &mut Wire) {
@@ -221,8 +263,8 @@ impl Writer {
             return out.truncate(before);
         }
         self.unwritten += out.len() - before;
-        if let Some(bytes) = &mut self.draining {
-            *bytes += out.len() - before;
+        if let Some(draining) = &mut self.draining {
+            draining.answer_bytes += out.len() - before;
         }
     }
 }
@@ -232,7 +274,7 @@ pub(super) struct Welcome<'a> {
     pub(super) is_present: bool,
     pub(super) client_id: &'a str,
     pub(super) expiry_s: u32,
-    pub(super) receive_maximum: u16,
+    pub(super) config: &'a ListenerConfig,
 }
 
 impl Welcome<'_> {
@@ -241,13 +283,13 @@ impl Welcome<'_> {
         // In MQTT 3.1 the flag is reserved.
         let mut body = vec![u8::from(self.is_present && connect.version != Version::V31), code::SUCCESS];
         if connect.version == Version::V5 {
-            let [high, low] = self.receive_maximum.to_be_bytes();
+            let [high, low] = self.config.receive_maximum.to_be_bytes();
             let mut properties = vec![property::RECEIVE_MAXIMUM, high, low, property::SHARED_AVAILABLE, 0];
             properties.extend_from_slice(&[property::ALIAS_MAXIMUM, 0, ALIASES_MAX]);
             put_number(
                 &mut properties,
                 property::PACKET_MAXIMUM,
-                u32::try_from(PACKET_BYTES_MAX).unwrap_or(0),
+                u32::try_from(self.config.packet_bytes_max).unwrap_or(u32::MAX),
             );
             if self.expiry_s != connect.expiry_s {
                 put_number(&mut properties, property::SESSION_EXPIRY, self.expiry_s);
@@ -291,4 +333,4 @@ fn put_number(out: &mut Vec<u8>, id: u8, number: u32) {
 /// The bytes after which the listener waits for the socket to take them (chosen: one read of a client).
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 16 * 1024;
 /// The largest window, whatever a client announces. Each record in flight takes 16 bytes.
-const WINDOW_MAX: usize = 1_024;
+pub(super) const WINDOW_MAX: usize = 1_024;

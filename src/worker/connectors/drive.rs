@@ -46,6 +46,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let name = config.home_id();
             let mut stored = Vec::new();
             let group = KeyGroup::of(name);
+            let seed = self.config.seed ^ u64::from(group.number());
+            let memory_bytes = self.account.limit();
+            let opening =
+                |stored| Opening { stored, start, identity: node.identity, memory_bytes, seed, module };
+            let ids = MessageId::stem(node.identity ^ node.ids, group);
             if let Some(address) = self.connectors.slots[index].home.as_ref().map(|home| home.address.clone())
             {
                 if !self.storage.owns(group) {
@@ -55,6 +60,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     self.connectors.slots[index].backlog = Backlog::read_surviving(&self.storage, &address);
                     let request = SocketRequest::Reached { is_reached: false };
                     self.outputs.request(ShellRequest::Socket { session: ConnectorIndex(index), request });
+                    if let Some(connector) = config.clone().open_without_storage(opening(stored)) {
+                        self.add_connector(index, connector, ids);
+                    }
                     continue;
                 }
                 if homes.iter().all(|(id, _)| *id != name) {
@@ -66,11 +74,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
                 self.connectors.slots[index].backlog = Backlog::recover(&self.storage, &address)?;
             }
-            let seed = self.config.seed ^ u64::from(group.number());
-            let memory_bytes = self.account.limit();
-            let opening = Opening { stored, start, identity: node.identity, memory_bytes, seed, module };
-            let ids = MessageId::stem(node.identity ^ node.ids, group);
-            self.open_connector(now, index, opening, ids);
+            self.add_connector(index, config.clone().open(now, opening(stored)), ids);
         }
         for (name, rest) in homes.into_iter().filter(|(_, rest)| !rest.is_empty()) {
             self.connectors.kept.extend(self.config.application.retire(name, rest, node.identity).kept);
@@ -78,9 +82,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.end_unnamed(now, node.identity, sessions)
     }
 
-    fn open_connector(&mut self, now: Instant, index: usize, opening: Opening<'_>, ids: MessageId) {
+    fn add_connector(&mut self, index: usize, connector: Box<dyn Connector>, ids: MessageId) {
         let slot = &mut self.connectors.slots[index];
-        let connector = slot.config.clone().open(now, opening);
         slot.records = connector.unsent();
         slot.connector = Some(connector);
         slot.routers = self.config.application.make_routers(slot.config.name());

@@ -3,6 +3,7 @@
 //! Most tests find a mistake that a simple server would make. `tests/mistakes/listener.toml` names the test
 //! for each mistake, and `tests/mistakes/run` checks that it fails.
 
+mod access;
 mod catch_up;
 mod connections;
 mod late;
@@ -10,7 +11,10 @@ mod limits;
 mod packets;
 mod records_in;
 mod records_out;
+mod relay;
+mod retained;
 mod stored;
+mod wills;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,7 +140,7 @@ impl Rig {
                 match output {
                     Output::Ready => self.is_ready = true,
                     Output::Admit { connection, login } => {
-                        let is_login_right = login.is_none_or(|login| login.password.0 != "wrong");
+                        let is_login_right = login.is_none_or(|login| login.password != b"wrong");
                         inputs.push(Input::Admitted { connection, is_login_right });
                     }
                     Output::Transmit { connection, bytes } => {

@@ -1,12 +1,14 @@
 //! The thread that checks the passwords of the listener's clients, one at a time.
 //!
 //! After a power cut hundreds of devices connect at once, and each gives up after seconds. So the thread
-//! skips closed connections, and takes the quick checks first, then the newest. A correct login stays in
-//! memory as a keyed hash until the file changes. A wrong one delays the next check of its address.
+//! skips closed connections, and takes the quick checks first, then the newest. A login that was checked
+//! stays in memory as a keyed hash until the file changes.
+//!
+//! A new wrong password delays the next check of its address, whose checks then take turns, the oldest first.
+//! A repeated one is no guess, and is refused at once. So a device with an old password delays no other.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -14,12 +16,13 @@ use std::time::{Duration, Instant};
 use ring::hmac;
 
 use super::admitted;
+use super::files::{Version, trouble, version_of};
 use crate::connector::io::{ConnectionNumber, Parcel};
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::process::{no_thread, spawn_thread};
 use crate::host::storage::{files, users};
-use crate::mqtt::listener::io::{Input, Login};
+use crate::mqtt::listener::io::Login;
 use crate::value::users::Users;
 use crate::worker::io::ConnectorIndex;
 
@@ -55,7 +58,7 @@ impl Logins {
                 checks.take_waiting(&mut checker.checks, wait);
                 let error = checker.refresh().err();
                 if std::mem::replace(&mut is_unread, error.is_some()) || is_unread {
-                    let input = error.map_or(Input::UsersRead, Input::UsersUnread);
+                    let input = trouble(USERS_UNREAD, error);
                     main.push(Event::Confirm { session, parcel: Parcel::new(vec![input]) });
                 }
                 let checked = checker.check_next(Instant::now());
@@ -76,7 +79,7 @@ impl Logins {
         login: Login,
     ) {
         // A user name has no U+0000.
-        let hash = hmac::sign(&self.key, format!("{}\0{}", login.user, login.password.0).as_bytes());
+        let hash = hmac::sign(&self.key, &[login.user.as_bytes(), b"\0", &login.password].concat());
         self.checks.push(Check { connection, address, socket, login, hash: hash.as_ref().to_vec() });
     }
 }
@@ -90,13 +93,15 @@ impl Drop for Logins {
 #[derive(Default)]
 struct Checker {
     file: PathBuf,
-    /// The inode, size and time of the file as it was last read.
-    version: Option<[u64; 4]>,
+    /// The file as it was last read.
+    version: Option<Version>,
     users: Users,
     /// The oldest come first.
     checks: VecDeque<Check>,
     /// The hashes of correct logins: at most one for each user.
     correct: Vec<Vec<u8>>,
+    /// The hashes of wrong logins, the oldest first.
+    refused: VecDeque<Vec<u8>>,
     /// The addresses that have recently sent a wrong password, and when.
     wrong: Vec<(IpAddr, Instant)>,
 }
@@ -104,18 +109,12 @@ struct Checker {
 impl Checker {
     /// Reads the file if it has changed. After an error the users stay as they were.
     fn refresh(&mut self) -> Result<(), String> {
-        let found =
-            std::fs::metadata(&self.file).map_err(|error| format!("{}: {error}", self.file.display()))?;
-        let version = Some([
-            found.ino(),
-            found.size(),
-            found.ctime().cast_unsigned(),
-            found.ctime_nsec().cast_unsigned(),
-        ]);
+        let version = Some(version_of(&self.file)?);
         if self.version != version {
             self.users = users::read(&self.file)?;
             self.version = version;
             self.correct = Vec::new();
+            self.refused = VecDeque::new();
         }
         Ok(())
     }
@@ -123,6 +122,9 @@ impl Checker {
     /// Checks one login, unless all have to wait. Returns its connection, and whether it is right.
     fn check_next(&mut self, now: Instant) -> Option<(ConnectionNumber, bool)> {
         self.checks.retain(|check| 0 < check.socket.strong_count());
+        if let Some(at) = self.checks.iter().position(|check| self.refused.contains(&check.hash)) {
+            return self.checks.remove(at).map(|check| (check.connection, false));
+        }
         self.wrong.retain(|(_, at)| now < *at + SUSPICION);
         let wrong_at = |check: &Check| self.wrong.iter().rfind(|it| it.0 == check.address).map(|it| it.1);
         // Preferring the right password of a suspect address would test all its guesses at once.
@@ -130,15 +132,23 @@ impl Checker {
             wrong_at(check).is_none()
                 && (self.correct.contains(&check.hash) || self.users.is_quick(&check.login.user))
         };
-        let is_due = |check: &Check| wrong_at(check).is_none_or(|at| at + DELAY <= now);
-        let next = self.checks.iter().rposition(is_quick).or_else(|| self.checks.iter().rposition(is_due))?;
+        let has_waited = |check: &Check| wrong_at(check).is_some_and(|at| at + DELAY <= now);
+        let checks = || self.checks.iter();
+        let next = checks()
+            .rposition(is_quick)
+            .or_else(|| checks().position(has_waited))
+            .or_else(|| checks().rposition(|check| wrong_at(check).is_none()))?;
         let Check { connection, address, login, hash, .. } = self.checks.remove(next)?;
         if self.correct.contains(&hash) {
             return Some((connection, true));
         }
-        let is_right = self.users.verified(&login.user, &login.password.0);
+        let is_right = self.users.verified(&login.user, &login.password);
         if !is_right {
             self.wrong.push((address, now));
+            if REFUSED_MAX <= self.refused.len() {
+                self.refused.pop_front();
+            }
+            self.refused.push_back(hash);
         } else if self.correct.len() < CORRECT_MAX {
             self.correct.push(hash);
         }
@@ -148,17 +158,19 @@ impl Checker {
 
 /// A wrong password delays the next check of its address by this much.
 const DELAY: Duration = Duration::from_secs(1);
-/// How long the checks of that address then come strictly newest first.
+/// How long the checks of that address then come strictly in their order.
 const SUSPICION: Duration = Duration::from_secs(3);
 /// How often the thread looks at checks that are delayed.
 const POLL: Duration = Duration::from_millis(50);
 /// The correct logins that are remembered, in 256 KiB.
 const CORRECT_MAX: usize = 4_096;
+/// The wrong logins that are remembered, in 4 KiB.
+const REFUSED_MAX: usize = 64;
+const USERS_UNREAD: &str = "users-unread";
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::credentials::Secret;
     use crate::value::users::Strength;
 
     /// Has the user `slow` with a chosen password, and `quick` with a random one. Both passwords are `right`.
@@ -174,7 +186,7 @@ mod tests {
     fn ask(checker: &mut Checker, number: u64, host: u8, user: &str, password: &str) -> Arc<()> {
         let socket = Arc::new(());
         let hash = format!("{user} {password}").into_bytes();
-        let login = Login { user: user.to_owned(), password: Secret(password.to_owned()) };
+        let login = Login { user: user.to_owned(), password: password.into() };
         let connection = ConnectionNumber(number);
         let address = [10, 0, 0, host].into();
         checker.checks.push_back(Check { connection, address, socket: Arc::downgrade(&socket), login, hash });
@@ -205,5 +217,28 @@ mod tests {
             .map(|(number, host, password)| ask(&mut checker, number, host, "quick", password));
         assert_eq!(checked(&mut checker, now), [(3, false), (1, true)]);
         assert_eq!(checked(&mut checker, now + DELAY), [(2, true)]);
+    }
+
+    #[test]
+    fn a_repeated_wrong_password_delays_no_other_client_of_its_address() {
+        let mut checker = checker();
+        let now = Instant::now();
+        let _first = ask(&mut checker, 1, 1, "slow", "old");
+        assert_eq!(checked(&mut checker, now), [(1, false)]);
+        let _open = [(2, "right"), (3, "old")]
+            .map(|(number, password)| ask(&mut checker, number, 1, "slow", password));
+        assert_eq!(checked(&mut checker, now + DELAY / 2), [(3, false)]);
+        assert_eq!(checked(&mut checker, now + DELAY), [(2, true)]);
+    }
+
+    #[test]
+    fn new_wrong_passwords_do_not_starve_an_earlier_login_of_their_address() {
+        let mut checker = checker();
+        let now = Instant::now();
+        let _first = ask(&mut checker, 1, 1, "quick", "one");
+        assert_eq!(checked(&mut checker, now), [(1, false)]);
+        let _open = [(2, "right"), (3, "two"), (4, "three")]
+            .map(|(number, password)| ask(&mut checker, number, 1, "quick", password));
+        assert_eq!(checked(&mut checker, now + DELAY), [(2, true), (3, false)]);
     }
 }

@@ -2,7 +2,7 @@
 //! with a thousand idle clients as with none.
 //!
 //! ```text
-//! accept, read ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
+//! accept, read, decrypt ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
 //! `Admit` ─▶ the thread that checks passwords ─▶ the leadership check ─▶ `Admitted`
 //! ```
 //! This module parses no MQTT and decides nothing about it. It bounds the number of connections, and the
@@ -10,14 +10,16 @@
 
 mod admissions;
 mod age;
+mod files;
 mod logins;
 mod ports;
 pub mod relay;
 mod socket;
+mod tls;
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,7 +30,8 @@ use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
-use smol::Async;
+use rustls::ServerConfig;
+use smol::{Async, LocalExecutor, Task};
 
 use super::reactor::Reactor;
 use super::server::{ConnectorServer, ServerStart};
@@ -37,14 +40,20 @@ use crate::connector::io::{ConnectionNumber, Parcel};
 use crate::host::event::Event;
 use crate::host::process::clock::Clock;
 use crate::host::process::inbox::Inbox;
+use crate::host::storage::users;
 use crate::mqtt::listener::ListenerConfig;
 use crate::mqtt::listener::io::{Input, Output, Reached};
+use crate::value::key_group::KeyGroup;
 use crate::worker::io::ConnectorIndex;
 use admissions::Admissions;
+use files::{WatchedFiles, read_access_list, trouble, version_of};
 use logins::Logins;
-pub use ports::{Ports, files_needed, lack_of_files, remedy};
+use ports::{Accepted, Transport};
+pub use ports::{Ports, files_needed, lack_of_files, remedy, remedy_for_tls};
 use relay::{Passed, Relay};
-use socket::{Socket, Source};
+use socket::{Report, Socket, Source};
+pub use tls::server_config;
+use tls::{End, Tls};
 
 /// Returns the server, if the module has the listener. `ports` are those that the start has bound already.
 /// Only a member of a cluster has a `relay`.
@@ -59,6 +68,10 @@ pub fn start(
         session,
         clock,
         inbox: Arc::clone(node.inbox),
+        executor: Rc::clone(node.executor),
+        watches: Vec::new(),
+        tls: None,
+        encrypted: 0,
         ports,
         epoll: None,
         logins: None,
@@ -85,6 +98,13 @@ struct ListenerSockets {
     config: Arc<ListenerConfig>,
     clock: Arc<Clock>,
     inbox: Arc<Inbox<Event>>,
+    executor: Rc<LocalExecutor<'static>>,
+    /// The tasks that read the users, the access list and the certificate again.
+    watches: Vec<Task<()>>,
+    /// What new connections get at the TLS port.
+    tls: Option<Rc<RefCell<Arc<ServerConfig>>>>,
+    /// The number of sockets with TLS.
+    encrypted: usize,
     /// `None` once the node stops.
     ports: Option<Ports>,
     /// Knows the boards that may pass connections on to this one.
@@ -119,11 +139,19 @@ impl ConnectorServer for ListenerSockets {
         let inbox = Arc::clone(&self.inbox);
         self.logins =
             self.config.users_file.clone().map(|file| Logins::start(file, session, inbox)).transpose()?;
+        self.watch_users()?;
+        self.watch_access_list()?;
+        self.watch_certificate()?;
         self.connections_max = ports::room_for(self.config.connections_max);
         if let Some(text) = lack_of_files(&self.config) {
             log::warn!("listener-full: {text}");
         }
-        log::info!("listening for MQTT clients on {}", self.config.addresses()[0]);
+        let with_tls = self.config.tls.as_ref().map(|tls| format!(", and with TLS on port {}", tls.port));
+        log::info!(
+            "listening for MQTT clients on {}{}",
+            self.config.addresses()[0],
+            with_tls.unwrap_or_default()
+        );
         self.ports = Some(ports);
         Ok(())
     }
@@ -185,8 +213,12 @@ impl ConnectorServer for ListenerSockets {
         while let Some(connection) = self.touched.pop() {
             let Some(socket) = socket_of(&mut self.slots, connection) else { continue };
             match socket.flush(epoll.get_ref()) {
-                Ok(true) => self.inputs.push(Input::Drained { connection }),
-                Ok(false) => {}
+                Ok(_) if socket.is_closing() && LINGERING_BYTES_MAX < socket.unwritten_bytes() => {
+                    self.remove(connection)
+                }
+                Ok(Some(Report::Congested)) => self.inputs.push(Input::Congested { connection }),
+                Ok(Some(Report::Drained)) => self.inputs.push(Input::Drained { connection }),
+                Ok(None) => {}
                 Err(_) => self.remove(connection),
             }
         }
@@ -208,9 +240,62 @@ impl ConnectorServer for ListenerSockets {
 }
 
 impl ListenerSockets {
+    /// Tells the listener whose logins have ended. [`Logins`] reports the errors of the file.
+    fn watch_users(&mut self) -> Result<(), String> {
+        let Some(path) = self.config.users_file.clone() else { return Ok(()) };
+        let files = WatchedFiles::new(vec![path.clone()]);
+        let known = RefCell::new(users::read(&path)?);
+        let tell = self.teller();
+        let read = move || {
+            // A missing file would read as one without users.
+            version_of(&path)?;
+            let before = known.replace(users::read(&path)?);
+            tell(Input::Revoked(before.revoked_by(&known.borrow())));
+            Ok(())
+        };
+        self.watches.push(self.executor.spawn(files.watch(read, |_| ())));
+        Ok(())
+    }
+
+    fn watch_access_list(&mut self) -> Result<(), String> {
+        let Some(path) = self.config.access_file.clone() else { return Ok(()) };
+        let files = WatchedFiles::new(vec![path.clone()]);
+        self.inputs.push(Input::Access(read_access_list(&path)?));
+        let tell = self.teller();
+        let task = async move {
+            let read = || read_access_list(&path).map(|list| tell(Input::Access(list)));
+            files.watch(read, |error| tell(trouble("access-unread", error))).await;
+        };
+        self.watches.push(self.executor.spawn(task));
+        Ok(())
+    }
+
+    fn watch_certificate(&mut self) -> Result<(), String> {
+        let Some(tls) = self.config.tls.clone() else { return Ok(()) };
+        let files = WatchedFiles::new(vec![tls.certificate_file.clone(), tls.key_file.clone()]);
+        let current = Rc::new(RefCell::new(server_config(&tls)?));
+        self.tls = Some(Rc::clone(&current));
+        let tell = self.teller();
+        let read = move || {
+            current.replace(server_config(&tls)?);
+            log::info!("new clients get the renewed certificate {}", tls.certificate_file.display());
+            Ok(())
+        };
+        let task = files.watch(read, move |error| tell(trouble("certificate-unread", error)));
+        self.watches.push(self.executor.spawn(task));
+        Ok(())
+    }
+
+    /// Returns a function by which a task passes an input to the listener.
+    fn teller(&self) -> impl Fn(Input) + use<> {
+        let session = self.session;
+        let inbox = Arc::clone(&self.inbox);
+        move |input| inbox.push(input_event(session, input))
+    }
+
     fn watch_ports(&mut self) {
         let (Some(epoll), Some(ports)) = (&self.epoll, &self.ports) else { return };
-        for port in ports.iter() {
+        for (port, _) in ports.iter() {
             if let Err(error) =
                 epoll::add(epoll.get_ref(), port, EventData::new_u64(PORTS), EventFlags::IN | EventFlags::ET)
             {
@@ -241,27 +326,89 @@ impl ListenerSockets {
 
     fn read(&mut self, connection: ConnectionNumber, bytes_max: usize) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
-        match socket.read(&mut self.buffer[..bytes_max]) {
-            Ok(0) => {}
-            Ok(count) => {
-                self.is_readable |= count == bytes_max;
-                let mut bytes = &self.buffer[..count];
-                // A follower writes its line at once, and the line is shorter than any segment or read.
-                if let Some(relay) = self.relay.as_ref().filter(|_| std::mem::take(&mut socket.is_new))
-                    && let Some(Passed { peer, waited, length }) = relay.client_of(socket.peer.ip(), bytes)
-                {
-                    socket.peer = peer;
-                    socket.source = if waited.is_some() { Source::Follower } else { Source::OlderFollower };
-                    bytes = &bytes[length..];
-                    let reached = waited.map_or(Reached::Before(socket.established_at), |waited| {
-                        let reached_at = socket.established_at.checked_sub(waited);
-                        Reached::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
-                    });
-                    self.inputs.push(Input::Opened { connection, peer, reached });
+        let count = match socket.read(&mut self.buffer[..bytes_max]) {
+            Ok(0) => return,
+            Ok(count) => count,
+            Err(_) => return self.remove(connection),
+        };
+        self.is_readable |= count == bytes_max;
+        let mut start = 0;
+        // A follower writes its line at once, and the line is shorter than any segment or read.
+        if std::mem::take(&mut socket.is_new)
+            && socket.tls.is_none()
+            && let Some(relay) = &self.relay
+            && let Some(passed) = relay.client_of(socket.peer.ip(), &self.buffer[..count])
+        {
+            start = passed.length;
+            self.on_passed(connection, &passed);
+        }
+        self.on_received(connection, start..count);
+    }
+
+    /// Takes the client's address and time from the PROXY line of a follower.
+    fn on_passed(&mut self, connection: ConnectionNumber, passed: &Passed) {
+        let Some(socket) = socket_of(&mut self.slots, connection) else { return };
+        socket.peer = passed.peer;
+        socket.source = if passed.waited.is_some() { Source::Follower } else { Source::OlderFollower };
+        let reached = passed.waited.map_or(Reached::Before(socket.established_at), |waited| {
+            let reached_at = socket.established_at.checked_sub(waited);
+            Reached::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
+        });
+        self.inputs.push(Input::Opened { connection, peer: passed.peer, reached });
+        if passed.transport == Transport::Tls {
+            self.begin_tls(connection);
+        }
+    }
+
+    /// Passes these bytes of the read buffer to the listener.
+    fn on_received(&mut self, connection: ConnectionNumber, range: std::ops::Range<usize>) {
+        let Some(socket) = socket_of(&mut self.slots, connection) else { return };
+        let bytes = &self.buffer[range];
+        let Some(tls) = &mut socket.tls else {
+            return self.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
+        };
+        let decrypted = tls.decrypt(bytes);
+        if !decrypted.bytes.is_empty() {
+            self.inputs.push(Input::Received { connection, bytes: decrypted.bytes.into() });
+        }
+        match decrypted.end {
+            None if tls.wants_write() => self.change(connection, &|_| ()),
+            None => {}
+            Some(end) => {
+                if let End::Failed(why) = end {
+                    let text = format!("TLS with a client at {} has failed: {why}", socket.peer.ip());
+                    self.inputs.push(Input::Trouble { kind: "tls-failed", text });
                 }
-                self.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
+                // The client hears why, if the socket has room for that.
+                tls.say_close();
+                socket.write();
+                self.remove(connection);
             }
-            Err(_) => self.remove(connection),
+        }
+    }
+
+    /// Closes the connection instead if there is no room for its TLS.
+    fn begin_tls(&mut self, connection: ConnectionNumber) {
+        let Some(socket) = socket_of(&mut self.slots, connection) else { return };
+        let connections_max = self.config.tls_connections_max();
+        let tls = match &self.tls {
+            None => Err("this board's module has no `tls`".to_owned()),
+            Some(_) if connections_max <= self.encrypted => {
+                Err(format!("{connections_max} others have TLS, and more need a higher `memory_bytes`"))
+            }
+            Some(config) => Tls::new(Arc::clone(&config.borrow())).map_err(|error| error.to_string()),
+        };
+        match tls {
+            Ok(tls) => {
+                socket.tls = Some(Box::new(tls));
+                self.encrypted += 1;
+                self.inputs.push(Input::Encrypted { connection });
+            }
+            Err(why) => {
+                let text = format!("a client at {} is turned away: {why}", socket.peer.ip());
+                self.inputs.push(Input::Trouble { kind: "listener-memory", text });
+                self.remove(connection);
+            }
         }
     }
 
@@ -269,9 +416,7 @@ impl ListenerSockets {
         for _ in 0..ACCEPTS_PER_TURN {
             match self.ports.as_ref().and_then(Ports::accept) {
                 None => return,
-                Some(Ok((stream, peer))) => {
-                    self.open(stream, SocketAddr::new(peer.ip().to_canonical(), peer.port()))
-                }
+                Some(Ok(accepted)) => self.open(accepted),
                 Some(Err(error)) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Some(Err(error)) => {
                     self.admissions.on_refused(Instant::now(), error.to_string());
@@ -284,8 +429,7 @@ impl ListenerSockets {
         self.may_accept = true;
     }
 
-    /// Takes over the connection of the client at `peer`.
-    fn open(&mut self, stream: TcpStream, peer: SocketAddr) {
+    fn open(&mut self, Accepted { stream, peer, transport }: Accepted) {
         let (Some(epoll), connections_max) = (&self.epoll, self.connections_max) else { return };
         if connections_max <= self.slots.len() - self.free.len() - self.lingering.len() {
             return self.inputs.push(Input::TurnedAway { peer, connections_max });
@@ -308,6 +452,9 @@ impl ListenerSockets {
             None => self.slots.push(socket),
         }
         self.inputs.push(Input::Opened { connection, peer, reached: Reached::At(established_at) });
+        if transport == Transport::Tls {
+            self.begin_tls(connection);
+        }
         // The CONNECT is often there already.
         self.read(connection, TURN_BYTES_MAX / SOCKETS_PER_TURN);
     }
@@ -329,6 +476,7 @@ impl ListenerSockets {
 
     fn remove(&mut self, connection: ConnectionNumber) {
         let Some(socket) = self.slots[slot_of(connection)].take() else { return };
+        self.encrypted -= usize::from(socket.tls.is_some());
         if socket.is_closing() {
             self.lingering.retain(|other| *other != connection);
         } else if socket.may_be_ended_by_follower() {
@@ -352,6 +500,11 @@ fn slot_of(connection: ConnectionNumber) -> usize {
     usize::try_from(connection.0 % (1 << SLOT_BITS)).unwrap_or(0)
 }
 
+/// An input for the listener that does not come from its sockets.
+pub fn input_event(session: ConnectorIndex, input: Input) -> Event {
+    Event::Parcel { session, group: KeyGroup::FIRST, parcel: Parcel::new(vec![input]) }
+}
+
 /// The answer to `Admit`. A deposed leader must not say whether a session is present.
 fn admitted(session: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
     Event::Confirm { session, parcel: Parcel::new(vec![Input::Admitted { connection, is_login_right }]) }
@@ -369,3 +522,5 @@ const READ_BYTES_MAX: usize = 16 * 1024;
 const ACCEPTS_PER_TURN: usize = 32;
 /// The closed sockets that may wait for their clients. They use files that are kept in reserve.
 const LINGERING_MAX: usize = 64;
+/// The unwritten bytes that such a socket may keep. The listener no longer counts them.
+const LINGERING_BYTES_MAX: usize = 32 * 1024;

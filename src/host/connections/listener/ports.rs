@@ -2,49 +2,87 @@
 //! the backlog instead of being refused.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use rustix::net::sockopt;
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::mqtt::listener::ListenerConfig;
 
-pub struct Ports(Vec<TcpListener>);
+pub struct Ports(Vec<(TcpListener, Transport)>);
+
+/// What the clients of a port speak.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Transport {
+    Plain,
+    Tls,
+}
+
+/// A connection that has waited at a port.
+pub struct Accepted {
+    pub stream: TcpStream,
+    pub peer: SocketAddr,
+    pub transport: Transport,
+}
 
 impl Ports {
     /// The error names the ways out.
     pub fn bind(config: &ListenerConfig) -> Result<Self, String> {
-        let mut ports = Vec::new();
-        for address in config.addresses() {
-            match bind(address) {
-                Ok(port) => ports.push(port),
-                // The board has no IPv6.
-                Err(error) if !ports.is_empty() && error.kind() != ErrorKind::AddrInUse => {}
-                Err(error) => {
-                    let help = remedy(config.port, &error);
-                    return Err(format!("the listener cannot listen at {address}: {error}; {help}"));
-                }
-            }
+        let mut ports = Self(Vec::new());
+        ports.add(config, config.port, Transport::Plain)?;
+        if let Some(tls) = &config.tls {
+            ports.add(config, tls.port, Transport::Tls)?;
         }
-        Ok(Self(ports))
+        Ok(ports)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &TcpListener> {
+    pub fn iter(&self) -> impl Iterator<Item = &(TcpListener, Transport)> {
         self.0.iter()
     }
 
     /// Returns `None` if no connection waits.
-    pub fn accept(&self) -> Option<io::Result<(TcpStream, SocketAddr)>> {
-        let is_some =
-            |it: &io::Result<_>| !it.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
-        self.0.iter().map(TcpListener::accept).find(is_some)
+    pub fn accept(&self) -> Option<io::Result<Accepted>> {
+        self.0.iter().find_map(|(port, transport)| accept(port, *transport))
+    }
+
+    fn add(&mut self, config: &ListenerConfig, port: u16, transport: Transport) -> Result<(), String> {
+        for (at, mut address) in config.addresses().into_iter().enumerate() {
+            address.set_port(port);
+            match bind(address) {
+                Ok(port) => self.0.push((port, transport)),
+                // The board has no IPv6.
+                Err(error) if 0 < at && error.kind() != ErrorKind::AddrInUse => {}
+                Err(error) => {
+                    let help = match transport {
+                        Transport::Plain => remedy(port, &error),
+                        Transport::Tls => remedy_for_tls(port, &error),
+                    };
+                    return Err(format!("the listener cannot listen at {address}: {error}; {help}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns `None` if no connection waits.
+pub(super) fn accept(port: &TcpListener, transport: Transport) -> Option<io::Result<Accepted>> {
+    match port.accept() {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+        Err(error) => Some(Err(error)),
+        Ok((stream, peer)) => {
+            let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+            Some(Ok(Accepted { stream, peer, transport }))
+        }
     }
 }
 
 /// Connections inherit these options from their port.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let port = TcpListener::bind(address)?;
+    let is_everywhere = address.ip() == Ipv6Addr::UNSPECIFIED;
+    let port = if is_everywhere { bind_both_families(address)? } else { TcpListener::bind(address)? };
     port.set_nonblocking(true)?;
     sockopt::set_tcp_nodelay(&port, true)?;
     sockopt::set_socket_send_buffer_size(&port, SEND_BUFFER_BYTES)?;
@@ -54,16 +92,39 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(port)
 }
 
+/// Takes IPv4 too, whatever the system's default is, and only IPv4 on a board without IPv6.
+fn bind_both_families(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match socket_with(AddressFamily::INET6, SocketType::STREAM, SocketFlags::CLOEXEC, None) {
+        Err(Errno::AFNOSUPPORT) => return TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())),
+        socket => socket?,
+    };
+    sockopt::set_ipv6_v6only(&socket, false)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    rustix::net::bind(&socket, &address)?;
+    Ok(socket.into())
+}
+
 /// The ways out of a failure to listen at this port.
 pub fn remedy(port: u16, error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::AddrInUse => format!(
-            "if a broker such as Mosquitto has the port, use that broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in such a document"
+            "if a broker such as Mosquitto has the port, use that broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in such a document; or stop that broker for good ({STOP_MOSQUITTO})"
         ),
         ErrorKind::AddrNotAvailable => "set `address` to one of this board's IP addresses".to_owned(),
         _ => "choose another `address` or `port`".to_owned(),
     }
 }
+
+/// The ways out of a failure to listen at the port with TLS.
+pub fn remedy_for_tls(port: u16, error: &io::Error) -> String {
+    if error.kind() == ErrorKind::AddrInUse {
+        format!("stop the program that has the port ({STOP_MOSQUITTO}), or choose another `port` in `tls`")
+    } else {
+        remedy(port, error)
+    }
+}
+
+const STOP_MOSQUITTO: &str = "for Mosquitto: `sudo systemctl disable --now mosquitto`";
 
 /// Raises the process's limit of files as far as needed and allowed. Returns how many connections fit.
 pub(super) fn room_for(connections: usize) -> usize {

@@ -8,6 +8,9 @@
 //! the client's handshake to the relay's own with the leader, in milliseconds. By it the leader recognises
 //! an outdated connection. Older leaders ignore the word, and older followers omit it.
 //!
+//! A client of the TLS port is passed to the same port of the leader as all others, with the word `tls` at
+//! the end of the line. Its bytes stay encrypted, so the follower needs no key and sees no password.
+//!
 //! Invariants:
 //! - A connection is passed once: the relay closes one that begins like a PROXY line.
 //! - A connection ends with the term in which it was passed. Without a leader, new ones wait unaccepted.
@@ -32,7 +35,7 @@ use smol::io::AsyncWriteExt;
 use smol::{Async, LocalExecutor, Timer};
 
 use super::age::established_at;
-use super::ports::{self, Ports};
+use super::ports::{self, Accepted, Ports, Transport};
 use crate::host::cluster::routes::{Route, Routes};
 use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
@@ -56,6 +59,7 @@ pub(super) struct Passed {
     pub(super) peer: SocketAddr,
     /// How long the connection has waited at the follower; `None` if that is of an older version.
     pub(super) waited: Option<embassy_time::Duration>,
+    pub(super) transport: Transport,
     /// The bytes of the line.
     pub(super) length: usize,
 }
@@ -83,7 +87,7 @@ impl Relay {
 
     /// Passes connections until the future is dropped, which closes them. Those that wait at `ports` stay.
     pub async fn run(self: &Arc<Self>, ports: &Ports, connections_max: usize) -> String {
-        let ports = ports.iter().map(|port| Async::new(port.try_clone()?));
+        let ports = ports.iter().map(|(port, transport)| Ok((Async::new(port.try_clone()?)?, *transport)));
         let ports = match ports.collect::<io::Result<Vec<_>>>() {
             Ok(ports) => ports,
             Err(error) => return format!("the listener cannot watch its port: {error}"),
@@ -114,14 +118,20 @@ impl Relay {
         let port = words.nth(1)?.parse().ok()?;
         let waited_ms = words.nth(1).and_then(|word| word.parse::<u32>().ok());
         let waited = waited_ms.map(|ms| embassy_time::Duration::from_millis(ms.into()));
-        Some(Passed { peer: SocketAddr::new(address, port), waited, length: PROXY.len() + length + 1 })
+        let transport = if words.next() == Some(TLS) { Transport::Tls } else { Transport::Plain };
+        Some(Passed {
+            peer: SocketAddr::new(address, port),
+            waited,
+            transport,
+            length: PROXY.len() + length + 1,
+        })
     }
 
     /// Returns when `route` leads nowhere any more.
     async fn serve(
         self: &Arc<Self>,
         route: Route,
-        ports: &[Async<TcpListener>],
+        ports: &[(Async<TcpListener>, Transport)],
         connections_max: usize,
         passing: &LocalExecutor<'static>,
     ) {
@@ -141,14 +151,17 @@ impl Relay {
             };
             match or(changed, accept(ports)).await {
                 None => {}
-                Some(Ok((_, peer))) if connections_max as u64 <= self.passed.load(Ordering::Relaxed) => {
+                Some(Ok(Accepted { peer, .. }))
+                    if connections_max as u64 <= self.passed.load(Ordering::Relaxed) =>
+                {
                     let text = format!("this standby has {connections_max} clients, and closed {peer}");
                     self.report("listener-full", text);
                 }
-                Some(Ok((client, peer))) => {
+                Some(Ok(accepted)) => {
+                    let peer = accepted.peer;
                     let slot = Slot::take(self);
                     let task = async move {
-                        if let Err(error) = pass(client, peer, route).await {
+                        if let Err(error) = pass(accepted, route).await {
                             let text = format!("a client at {} was not passed on: {error}", peer.ip());
                             slot.0.report("relay-failed", text);
                         }
@@ -201,13 +214,12 @@ impl Drop for Slot {
 }
 
 /// Never returns `None`.
-async fn accept(ports: &[Async<TcpListener>]) -> Option<io::Result<(TcpStream, SocketAddr)>> {
+async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<Accepted>> {
     poll_fn(|context| {
-        for port in ports {
+        for (port, transport) in ports {
             loop {
-                match port.get_ref().accept() {
-                    Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                    accepted => return Poll::Ready(Some(accepted)),
+                if let Some(accepted) = ports::accept(port.get_ref(), *transport) {
+                    return Poll::Ready(Some(accepted));
                 }
                 if port.poll_readable(context).is_pending() {
                     break;
@@ -220,8 +232,8 @@ async fn accept(ports: &[Async<TcpListener>]) -> Option<io::Result<(TcpStream, S
 }
 
 /// Fails only if the client's bytes cannot reach the leader. A connection may end in any way.
-async fn pass(client: TcpStream, peer: SocketAddr, route: Route) -> io::Result<()> {
-    let client = Async::new(client)?;
+async fn pass(Accepted { stream, peer, transport }: Accepted, route: Route) -> io::Result<()> {
+    let client = Async::new(stream)?;
     let Some(Some(first)) = timeout(SETUP_TIME_MAX, read(&client)).await else { return Ok(()) };
     // No packet that a client may send first begins with this letter.
     if first.first() == PROXY.as_bytes().first() {
@@ -231,19 +243,29 @@ async fn pass(client: TcpStream, peer: SocketAddr, route: Route) -> io::Result<(
     let leader = leader.map_err(|error| io::Error::other(format!("{}: {error}", route.to)))?;
     let reached_at = established_at(client.get_ref(), &clock::now);
     let waited = established_at(leader.get_ref(), &clock::now).saturating_duration_since(reached_at);
-    let mut line = proxy_line(peer, client.get_ref().local_addr()?, waited).into_bytes();
+    let mut line = proxy_line(peer, client.get_ref().local_addr()?, waited, transport).into_bytes();
     line.extend(first);
     let has_ended = Cell::new(false);
     or(copy(line, &client, &leader, &has_ended), copy(Vec::new(), &leader, &client, &has_ended)).await;
     Ok(())
 }
 
-/// Version 1 of HAProxy's protocol, with one more word.
-fn proxy_line(client: SocketAddr, own: SocketAddr, waited: embassy_time::Duration) -> String {
+/// Version 1 of HAProxy's protocol, with one or two more words.
+fn proxy_line(
+    client: SocketAddr,
+    own: SocketAddr,
+    waited: embassy_time::Duration,
+    transport: Transport,
+) -> String {
     let from = client.ip().to_canonical();
     let to = own.ip().to_canonical();
     let version = if from.is_ipv4() { 4 } else { 6 };
-    format!("{PROXY}TCP{version} {from} {to} {} {} {}\r\n", client.port(), own.port(), waited.as_millis())
+    let line =
+        format!("{PROXY}TCP{version} {from} {to} {} {} {}", client.port(), own.port(), waited.as_millis());
+    match transport {
+        Transport::Plain => format!("{line}\r\n"),
+        Transport::Tls => format!("{line} {TLS}\r\n"),
+    }
 }
 
 async fn dial(Route { from, to, .. }: Route) -> io::Result<Async<TcpStream>> {
@@ -296,6 +318,7 @@ async fn read(from: &Async<TcpStream>) -> Option<Vec<u8>> {
 }
 
 const PROXY: &str = "PROXY ";
+const TLS: &str = "tls";
 /// The bytes of one read. A thousand clients that stall in both directions hold 8 MiB.
 const CHUNK_BYTES: usize = 4 * 1024;
 /// How long a client may take for its first byte, as at the listener, and the leader to accept.

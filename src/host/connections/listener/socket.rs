@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use rustix::event::epoll::{self, EventData, EventFlags};
 
+use super::tls::Tls;
 use crate::connector::io::ConnectionNumber;
 use crate::host::connections::stream::consume;
 
@@ -28,6 +29,7 @@ pub(super) struct Socket {
     pub(super) is_touched: bool,
     /// Whether no byte has arrived yet.
     pub(super) is_new: bool,
+    pub(super) tls: Option<Box<Tls>>,
     stream: TcpStream,
     unwritten: VecDeque<Bytes>,
     /// What the epoll watches.
@@ -49,6 +51,12 @@ pub(super) enum Source {
     OlderFollower,
 }
 
+/// What the listener must hear after a write.
+pub(super) enum Report {
+    Congested,
+    Drained,
+}
+
 impl Socket {
     pub(super) fn new(
         stream: TcpStream,
@@ -68,6 +76,7 @@ impl Socket {
             reports_drain: false,
             is_touched: false,
             is_new: true,
+            tls: None,
             stream,
             unwritten: VecDeque::new(),
             interest: EventFlags::IN,
@@ -91,24 +100,13 @@ impl Socket {
         self.unwritten.push_back(bytes);
     }
 
-    /// Writes what the socket takes, and updates the epoll. Returns whether to report `Drained`.
-    pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<bool> {
+    /// Writes what the socket takes, and updates the epoll.
+    pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<Report>> {
         self.is_touched = false;
-        if !self.unwritten.is_empty() {
-            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-            let count =
-                slices.iter_mut().zip(&self.unwritten).map(|(to, bytes)| *to = IoSlice::new(bytes)).count();
-            match self.stream.write_vectored(&slices[..count]) {
-                Ok(written) => consume(&mut self.unwritten, written),
-                Err(error) if is_passing(&error) => {}
-                // The client is gone, but its last records may be unread. Reading finds the end behind them.
-                Err(error) => {
-                    self.note_failure(&error);
-                    self.unwritten.clear();
-                }
-            }
+        let mut is_written = self.write();
+        if is_written && self.is_closing() && self.tls.as_mut().is_some_and(|tls| tls.say_close()) {
+            is_written = self.write();
         }
-        let is_written = self.unwritten.is_empty();
         let mut interest = EventFlags::empty();
         interest.set(EventFlags::IN, self.is_read);
         interest.set(EventFlags::OUT, !is_written);
@@ -121,7 +119,15 @@ impl Socket {
                 self.stream.shutdown(Shutdown::Write)?;
             }
         }
-        Ok(is_written && std::mem::take(&mut self.reports_drain))
+        Ok(match (is_written, std::mem::replace(&mut self.reports_drain, !is_written)) {
+            (true, true) => Some(Report::Drained),
+            (false, false) => Some(Report::Congested),
+            _ => None,
+        })
+    }
+
+    pub(super) fn unwritten_bytes(&self) -> usize {
+        self.unwritten.iter().map(Bytes::len).sum()
     }
 
     pub(super) fn close(&mut self) {
@@ -156,10 +162,38 @@ impl Socket {
         let _closed_anyway = epoll::delete(epoll, &self.stream);
     }
 
+    /// Returns whether nothing is left to write.
+    pub(super) fn write(&mut self) -> bool {
+        let written = match &mut self.tls {
+            Some(tls) => tls.write(&mut self.unwritten, &self.stream),
+            None => write_plain(&mut self.unwritten, &self.stream),
+        };
+        match written {
+            Ok(()) => self.unwritten.is_empty(),
+            Err(error) if is_passing(&error) => false,
+            // The client is gone, but its last records may be unread. Reading finds the end behind them.
+            Err(error) => {
+                self.note_failure(&error);
+                self.unwritten.clear();
+                true
+            }
+        }
+    }
+
     /// The kernel reports a reset once, to a read or to a write. One that follows a close is a broken pipe.
     fn note_failure(&mut self, error: &io::Error) {
         self.is_broken |= error.kind() != ErrorKind::BrokenPipe;
     }
+}
+
+fn write_plain(unwritten: &mut VecDeque<Bytes>, mut stream: &TcpStream) -> io::Result<()> {
+    if !unwritten.is_empty() {
+        let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+        let count = slices.iter_mut().zip(&*unwritten).map(|(to, bytes)| *to = IoSlice::new(bytes)).count();
+        let written = stream.write_vectored(&slices[..count])?;
+        consume(unwritten, written);
+    }
+    Ok(())
 }
 
 fn is_passing(error: &io::Error) -> bool {

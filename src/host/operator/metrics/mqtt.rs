@@ -51,7 +51,7 @@ const REFUSED: &str = "metrics-refused";
 
 /// Publishes until the executor is dropped. Fails if the node's name is not a valid topic level, or if a
 /// session has the same client id at the same broker.
-pub(in crate::host) fn publish(
+pub(super) fn publish(
     declared: &Declared<MetricsConfig>,
     data: &Path,
     sessions: &[Declared<SessionConfig>],
@@ -90,6 +90,15 @@ pub fn node_name(config: &MetricsConfig) -> Result<String, String> {
     Err(format!(
         "the host name `{name}` is not a valid topic level: write `node: …` in `fogfun.metrics.v1/mqtt`"
     ))
+}
+
+/// The alarm for a reading of this many values, if they are too many.
+pub(super) fn left_out(values: usize) -> Option<Event> {
+    (VALUES_MAX < values).then(|| {
+        let text =
+            format!("only {VALUES_MAX} of {values} metrics are published over MQTT; Prometheus gets all");
+        Event::Alarm { kind: "metrics-left-out", text: text.into() }
+    })
 }
 
 struct Publisher {
@@ -198,12 +207,8 @@ impl Publisher {
             }
             let Some(values) = read().await else { return Ok(()) };
             self.read_due = Instant::now() + self.config.interval;
-            if VALUES_MAX < values.len() {
-                let all = values.len();
-                let text = format!(
-                    "only {VALUES_MAX} of {all} metrics are published over MQTT; Prometheus gets all"
-                );
-                self.event("metrics-left-out", text);
+            if let Some(event) = left_out(values.len()) {
+                self.inbox.push(event);
             }
             let packet = |(name, payload)| retained(format!("{prefix}{name}"), payload, Qos::AtMostOnce);
             self.backoff.reset();

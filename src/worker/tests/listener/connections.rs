@@ -279,7 +279,7 @@ fn a_stop_sends_the_last_acknowledgements_and_no_wills() {
     rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Stop(deadline)));
     rig.send(client, publish_5(QOS_1, 2, "in/a", &[], "too late"));
     assert!(rig.heard(client).is_empty() && !rig.bench.workers[0].connectors.are_stopped());
-    assert_eq!(rig.hears(client), ["PUBACK 1", "DISCONNECT 0x8b", "closed"]);
+    assert_eq!(rig.hears(client), ["PUBACK 1", "closed"]);
     assert_eq!((rig.heard(watcher), rig.ear.take()), (vec!["closed".to_owned()], vec!["a last".to_owned()]));
     assert!(rig.bench.workers[0].connectors.are_stopped());
 }
@@ -344,4 +344,26 @@ fn a_malformed_packet_closes_only_its_connection() {
     }
     rig.send(other, PINGREQ);
     assert_eq!(rig.heard(other), ["PINGRESP"]);
+}
+
+#[test]
+fn an_empty_user_name_is_no_login() {
+    for (is_login_optional, expected) in [(true, "CONNACK"), (false, "CONNACK 0x05")] {
+        let mut rig = Rig::with(|config| {
+            config.users_file = Some("users".into());
+            config.is_login_optional = is_login_optional;
+        });
+        let client = rig.begin(Hello { login: Some(("", "wrong")), ..clean("explorer") });
+        assert_eq!(rig.hears(client)[0], expected);
+    }
+}
+
+#[test]
+fn mqtt_3_1_may_set_the_flags_of_a_login_that_it_omits() {
+    for (level, name, expected) in [(3, "MQIsdp", "CONNACK"), (4, "MQTT", "closed")] {
+        let mut rig = Rig::new();
+        let client = rig.open();
+        rig.send(client, packet(0x10, &[&text(name), &[level, 0xC2, 0, 0], &text("old")]));
+        assert_eq!(rig.hears(client), [expected]);
+    }
 }

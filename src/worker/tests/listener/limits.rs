@@ -88,18 +88,85 @@ fn full_storage_costs_the_longest_queue_and_new_retained_topics() {
 }
 
 #[test]
-fn full_memory_takes_no_new_session_or_filter() {
+fn full_memory_takes_no_persistent_session_and_no_further_filter_but_a_clean_device() {
     let mut rig = Rig::with(|config| config.memory_bytes = 8_000);
     let client = rig.connect(persistent("a").v5());
     rig.send(client, (0..40).flat_map(|it| subscribe_5(&[], &[(&it.to_string(), 0)])).collect::<Vec<_>>());
     let heard = rig.hears(client);
     assert!(heard[0] == "SUBACK [0]" && heard[39] == "SUBACK [97]", "{heard:?}");
-    // What is too little for a filter may suffice for a session.
-    rig.begin(clean("last"));
-    let other = rig.begin(clean("b").v5());
+    rig.subscriber(clean("device"), "cmnd/device/#", 0);
+    let other = rig.begin(persistent("b").v5());
     assert_eq!(rig.hears(other), ["CONNACK 0x97", "closed"]);
     assert!(rig.trouble("listener-memory").contains("`b`"));
     rig.connect(persistent("a"));
+}
+
+#[test]
+fn abandoned_sessions_make_room_but_an_acknowledged_queue_never_does() {
+    let mut rig = Rig::new();
+    let visit = |rig: &mut Rig, id: &str, filter: &str| {
+        let client = rig.subscriber(persistent(id), filter, 1);
+        rig.hang_up(client);
+        rig.suspend(1);
+    };
+    visit(&mut rig, "phone", "alarm");
+    rig.publish("alarm", "smoke", 0);
+    (0..1_100).for_each(|number| visit(&mut rig, &number.to_string(), "all"));
+    assert_eq!(rig.status().absent, 1_024);
+    assert!(rig.trouble("client-session-evicted").contains("`76`"));
+    rig.publish("all", "x", 0);
+    let newcomer = rig.begin(persistent("newcomer").v5());
+    assert_eq!(rig.hears(newcomer), ["CONNACK 0x97", "closed"]);
+    assert!(rig.trouble("listener-sessions-full").contains("`newcomer`"));
+    rig.subscriber(clean("sensor"), "cmnd", 0);
+    let phone = rig.connect(persistent("phone"));
+    assert_eq!(rig.drain(phone), ["smoke"]);
+}
+
+#[test]
+fn abandoned_filters_make_room_for_those_of_a_connected_client() {
+    let mut rig = Rig::with(|config| config.memory_bytes = 200_000);
+    let filters: Vec<_> = (0..200).map(|it| format!("sensor/{it}")).collect();
+    let filters: Vec<_> = filters.iter().map(|filter| (filter.as_str(), 0)).collect();
+    for number in 0..10 {
+        let client = rig.connect(persistent(&number.to_string()));
+        filters.chunks(20).for_each(|some| rig.send(client, subscribe(some)));
+        assert!(rig.hears(client).iter().all(|suback| !suback.contains("80")));
+        rig.hang_up(client);
+    }
+}
+
+#[test]
+fn topic_aliases_have_a_bound() {
+    let mut rig = Rig::new();
+    let client = rig.connect(clean("a").v5());
+    for alias in 1..=5 {
+        rig.send(client, publish_5(0, 0, &"t".repeat(1_000), &[35, 0, alias], "x"));
+    }
+    assert_eq!(rig.heard(client), ["DISCONNECT 0x97", "closed"]);
+}
+
+#[test]
+fn what_a_full_socket_has_not_taken_counts() {
+    let mut rig = Rig::new();
+    let client = rig.subscriber(clean("s"), "t", 0);
+    let before = rig.status().memory_bytes;
+    rig.publish("t", &"x".repeat(10_000), 0);
+    let connection = ConnectionNumber(client as u64);
+    rig.input(Input::Congested { connection });
+    assert!(before + 10_000 <= rig.status().memory_bytes);
+    rig.input(Input::Drained { connection });
+    assert!(rig.status().memory_bytes < before + 1_000);
+}
+
+#[test]
+fn the_limit_of_a_packet_can_be_raised() {
+    let mut rig = Rig::with(|config| config.packet_bytes_max = 3 << 20);
+    let subscriber = rig.subscriber(clean("s"), "t", 0);
+    rig.publish("t", &"x".repeat(3_000_000), 0);
+    assert_eq!(rig.drain(subscriber).iter().map(String::len).collect::<Vec<_>>(), [3_000_000]);
+    rig.publish("t", &"x".repeat(3_200_000), 0);
+    assert!(rig.trouble("packet-too-large").contains("on `t` was dropped: `packetBytesMax` is 3145728"));
 }
 
 #[test]

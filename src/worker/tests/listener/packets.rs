@@ -22,11 +22,22 @@ pub(super) struct Hello<'a> {
     pub(super) properties: &'a [u8],
     /// The topic of a will with the payload `gone`, and its properties.
     pub(super) will: Option<(&'a str, &'a [u8])>,
+    /// The will's flags, as those of a PUBLISH.
+    pub(super) will_flags: u8,
     pub(super) login: Option<(&'a str, &'a str)>,
 }
 
 pub(super) fn clean(id: &str) -> Hello<'_> {
-    Hello { id, level: 4, is_clean: true, keep_alive: 0, properties: &[], will: None, login: None }
+    Hello {
+        id,
+        level: 4,
+        is_clean: true,
+        keep_alive: 0,
+        properties: &[],
+        will: None,
+        will_flags: 0,
+        login: None,
+    }
 }
 
 pub(super) fn persistent(id: &str) -> Hello<'_> {
@@ -41,8 +52,10 @@ impl Hello<'_> {
 
     pub(super) fn encode(self) -> Vec<u8> {
         let properties = |bytes: &[u8]| if self.level == 5 { sized(bytes) } else { Vec::new() };
-        let flags =
-            u8::from(self.is_clean) << 1 | self.will.map_or(0, |_| 4) | self.login.map_or(0, |_| 0xC0);
+        let will_flags = 4 | (self.will_flags & 6) << 2 | (self.will_flags & RETAIN) << 5;
+        let flags = u8::from(self.is_clean) << 1
+            | self.will.map_or(0, |_| will_flags)
+            | self.login.map_or(0, |_| 0xC0);
         let name = text(if self.level == 3 { "MQIsdp" } else { "MQTT" });
         let head = [
             name,

@@ -273,7 +273,7 @@ fn an_old_retained_value_never_follows_a_newer_one() {
     rig.sockets[client].is_stalled = true;
     rig.send(client, subscribe(&[("t/#", 0)]));
     assert!(rig.status().memory_bytes < 100_000, "they are read as the socket drains");
-    rig.send(publisher, publish(RETAIN, 0, "t/399", "new"));
+    rig.send(publisher, publish(QOS_1 | RETAIN, 1, "t/399", "new"));
     rig.sockets[client].is_stalled = false;
     rig.route();
     assert!(!rig.heard(client).iter().any(|it| it.contains("new")), "it is not committed");
@@ -290,7 +290,7 @@ fn an_unchanged_retained_value_is_not_written_again() {
         [("x", true, 1), ("x", false, 1), ("y", true, 1), ("", true, 0), ("", false, 0)]
     {
         let client = rig.connect(clean("z2m"));
-        rig.send(client, [publish(RETAIN, 0, &long, payload), DISCONNECT.to_vec()].concat());
+        rig.send(client, [publish(QOS_1 | RETAIN, 1, &long, payload), DISCONNECT.to_vec()].concat());
         assert_eq!((!rig.bench.commit().is_empty(), rig.status().retained), (writes, retained), "{payload}");
     }
 }
@@ -302,7 +302,7 @@ fn a_new_ingress_gets_each_retained_value_once() {
     for number in 0..200 {
         rig.send(publisher, publish(RETAIN, 0, &format!("new/{number}"), &"x".repeat(1_000)));
     }
-    rig.live();
+    rig.wait(10_100);
     let with_new = MODULE.replace("in/{id}", "new/{id}");
     rig.change_module(&with_new);
     rig.bench.commit();
@@ -365,19 +365,51 @@ fn a_full_queue_completes_the_handshake_in_flight() {
 #[test]
 fn a_record_whose_packet_id_is_in_use_waits() {
     let mut rig = Rig::new();
-    let client = rig.subscriber(clean("s"), "t", 1);
+    let client = rig.connect(Hello { properties: &[33, 0, 20], ..clean("s").v5() });
+    rig.send(client, subscribe_5(&[], &[("t", 1)]));
     let publisher = rig.connect(clean("a"));
-    rig.publish("t", "unanswered", 0);
-    rig.sockets[client].is_stalled = true;
     // The queue drops most of these, and with them their numbers.
     rig.send(publisher, publish(QOS_1, 1, "t", "x").repeat(100_000));
     rig.wait(100);
-    rig.sockets[client].is_stalled = false;
-    assert_eq!(rig.heard(client).len(), 20);
-    rig.send(client, (2..=20).flat_map(|id| ack(PUBACK, id)).collect::<Vec<_>>());
+    let ids = |heard: Vec<String>| {
+        heard.iter().filter_map(|it| it.split_once('#')?.1.parse().ok()).collect::<Vec<u16>>()
+    };
+    let in_flight = ids(rig.heard(client));
+    assert_eq!(in_flight.len(), 20);
+    rig.send(publisher, publish(QOS_1, 1, "t", "x").repeat(100_000));
+    rig.wait(100);
+    rig.send(client, in_flight[..19].iter().flat_map(|id| ack(PUBACK, *id)).collect::<Vec<_>>());
     assert_eq!(rig.hears(client), NOTHING);
-    rig.send(client, ack(PUBACK, 1));
+    rig.send(client, ack(PUBACK, in_flight[19]));
     assert_eq!(rig.hears(client).len(), 20);
+}
+
+#[test]
+fn a_subscriber_that_skips_one_acknowledgement_keeps_getting_records() {
+    let mut rig = Rig::new();
+    let client = rig.subscriber(clean("s"), "t", 1);
+    let publisher = rig.connect(clean("a"));
+    rig.publish("t", "too large for the device", 0);
+    assert_eq!(rig.heard(client).len(), 1);
+    for _ in 0..67 {
+        rig.send(publisher, publish(QOS_1, 1, "t", "x").repeat(1_000));
+        assert_eq!(rig.drain(client).len(), 1_000);
+    }
+    assert_eq!(rig.status().dropped, 1);
+    assert!(rig.trouble("record-unacknowledged").contains("`s`"));
+}
+
+#[test]
+fn skipped_acknowledgements_do_not_fill_the_window() {
+    let mut rig = Rig::new();
+    let client = rig.subscriber(persistent("s"), "t", 1);
+    let publisher = rig.connect(clean("a"));
+    for _ in 0..30 {
+        rig.publish("t", "too large for the device", 0);
+        assert_eq!(rig.heard(client).len(), 1);
+        rig.send(publisher, publish(QOS_1, 1, "t", "x").repeat(100));
+        assert_eq!(rig.drain(client).len(), 100);
+    }
 }
 
 #[test]

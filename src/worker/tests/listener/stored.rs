@@ -257,9 +257,9 @@ fn the_listener_knows_its_own_port() {
 #[test]
 fn an_unread_users_file_is_in_the_status() {
     let mut rig = Rig::new();
-    rig.input(Input::UsersUnread("users: line 1".to_owned()));
+    rig.input(Input::Trouble { kind: "users-unread", text: "users: line 1".to_owned() });
     assert_eq!(rig.trouble("users-unread"), "users: line 1");
-    rig.input(Input::UsersRead);
+    rig.input(Input::Mended { kind: "users-unread" });
     assert_eq!(rig.status().troubles, []);
 }
 
@@ -294,17 +294,4 @@ fn a_module_without_the_listener_leaves_its_keys_alone() {
     rig.change_module(MODULE);
     let client = rig.connect(persistent("s"));
     assert_eq!(rig.drain(client), ["x"]);
-}
-
-#[test]
-fn with_a_damaged_key_group_the_listener_does_not_serve() {
-    let mut rig = Rig::new();
-    rig.subscriber(persistent("s"), "t", 1);
-    rig.publish("t", "x", 0);
-    rig.bench.fold();
-    rig.bench.damage(|key| matches!(key, Key::Listener { kind: Kind::Queued, .. }));
-    rig.crash();
-    rig.wait(5_000);
-    assert!(!rig.is_ready);
-    assert_eq!(rig.bench.status(0).stopped.unwrap().sessions, ["fogfun/listener"]);
 }

@@ -22,7 +22,7 @@ impl Follower {
         let config = ListenerConfig { address: Some(HERE), port: 0, ..ListenerConfig::default() };
         let ports = Ports::bind(&config).unwrap();
         let relay = Relay::new(Arc::default());
-        let address = ports.iter().next().unwrap().local_addr().unwrap();
+        let address = ports.iter().next().unwrap().0.local_addr().unwrap();
         let (_stop, stopped) = smol::channel::bounded(1);
         let running = Arc::clone(&relay);
         std::thread::spawn(move || {
@@ -163,12 +163,15 @@ fn clients_beyond_the_bound_are_closed_and_counted() {
 fn a_leader_believes_only_a_whole_proxy_line_of_a_linked_board() {
     let relay = Relay::new(Arc::default());
     relay.set_routes(Routes { leader: None, linked: vec![HERE] });
-    for (client, own) in [("192.0.2.7:50000", "192.0.2.1:1883"), ("[2001:db8::7]:1", "[2001:db8::1]:1883")] {
+    for (client, own, transport) in [
+        ("192.0.2.7:50000", "192.0.2.1:1883", Transport::Plain),
+        ("[2001:db8::7]:1", "[2001:db8::1]:8883", Transport::Tls),
+    ] {
         let client = client.parse().unwrap();
         let waited = embassy_time::Duration::from_secs(7);
-        let line = proxy_line(client, own.parse().unwrap(), waited);
+        let line = proxy_line(client, own.parse().unwrap(), waited, transport);
         let bytes = format!("{line}\x10\n").into_bytes();
-        let expected = Passed { peer: client, waited: Some(waited), length: line.len() };
+        let expected = Passed { peer: client, waited: Some(waited), transport, length: line.len() };
         assert_eq!(relay.client_of(HERE, &bytes), Some(expected));
         assert_eq!(relay.client_of(client.ip(), &bytes), None);
         assert!((0..line.len()).all(|length| relay.client_of(HERE, &bytes[..length]).is_none()));

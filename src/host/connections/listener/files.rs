@@ -1,0 +1,84 @@
+//! Reads the listener's users, access list and certificate, and again whenever their files change.
+//!
+//! A file that cannot be used ends the start. Later it leaves the earlier content in force, and `status` says
+//! so until the file is corrected.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use smol::Timer;
+
+use crate::mqtt::listener::AccessList;
+use crate::mqtt::listener::io::Input;
+
+/// The inode, size and time of a file. A renewal changes it, also behind a symbolic link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Version([u64; 4]);
+
+pub(super) fn version_of(path: &Path) -> Result<Version, String> {
+    let found = std::fs::metadata(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let changed_s = found.ctime().cast_unsigned();
+    let changed_ns = found.ctime_nsec().cast_unsigned();
+    Ok(Version([found.ino(), found.size(), changed_s, changed_ns]))
+}
+
+/// Tells the listener that a file has this error, or has none any more.
+pub(super) fn trouble(kind: &'static str, error: Option<String>) -> Input {
+    match error {
+        Some(text) => Input::Trouble { kind, text },
+        None => Input::Mended { kind },
+    }
+}
+
+pub(super) fn read_access_list(path: &Path) -> Result<Arc<AccessList>, String> {
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let bytes = std::fs::read(path).map_err(|error| with_path(&error))?;
+    AccessList::read(&bytes).map(Arc::new).map_err(|error| with_path(&error))
+}
+
+/// Some files that belong together, and the versions in which they were last read.
+pub(super) struct WatchedFiles {
+    paths: Vec<PathBuf>,
+    versions: Vec<Option<Version>>,
+}
+
+impl WatchedFiles {
+    /// Call this before the first read, so that no change is missed.
+    pub(super) fn new(paths: Vec<PathBuf>) -> Self {
+        Self { versions: versions_of(&paths), paths }
+    }
+
+    /// Calls `read` after each change, and passes `report` its error or `None`. An error is reported again
+    /// from time to time, because `status` shows only recent ones.
+    pub(super) async fn watch(
+        mut self,
+        read: impl Fn() -> Result<(), String>,
+        report: impl Fn(Option<String>),
+    ) {
+        let mut polls_since_error = None;
+        let mut seen = self.versions.clone();
+        loop {
+            Timer::after(POLL_INTERVAL).await;
+            let before = std::mem::replace(&mut seen, versions_of(&self.paths));
+            polls_since_error = polls_since_error.map(|polls| polls + 1);
+            // Files that have just changed may be half written.
+            let has_changed = seen == before && seen != self.versions;
+            if has_changed || polls_since_error == Some(POLLS_PER_REMINDER) {
+                self.versions.clone_from(&seen);
+                let error = read().err();
+                polls_since_error = error.as_ref().map(|_| 0);
+                report(error);
+            }
+        }
+    }
+}
+
+fn versions_of(paths: &[PathBuf]) -> Vec<Option<Version>> {
+    paths.iter().map(|path| version_of(path).ok()).collect()
+}
+
+/// A change applies after one to two of these (chosen).
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLLS_PER_REMINDER: u32 = 300;

@@ -1,0 +1,53 @@
+//! Passes metrics to the node's own listener, in memory: a task on thread 0.
+//!
+//! The listener retains them below `$fogfun/<node>/`, where no client may publish. It stores none of them, so
+//! they cost no sync. The status is `online` for as long as there is a listener to ask.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use smol::{LocalExecutor, Timer};
+
+use super::mqtt::{left_out, node_name};
+use crate::admin::metrics;
+use crate::connector::io::ConnectorIndex;
+use crate::host::connections::listener::input_event;
+use crate::host::event::Event;
+use crate::host::process::inbox::Inbox;
+use crate::mqtt::client::metrics::{Published, prefix, status_topic};
+use crate::mqtt::config::{MetricsConfig, MetricsRoot};
+use crate::mqtt::listener::io::Input;
+
+/// Publishes until the executor is dropped. Fails if the node's name is not a valid topic level.
+pub(super) fn publish(
+    config: &MetricsConfig,
+    listener: ConnectorIndex,
+    executor: &Rc<LocalExecutor<'static>>,
+    inbox: &Arc<Inbox<Event>>,
+) -> Result<(), String> {
+    let node = node_name(config)?;
+    let prefix = prefix(MetricsRoot::Dollar, &node);
+    let interval = config.interval;
+    log::info!("metrics at the listener under {prefix}");
+    let online = (status_topic(MetricsRoot::Dollar, &node), "online".to_owned());
+    inbox.push(input_event(listener, Input::Metrics(vec![online])));
+    let inbox = Arc::clone(inbox);
+    let task = async move {
+        let mut published = Published::default();
+        while let Some((status, board)) = super::measured(&inbox).await {
+            let values = metrics::values(&status, &board);
+            if let Some(event) = left_out(values.len()) {
+                inbox.push(event);
+            }
+            // A listener that does not serve yet would keep every reading.
+            if status.listener().is_some_and(|listener| listener.is_serving) {
+                let changes = published.update(values).into_iter();
+                let records = changes.map(|(name, payload)| (format!("{prefix}{name}"), payload));
+                inbox.push(input_event(listener, Input::Metrics(records.collect())));
+            }
+            Timer::after(interval).await;
+        }
+    };
+    executor.spawn(task).detach();
+    Ok(())
+}

@@ -1,0 +1,61 @@
+//! The [retained values](super::retained) that storage does not have, or has not committed.
+
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+
+use embassy_time::Instant;
+use foldhash::fast::FixedState;
+
+use super::config::STALL_MIN;
+use super::shared::Shared;
+use super::topics::TopicHash;
+use crate::state::epoch::Epoch;
+
+/// What the listener knows of retained values beyond storage.
+#[derive(Default)]
+pub(super) struct Retained {
+    /// The values that wait for room on storage.
+    pub(super) unwritten: Values,
+    pub(super) unwritten_bytes: usize,
+    /// Since when these have taken so much memory that their publishers should wait.
+    pub(super) congested_since: Option<Instant>,
+    pub(super) metrics: Values,
+    /// The topics whose values no subscriber may get before this epoch is committed.
+    pub(super) uncommitted: HashMap<TopicHash, Epoch, FixedState>,
+}
+
+/// Values by their keys. `None` hides the value that storage has.
+pub(super) type Values = BTreeMap<Vec<u8>, Option<Rc<Shared>>>;
+
+impl Retained {
+    pub(super) fn on_committed(&mut self, committed: Epoch) {
+        self.uncommitted.retain(|_, epoch| committed < *epoch);
+        if self.uncommitted.is_empty() {
+            self.uncommitted.shrink_to_fit();
+        }
+    }
+
+    /// The epoch after whose commit this value may leave.
+    pub(super) fn awaited(&self, value: &Shared) -> Epoch {
+        self.uncommitted.get(&value.topic_hash).copied().unwrap_or_default()
+    }
+
+    /// Until when a client that has retained a value should wait for storage. Storage that takes longer is
+    /// stuck, and must not stop the client.
+    pub(super) fn congested_until(&self, now: Instant) -> Option<Instant> {
+        self.congested_since.map(|since| since + STALL_MIN).filter(|until| now < *until)
+    }
+
+    pub(super) fn forget_unwritten(&mut self, key: &[u8]) {
+        if let Some(value) = self.unwritten.remove(key) {
+            self.unwritten_bytes -= memory_bytes(key, value.as_deref());
+        }
+    }
+}
+
+pub(super) fn memory_bytes(key: &[u8], value: Option<&Shared>) -> usize {
+    RECORD_BYTES + key.len() + value.map_or(0, Shared::memory_bytes)
+}
+
+/// About the memory of a record's entry in a queue or a map.
+pub(super) const RECORD_BYTES: usize = 64;
