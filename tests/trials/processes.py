@@ -4,6 +4,7 @@ import contextlib
 import json
 import pathlib
 import random
+import re
 import socket
 import subprocess
 import sys
@@ -15,6 +16,10 @@ PATIENCE_SECONDS = 240
 
 def claim(text):
     print(f"  holds: {text}", flush=True)
+
+
+def skipped(text):
+    print(f"!!! SKIPPED: {text}", flush=True)
 
 
 def until(what, condition, pause=0.1, transient=()):
@@ -72,9 +77,11 @@ def kill(process):
 
 
 class Node:
-    def __init__(self, bed, program, name, module, *options):
+    """`through` is a command such as `env`, which replaces itself with the node."""
+
+    def __init__(self, bed, program, name, module, *options, through=()):
         self.bed, self.program, self.name = bed, program, name
-        self.command = [program, "run", module, "--data", name, "--page", "off", *options]
+        self.command = [*through, program, "run", module, "--data", name, "--page", "off", *options]
         self.start()
 
     def start(self):
@@ -89,3 +96,10 @@ class Node:
         status = json.loads(self.ask("status", "--json") or "{}")
         workers = status.get("workers", []) if status.get("node", {}).get("serving") else []
         return {session["name"]: session for worker in workers for session in worker["sessions"]}
+
+    def figure(self, file, name):
+        """Returns a figure of the process from /proc, such as `RssAnon` in `status`, in bytes."""
+        assert self.process.poll() is None, f"{self.name} has ended with {self.process.returncode}"
+        text = pathlib.Path(f"/proc/{self.process.pid}/{file}").read_text()
+        number, unit = re.search(rf"^{name}:\s*(\d+)( kB)?", text, re.MULTILINE).groups()
+        return int(number) * (1024 if unit else 1)

@@ -5,8 +5,9 @@ A client publishes 1, 2, 3 … to `in/<id>`. The function answers each with `<co
 
 import signal
 
-from processes import Node, kill
+from processes import Node, kill, until
 
+LOOPBACK = "address: 127.0.0.1"
 MODULE = """
 kind: fogfun.mqtt.v1/listener
 spec: {address: 127.0.0.1, port: PORT}
@@ -23,11 +24,18 @@ spec: {id: counting/out, address: listener, topic: "out/{caller.id}", qos: 2, fo
 
 
 class Counting(Node):
-    def __init__(self, bed, program):
+    """`keys` are the listener's keys beside its port, and `documents` is the rest of the module."""
+
+    def __init__(self, bed, program, name="node", *, keys=LOOPBACK, documents="", through=()):
         self.port = bed.port()
-        super().__init__(
-            bed, program, "node", bed.write("module.yaml", MODULE.replace("PORT", str(self.port)))
-        )
+        module = MODULE.replace("PORT", str(self.port)).replace(LOOPBACK, keys) + documents
+        super().__init__(bed, program, name, bed.write(f"{name}.yaml", module), through=through)
+
+    def wait_until_serving(self):
+        until(f"{self.name} serves", self.sessions)
+
+    def wait_for_event(self, kind):
+        until(f"status names {kind}", lambda: f'"{kind}"' in self.ask("status", "--json"), pause=0.2)
 
     def crash(self):
         kill(self.process)

@@ -1,9 +1,7 @@
 """1,000 connections at one node with the default board, through kills. `run` beside it starts it."""
 
 import asyncio
-import pathlib
 import random
-import re
 import resource
 import sys
 import time
@@ -70,9 +68,7 @@ class Crowd:
                 if sensor.is_connected and random.random() < 0.05:
                     asyncio.get_running_loop().call_later(random.uniform(0, 0.01), sensor.die)
                     self.deaths += 1
-        assert self.node.process.poll() is None, "the node has ended"
-        status = pathlib.Path(f"/proc/{self.node.process.pid}/status").read_text()
-        self.peak_bytes = max(self.peak_bytes, 1024 * int(re.search(r"RssAnon:\s*(\d+)", status)[1]))
+        self.peak_bytes = max(self.peak_bytes, self.node.figure("status", "RssAnon"))
 
     def results(self):
         return sum(len(sensor.books.results) for sensor in self.sensors)

@@ -10,7 +10,8 @@ SESSION_EXPIRY = b"\x05\x11" + struct.pack(">I", 3600)
 
 
 def text(value):
-    return struct.pack(">H", len(value)) + value.encode()
+    encoded = value.encode()
+    return struct.pack(">H", len(encoded)) + encoded
 
 
 def packet(kind, flags, body):
