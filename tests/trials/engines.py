@@ -106,6 +106,11 @@ class Engine:
     def pull_power(self):
         self.host.kill()
 
+    def pull_power_silently(self):
+        """Unplugs the cable first, because the kernel would close the connections of the killed processes."""
+        run(*self.lan.switch.inside("ip", "link", "delete", self.port))
+        self.pull_power()
+
     def cable(self, state):
         """`up` or `down`, at the switch: neither end sees that."""
         run(*self.lan.switch.inside("ip", "link", "set", self.port, state))

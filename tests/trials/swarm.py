@@ -98,23 +98,31 @@ def make_application(engine, directory):
 class Stack:
     """The shipped stack, on every engine."""
 
+    IMAGES = ("mosquitto", "functions", "fogfun")
+
     def __init__(self, lan, directory, fogfun, python):
         self.engines, self.first = lan.engines, lan.engines[0]
         make_images(self.first, directory, fogfun, python)
         self.module = next(directory.glob("application/module.yaml"), "stack/module.yaml")
         archive = directory / "images.tar"
-        self.first.docker("save", "--output", archive, "mosquitto", "functions", "fogfun")
+        self.first.docker("save", "--output", archive, *self.IMAGES)
         with concurrent.futures.ThreadPoolExecutor() as threads:
             list(threads.map(lambda engine: engine.docker("load", "--input", archive), self.engines[1:]))
         archive.unlink()
+        self.create_secret("cluster-key", self.first.docker("run", "--rm", "fogfun", "cluster", "key"))
+        self.prepare(directory)
+
+    def create_secret(self, name, secret):
+        self.first.docker("secret", "create", name, "-", input=secret)
+
+    def prepare(self, directory):
+        """Creates the MQTT users, and chooses the broker's machine."""
         passwords = directory / "passwords"
         passwords.touch(mode=0o600)
         for name in ("fogfun", "home"):
             run("mosquitto_passwd", "-b", passwords, name, "secret")
-        key = self.first.docker("run", "--rm", "fogfun", "cluster", "key")
-        secrets = {"mqtt-password": "secret", "mosquitto-passwords": passwords.read_text(encoding="utf-8"), "cluster-key": key}
-        for name, secret in secrets.items():
-            self.first.docker("secret", "create", name, "-", input=secret)
+        self.create_secret("mqtt-password", "secret")
+        self.create_secret("mosquitto-passwords", passwords.read_text(encoding="utf-8"))
         self.first.docker("node", "update", "--label-add", "broker=true", self.first.name)
 
     def deploy(self):
@@ -235,6 +243,8 @@ class Guests:
 class Trial:
     """Runs an event and checks the recovery."""
 
+    wait_seconds_max = WAIT_SECONDS_MAX
+
     def __init__(self, lan, stack, guests):
         self.lan, self.stack, self.guests = lan, stack, guests
         # Seconds during which the event itself makes greetings impossible.
@@ -248,7 +258,7 @@ class Trial:
         waited = self.guests.longest_wait(begin)
         wait_until("all boards have everything again", self.stack.is_whole, 120)
         print(f"  {told}: a guest waited for {waited:.1f} s, and all was as before after {time.time() - begin:.0f} s", flush=True)
-        assert waited < WAIT_SECONDS_MAX + self.outage, "a guest waited for too long"
+        assert waited < self.wait_seconds_max + self.outage, "a guest waited for too long"
 
     def is_managed(self):
         """Docker's own managers may take longer than the boards."""
