@@ -1,11 +1,13 @@
 """Runs Home Assistant's core with only its MQTT integration, and does what its standard input says.
 
-The argument is the broker's port. Each line of input is answered by a line: `ok`, or what went wrong.
+The arguments are the broker's port and, for TLS, the file of its authority, a user and a password. Each line
+of input is answered by a line: `ok`, or what went wrong.
 
     shows ENTITY STATE UNIT CLASS DEVICE   waits until the entity is so; `-` stands for none
     has ENTITY ATTRIBUTE VALUE             waits until the entity has this attribute
     lacks ENTITY                           waits until there is no such entity
     counts NUMBER                          waits until there are so many MQTT entities
+    speaks VERSION                         checks which version of MQTT the integration has chosen
     call SERVICE ENTITY [VALUE]            operates an entity, as its user would
     delete ENTITY                          deletes an entity, as its user would
     reload                                 reloads the integration, which then says that it is online
@@ -47,6 +49,9 @@ class User:
         known = entity_registry.async_get(self.hass).entities
         await until(lambda: sum(entity.platform == "mqtt" for entity in known.values()), int(expected))
 
+    async def speaks(self, version):
+        await until(lambda: self.entry.data.get("protocol"), version)
+
     async def call(self, service, entity, *value):
         key = "option" if service == "select_option" else "value"
         data = dict(zip(["entity_id", key], [entity, *value], strict=False))
@@ -75,7 +80,16 @@ async def until(read, expected):
         await asyncio.sleep(0.05)
 
 
-async def start(directory, port):
+def broker_settings(port, *login):
+    settings = {"broker": "127.0.0.1", "port": int(port), "discovery": True}
+    if login:
+        authority, username, password = login
+        settings |= {"username": username, "password": password}
+        settings["certificate"] = pathlib.Path(authority).read_text()
+    return settings
+
+
+async def start(directory, settings):
     pathlib.Path(directory, "configuration.yaml").touch()
     hass = core.HomeAssistant(directory)
     hass.config.skip_pip = True
@@ -87,7 +101,7 @@ async def start(directory, port):
     hass.config.components.update({"http", "file_upload"})
     assert await async_setup_component(hass, "homeassistant", {})
     fields = {"version": 1, "minor_version": 1, "domain": "mqtt", "title": "broker", "source": "user"}
-    fields |= {"data": {"broker": "127.0.0.1", "port": port, "discovery": True}, "options": {}}
+    fields |= {"data": settings, "options": {}}
     fields |= {"unique_id": None, "discovery_keys": {}, "subentries_data": []}
     known = inspect.signature(config_entries.ConfigEntry).parameters
     entry = config_entries.ConfigEntry(**{name: value for name, value in fields.items() if name in known})
@@ -96,9 +110,9 @@ async def start(directory, port):
     return User(hass, entry)
 
 
-async def main(port):
+async def main(settings):
     with tempfile.TemporaryDirectory() as directory:
-        user = await start(directory, port)
+        user = await start(directory, settings)
         while line := await asyncio.to_thread(sys.stdin.readline):
             command, *arguments = line.split()
             try:
@@ -109,4 +123,4 @@ async def main(port):
         await user.hass.async_stop(force=True)
 
 
-asyncio.run(main(int(sys.argv[1])))
+asyncio.run(main(broker_settings(*sys.argv[1:])))
