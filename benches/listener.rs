@@ -1,8 +1,8 @@
 //! The node's own MQTT listener beside Mosquitto, under the same load in one run.
 //!
-//! `cargo bench --bench listener` runs all parts; `-- acknowledgements`, `functions`, `clients` or `logins`
-//! runs one. `-- --quick` makes one small run of each, to show that it works. benches/README.md has the
-//! method.
+//! `cargo bench --bench listener` runs all parts; `-- relay`, `acknowledgements`, `functions`, `clients` or
+//! `logins` runs one. `relay` also runs FlashMQ, if `FLASHMQ` names its binary.
+//! `-- --quick` makes one small run of each, to show that it works. benches/README.md has the method.
 
 #![allow(
     clippy::unwrap_used,
@@ -29,6 +29,8 @@ use rig::connection::Connection;
 use rig::mosquitto::Tuning;
 use rig::node::PATIENCE;
 use rig::wire::{self, Publish, Qos, Received, Version};
+use support::fan_out::FanOut;
+use support::flashmq::FlashMq;
 use support::load::Load;
 use support::publishers::Publishers;
 use support::relay::{Kind, Relay};
@@ -40,6 +42,10 @@ use support::{echo, is_wanted, medians, milliseconds};
 const UNDER_WAY: u64 = 500;
 /// The pace at which latency is measured, in records a second.
 const PACE: u32 = 500;
+/// The records that a publisher writes at once to other clients. Twice as many are under way.
+const BATCH: u64 = 250;
+/// How much longer a sync takes on a slow SD card.
+const SLOW_SYNC: Duration = Duration::from_millis(20);
 /// How long a Tasmota waits for CONNACK before it connects again.
 const DEVICE_PATIENCE: Duration = Duration::from_secs(4);
 
@@ -48,7 +54,8 @@ fn main() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     println!("a sync of 4 KiB takes {:?} (median of 50)", sync_time(rig::scratch("sync").path()));
-    let parts: [(&str, fn()); 4] = [
+    let parts: [(&str, fn()); 5] = [
+        ("relay", between_clients),
         ("acknowledgements", acknowledgements),
         ("functions", functions),
         ("clients", clients),
@@ -68,6 +75,85 @@ fn runs() -> usize {
 /// A count or a duration of the full benchmark, or a tenth of it.
 fn scaled(full: u32) -> u32 {
     if is_quick() { full / 10 } else { full }
+}
+
+fn between_clients() {
+    let servers: [(&str, &dyn Fn() -> Option<Server>); 3] = [
+        ("listener", &|| Some(Server::listener(Duration::ZERO))),
+        ("FlashMQ", &|| FlashMq::start().map(Server::FlashMq)),
+        ("Mosquitto", &|| Some(Server::mosquitto(Tuning::Tuned))),
+    ];
+    println!("\nfrom client to client, with clean sessions; the delay is the median at {PACE} records/s");
+    println!(
+        "QoS  subscribers  server       records/s  CPU/record     delay   rate and CPU of the listener to this"
+    );
+    for (qos, subscribers) in [(Qos::AtMostOnce, 1), (Qos::AtMostOnce, 50), (Qos::AtLeastOnce, 1)] {
+        let figures: [f64; 15] = medians(runs(), || {
+            let measure =
+                |server: Option<Server>| server.map_or([f64::NAN; 3], |it| fan_out(&it, qos, subscribers));
+            let all = servers.map(|(_, start)| measure(start()));
+            let with_ratios =
+                all.map(|[rate, cpu, delay]| [rate, cpu, delay, all[0][0] / rate, all[0][1] / cpu]);
+            with_ratios.as_flattened().try_into().unwrap()
+        });
+        for ((name, _), [rate, cpu, delay, to_rate, to_cpu]) in servers.iter().zip(figures.as_chunks().0) {
+            if !rate.is_nan() {
+                let load = format!("{:>3}{subscribers:>13}", qos as u8);
+                println!(
+                    "{load}  {name:<10}{rate:>12.0}{cpu:>9.2} µs{delay:>7.3} ms{to_rate:>7.2}{to_cpu:>7.2}"
+                );
+            }
+        }
+    }
+    for subscribers in [1, 50] {
+        let [listener, broker] = medians(runs().min(3), || {
+            let servers = [Server::listener(SLOW_SYNC), Server::mosquitto(Tuning::Tuned)];
+            servers.map(|server| delay_beside_commits(&server, subscribers))
+        });
+        println!(
+            "QoS 0 to {subscribers} while syncs take {SLOW_SYNC:?}: {listener:.3} ms; Mosquitto {broker:.3} ms"
+        );
+    }
+}
+
+/// Returns the rate, the CPU time of a record in µs, and the median delay in ms.
+fn fan_out(server: &Server, qos: Qos, subscribers: usize) -> [f64; 3] {
+    let duration = Duration::from_millis(scaled(1_000).into());
+    let mut clients = FanOut::connect(server.port(), qos, subscribers);
+    clients.closed_loop(BATCH, duration / 5);
+    let before = server.cpu();
+    let start = Instant::now();
+    let records = clients.closed_loop(BATCH, duration) as f64;
+    let rate = records / start.elapsed().as_secs_f64();
+    let cost = (server.cpu() - before).as_secs_f64() * 1e6 / records;
+    [rate, cost, median_delay(&mut clients, &mut || ())]
+}
+
+/// Returns the median delay of QoS 0 in ms, while another client always has a record with QoS 1 under way.
+fn delay_beside_commits(server: &Server, subscribers: usize) -> f64 {
+    let mut clients = FanOut::connect(server.port(), Qos::AtMostOnce, subscribers);
+    let mut meter = Connection::session(server.port(), Version::Mqtt5, "meter", true, 1).unwrap().0;
+    let reading = Publish { pkid: 1, ..Publish::new("in/meter", Qos::AtLeastOnce, "21.5", None) };
+    let mut is_under_way = false;
+    median_delay(&mut clients, &mut || {
+        meter.read_once().unwrap();
+        if meter.packet().is_some() || !is_under_way {
+            wire::publish(Version::Mqtt5, &reading, &mut meter.out);
+            meter.write().unwrap();
+            is_under_way = true;
+        }
+    })
+}
+
+/// Returns the median delay in ms. `between` runs after each record.
+fn median_delay(clients: &mut FanOut, between: &mut dyn FnMut()) -> f64 {
+    let mut delays = Vec::new();
+    for _ in 0..scaled(PACE / 2) {
+        delays.push(milliseconds(clients.delay()));
+        between();
+        std::thread::sleep(Duration::from_secs(1) / PACE);
+    }
+    support::median(&mut delays)
 }
 
 fn acknowledgements() {
@@ -113,6 +199,21 @@ fn functions() {
     for (name, [rate, cpu, half, tail, ratio]) in names.iter().zip(figures.as_chunks().0) {
         println!("{name:<28}{rate:>9.0}{cpu:>9.1} µs{half:>5.2} ms{tail:>5.2} ms{ratio:>7.2}");
     }
+    for (board, pause) in [("generic", "no pause"), ("rpi3bplus", "a pause of 40 ms")] {
+        let [alone, in_a_row] = delay_on(board);
+        println!(
+            "board {board}, with {pause}: {alone:.2} ms at 10 records/s, {in_a_row:.2} ms for one after another"
+        );
+    }
+}
+
+/// Returns the median latency in ms of records that come seldom, and the time of one in a burst.
+fn delay_on(board: &str) -> [f64; 2] {
+    let server = Server::listener_on(board, Duration::ZERO);
+    let mut load = Load::connect(server.port(), Qos::AtLeastOnce);
+    let latencies = load.open_loop(10, scaled(50));
+    let burst = scaled(500);
+    [latencies[latencies.len() / 2], load.closed_loop(burst.into(), 1) / burst].map(milliseconds)
 }
 
 /// Sends records through a Mosquitto and its echo, or else through a node. Returns the rate, the CPU time of
@@ -121,7 +222,7 @@ fn relay(broker: Option<Tuning>) -> [f64; 4] {
     let server = broker.map_or_else(|| Server::listener(Duration::ZERO), Server::mosquitto);
     let echo = match &server {
         Server::Mosquitto(broker) => Some(Relay::start(Kind::Echo, broker, Qos::AtLeastOnce)),
-        Server::Listener { .. } => None,
+        Server::FlashMq(_) | Server::Listener { .. } => None,
     };
     let cpu = || server.cpu() + echo.as_ref().map_or(Duration::ZERO, Relay::cpu);
     let mut load = Load::connect(server.port(), Qos::AtLeastOnce);

@@ -10,6 +10,8 @@
 
 pub mod cpu_share;
 pub mod echo;
+pub mod fan_out;
+pub mod flashmq;
 pub mod load;
 pub mod publishers;
 pub mod relay;

@@ -1,7 +1,8 @@
-//! What the clients of the listener's benchmark connect to: a Mosquitto, or a node with its own listener.
+//! What the clients of the listener's benchmark connect to: a broker, or a node with its own listener.
 
 use std::time::Duration;
 
+use super::flashmq::FlashMq;
 use super::relay::{cpu_of, of_process};
 use crate::rig::connection::Connection;
 use crate::rig::mosquitto::{Mosquitto, Tuning, free_port};
@@ -12,6 +13,7 @@ use crate::rig::wire::Version;
 /// A server that runs; ended when dropped.
 pub enum Server {
     Mosquitto(Mosquitto),
+    FlashMq(FlashMq),
     Listener { node: Node, port: u16 },
 }
 
@@ -22,7 +24,13 @@ impl Server {
 
     /// Starts a node whose syncs each take `delay` longer than the disk needs.
     pub fn listener(delay: Duration) -> Self {
+        Self::listener_on("generic", delay)
+    }
+
+    /// Starts such a node with the settings of a board.
+    pub fn listener_on(board: &str, delay: Duration) -> Self {
         let (mut node, port) = counting("");
+        node.set_arguments(&["--board", board]);
         if !delay.is_zero() {
             // The node keeps its process id, and stops for no other call.
             let inject = format!("--inject=fdatasync:delay_exit={}", delay.as_micros());
@@ -44,14 +52,15 @@ impl Server {
     pub fn port(&self) -> u16 {
         match self {
             Self::Mosquitto(broker) => broker.port,
+            Self::FlashMq(broker) => broker.port,
             Self::Listener { port, .. } => *port,
         }
     }
 
-    /// Syncs of the log so far. Mosquitto has no log.
+    /// Syncs of the log so far. The brokers have no log.
     pub fn syncs(&self) -> u64 {
         match self {
-            Self::Mosquitto(_) => 0,
+            Self::Mosquitto(_) | Self::FlashMq(_) => 0,
             Self::Listener { node, .. } => node.status().0["node"]["store"]["syncs"].as_u64().unwrap(),
         }
     }
@@ -67,6 +76,7 @@ impl Server {
     fn pid(&self) -> u32 {
         match self {
             Self::Mosquitto(broker) => broker.pid(),
+            Self::FlashMq(broker) => broker.pid(),
             Self::Listener { node, .. } => node.pid().expect("the node runs"),
         }
     }
