@@ -258,3 +258,33 @@ fn metrics_are_retained_in_memory_and_only_for_filters_that_name_them() {
     rig.bench.fold();
     assert_eq!(rig.bench.stored(|key| matches!(key, Key::Listener { kind: Kind::Retained, .. })), 0);
 }
+
+#[test]
+fn qos_0_keeps_its_place_when_a_full_queue_drops_the_record_before_it() {
+    let mut rig = Rig::with(|config| config.queue_bytes_max = 4_096);
+    let lamp = rig.subscriber(persistent("lamp"), "#", 1);
+    let switch = rig.connect(clean("switch"));
+    rig.sockets[lamp].is_stalled = true;
+    rig.send(switch, publish(0, 0, "fills/socket", &"x".repeat(200_000)));
+    rig.send(switch, publish(QOS_1, 1, "dropped", &"x".repeat(3_000)));
+    rig.send(switch, publish(0, 0, "lamp", "old"));
+    rig.send(switch, publish(QOS_1, 2, "lamp", &"n".repeat(1_500)));
+    rig.live();
+    rig.sockets[lamp].is_stalled = false;
+    assert_eq!(rig.drain(lamp).iter().map(String::len).collect::<Vec<_>>(), [200_000, 3, 1_500]);
+}
+
+#[test]
+fn wills_take_bounded_memory_while_storage_is_stuck() {
+    let limits = WorkerLimits { epoch_bytes: 10_000, ..limits() };
+    let mut rig = Rig::of(1, limits, MODULE, |config| config.memory_bytes = 1 << 20);
+    for number in 0..400 {
+        let topic = format!("{number}/{}", "x".repeat(1_000));
+        let device = rig.begin(Hello { will: Some((&topic, &[])), will_flags: QOS_1 | RETAIN, ..clean("") });
+        rig.hang_up(device);
+    }
+    let status = rig.status();
+    assert_eq!(status.retained + status.dropped, 400);
+    assert!((100..250).contains(&status.retained), "{}", status.retained);
+    assert!(rig.trouble("listener-memory").contains("a will on"));
+}

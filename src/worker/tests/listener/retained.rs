@@ -179,3 +179,12 @@ fn stalled_readers_of_large_values_make_room_for_one_that_reads() {
     assert_eq!(rig.drain(reader).len(), 12);
     assert!(rig.trouble("client-too-slow").contains("too slowly"));
 }
+
+#[test]
+fn a_value_that_is_too_large_removes_the_older_one() {
+    let mut rig = Rig::new();
+    rig.publish("devices", "old", RETAIN);
+    rig.publish("devices", &"x".repeat(2_000_000), RETAIN);
+    assert!(rig.trouble("packet-too-large").contains("`devices`"));
+    assert_eq!(rig.status().retained, 0);
+}
