@@ -4,8 +4,8 @@
 //! sections into a frame, passes frames and session entries to the store, and tells the workers what is
 //! durable.
 //!
-//! **The cut rule.** The node cuts when there is something to commit, no epoch is in flight, the
-//! [pause](pace) since the last cut has passed, and either the workers are at rest (nothing runnable, no
+//! **The cut rule.** The node cuts when there is something to commit, no epoch is in flight, the pause
+//! (`pace.rs`) since the last cut has passed, and either the workers are at rest (nothing runnable, no
 //! message between workers) or the epoch has reached its maximum age. So a chain of local messages is one
 //! epoch, a single event costs one sync, and batches grow with load. A premature cut costs an extra epoch but
 //! never correctness.
