@@ -45,15 +45,20 @@ from ._plain import message_json, state_json, to_plain
 from ._server import RequestReplyHandler, serve
 from ._states import JSON_TYPE
 from ._values import LazyEgressMessage, LazyMessage, kafka_record, to_value
+from ._windows import Late, ReducedWindow, Window, Windows
 from ._zones import in_zone, local_time
 
 __all__ = [
     "BYTES",
     "JSON",
+    "Late",
     "Record",
+    "ReducedWindow",
     "Reject",
     "RequestReplyHandler",
     "Tick",
+    "Window",
+    "Windows",
     "now",
     "record",
     "send",

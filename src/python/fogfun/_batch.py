@@ -37,6 +37,7 @@ from ._loop import wait_on_loop
 from ._states import JSON_TYPE, JsonCell
 from ._unawaited import never_awaited, watch_coroutines
 from ._values import Cell, LazyMessage, OtherType, Value, encoded_value, read_value
+from ._windows import WINDOWS_MESSAGE, handle_windows_message
 from ._wire import checked, field, fields, text_field, varint
 from ._zones import Zone
 
@@ -104,7 +105,10 @@ class Handler:
             message._zone = extension.zone
             try:
                 try:
-                    result = function.fun(context, message)
+                    if message._value.typename == WINDOWS_MESSAGE:
+                        result = handle_windows_message(declared.specs, context, message)
+                    else:
+                        result = function.fun(context, message)
                     if result is not None:
                         await _finish(result, wait)
                 except OtherType as error:

@@ -84,17 +84,19 @@ class JsonCell:
 
     def _store(self, value: Any) -> None:
         self.cell.set(value)
-        self._check_keys(value)
+        check_keys(self.name, value)
 
-    def _check_keys(self, value: Any) -> None:
-        if isinstance(value, dict):
-            for key, item in value.items():
-                if not isinstance(key, str):
-                    raise TypeError(
-                        f"the state `{self.name}` has the key {key!r}, but JSON keeps only strings as keys: "
-                        "write `str(key)`"
-                    )
-                self._check_keys(item)
-        elif isinstance(value, (list, tuple)):
-            for item in value:
-                self._check_keys(item)
+
+def check_keys(state: str, value: Any) -> None:
+    """Refuses a key that JSON would turn into a string."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            if not isinstance(key, str):
+                raise TypeError(
+                    f"the state `{state}` has the key {key!r}, but JSON keeps only strings as keys: "
+                    "write `str(key)`"
+                )
+            check_keys(state, item)
+    elif isinstance(value, (list, tuple)):
+        for item in value:
+            check_keys(state, item)

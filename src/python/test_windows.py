@@ -1,0 +1,506 @@
+"""Tests of `fogfun.Windows` in the harness. The seeded ones compare it with a plain computation."""
+
+import json
+import random
+import unittest
+from datetime import datetime, timedelta, timezone
+
+import fogfun
+from fogfun._calendar import windows_at
+from fogfun._zones import Zone, local_time
+from fogfun.testing import Harness
+from statefun import StatefulFunctions
+
+MINUTE = 60
+HOUR = 3600
+DAY = 24 * HOUR
+NOON = int(datetime(2027, 3, 1, 12, tzinfo=timezone.utc).timestamp())
+
+UTC = Zone("Test/UTC", b"UTC0")
+BERLIN = Zone("Test/Berlin", b"CET-1CEST,M3.5.0,M10.5.0/3")
+KATHMANDU = Zone("Test/Kathmandu", b"<+0545>-5:45")
+# Summer time adds half an hour.
+LORD_HOWE = Zone("Test/Lord_Howe", b"<+1030>-10:30<+11>-11,M10.1.0,M4.1.0")
+# One midnight is skipped, and another one repeats.
+HAVANA = Zone("Test/Havana", b"CST5CDT,M3.2.0/0,M11.1.0/1")
+# The hour before a midnight repeats.
+SANTIAGO = Zone("Test/Santiago", b"<-04>4<-03>,M9.1.6/24,M4.1.6/24")
+CHANGES = [
+    (BERLIN, "2027-03-28T01:00"),
+    (BERLIN, "2027-10-31T01:00"),
+    (KATHMANDU, "2027-03-01T00:00"),
+    (LORD_HOWE, "2027-04-03T15:00"),
+    (LORD_HOWE, "2027-10-02T15:30"),
+    (HAVANA, "2027-03-14T05:00"),
+    (HAVANA, "2027-11-07T05:00"),
+    (SANTIAGO, "2027-04-04T03:00"),
+    (SANTIAGO, "2027-09-05T04:00"),
+]
+
+
+def unix(text):
+    return int(datetime.fromisoformat(text).replace(tzinfo=timezone.utc).timestamp())
+
+
+class Room:
+    """One id with windows, in a harness."""
+
+    def __init__(self, size=HOUR, *, start=NOON, zone=UTC, **options):
+        self.closed = []
+        self.harness = Harness(StatefulFunctions(), False, datetime.fromtimestamp(start, timezone.utc))
+        self.harness._zone = zone
+        self.load(size, **options)
+
+    def load(self, size, **options):
+        options.setdefault("on_close", lambda _, window: self.closed.append(window))
+        windows = fogfun.Windows("hours", size, **options)
+        functions = StatefulFunctions()
+        functions.register("a/room", lambda context, _: windows.add(context, *self.reading), [windows])
+        self.harness.reload(functions)
+
+    def add(self, value, time=None):
+        self.reading = (value, time)
+        effects = self.harness.send("a/room", "x", None)
+        self.harness.deliver()
+        return effects
+
+    def wait(self, seconds):
+        self.harness.advance(seconds)
+
+    def stay_down(self, seconds):
+        """Lets time pass without firing a timer. The next `wait` fires those that are overdue."""
+        clock = self.harness._clock
+        clock.now_ms += seconds * 1000
+        for timer in clock._timers:
+            timer.due_ms = max(timer.due_ms, clock.now_ms)
+
+    def set_clock(self, seconds):
+        """Moves the node's wall clock, which timers do not follow."""
+        self.harness._start_ms += seconds * 1000
+
+    @property
+    def now(self):
+        return self.harness.now.timestamp()
+
+    @property
+    def state(self):
+        return self.harness.state("a/room", "x", "hours")
+
+    @property
+    def counts(self):
+        """The start of each closed window in minutes after noon, and its count."""
+        return [((window.start.timestamp() - NOON) / MINUTE, window.count) for window in self.closed]
+
+
+class Closing(unittest.TestCase):
+    def test_a_window_has_its_numbers_with_first_and_last_by_time(self):
+        room = Room(start=NOON + 50 * MINUTE)
+        for value, minute in [(2, 20), (7, 10), (1, 40), (6, 30)]:
+            room.add(value, NOON + minute * MINUTE)
+        room.wait(HOUR)
+        start = datetime.fromtimestamp(NOON, timezone.utc)
+        self.assertEqual(
+            room.closed, [fogfun.Window(start, start + timedelta(hours=1), 4, 16, 1, 7, 4, 7, 1)]
+        )
+        self.assertIs(type(room.closed[0].min), float)
+
+    def test_a_silent_device_has_its_window_closed_once_after_the_lateness(self):
+        room = Room(lateness=MINUTE)
+        room.add(1)
+        room.wait(HOUR + MINUTE - 0.001)
+        self.assertEqual(room.counts, [])
+        room.wait(0.001)
+        self.assertEqual(room.counts, [(0, 1)])
+        room.wait(7 * DAY)
+        self.assertEqual(room.counts, [(0, 1)])
+        self.assertEqual(room.harness._clock._timers, [])
+
+    def test_a_late_reading_is_handed_back_and_changes_nothing(self):
+        room = Room(lateness=MINUTE)
+        room.add(1)
+        room.wait(HOUR + 59)
+        room.add(1, NOON)
+        room.wait(1)
+        with self.assertRaisesRegex(fogfun.Late, "12:00:05.* closed until 2027-03-01T13:00:00"):
+            room.add(1, NOON + 5)
+        room.wait(DAY)
+        self.assertEqual(room.counts, [(0, 2)])
+
+    def test_most_readings_set_no_timer(self):
+        room = Room()
+        timers = 0
+        for _ in range(100):
+            timers += len(room.add(1).delayed)
+            room.wait(1.003)
+        self.assertEqual(timers, 1)
+
+    def test_a_failure_of_on_close_holds_up_no_other_window(self):
+        room = Room(on_close=lambda _, window: room.closed.append(1 / window.sum))
+        room.add(0)
+        with self.assertRaises(ZeroDivisionError):
+            room.wait(HOUR)
+        room.add(2)
+        room.wait(HOUR)
+        self.assertEqual(room.closed, [0.5])
+
+    def test_on_close_may_be_async_and_send_its_window(self):
+        async def report(context, window):
+            fogfun.send_egress(context, "a/out", window)
+
+        room = Room(on_close=report)
+        room.add(3)
+        [(_, sent)] = room.harness.advance(HOUR).egress
+        self.assertEqual((sent["start"], sent["mean"]), ("2027-03-01T12:00:00+00:00", 3))
+
+    def test_windows_share_neither_timers_nor_messages(self):
+        closed = []
+        hours = fogfun.Windows(
+            "hours", HOUR, on_close=lambda context, _: closed.append(context.address.typename)
+        )
+        days = fogfun.Windows("days", DAY, on_close=lambda *_: closed.append("day"))
+
+        def both(context, _):
+            hours.add(context, 1)
+            days.add(context, 1)
+
+        functions = StatefulFunctions()
+        functions.register("a/both", both, [hours, days])
+        functions.register("a/one", lambda context, _: hours.add(context, 1), [hours])
+        harness = Harness(functions, False)
+        harness.send("a/both", "x", None)
+        harness.send("a/one", "x", None)
+        harness.advance(2 * DAY)
+        self.assertEqual(sorted(closed), ["a/both", "a/one", "day"])
+
+
+class Downtime(unittest.TestCase):
+    def after_a_day(self):
+        room = Room()
+        room.add(1, NOON)
+        room.stay_down(DAY)
+        return room
+
+    def send_backlog(self, room):
+        for minute in range(1, 24 * 60):
+            room.add(1, NOON + minute * MINUTE)
+            room.wait(0.05)
+            self.assertEqual(len(room.state["open"]), 1)
+        room.wait(HOUR)
+
+    def test_a_backlog_fills_its_windows_if_it_comes_before_the_timer(self):
+        room = self.after_a_day()
+        self.send_backlog(room)
+        self.assertEqual(room.counts, [(60 * hour, 60) for hour in range(24)])
+
+    def test_an_overdue_timer_waits_a_minute_for_the_backlog(self):
+        room = self.after_a_day()
+        room.wait(59)
+        self.send_backlog(room)
+        self.assertEqual(room.counts, [(60 * hour, 60) for hour in range(24)])
+
+    def test_a_backlog_after_that_minute_is_late_only_for_the_window_that_was_open(self):
+        room = self.after_a_day()
+        room.wait(60)
+        self.assertEqual(room.counts, [(0, 1)])
+        with self.assertRaises(fogfun.Late):
+            room.add(1, NOON + 59 * MINUTE)
+        for minute in range(60, 180):
+            room.add(1, NOON + minute * MINUTE)
+        room.wait(HOUR)
+        self.assertEqual(room.counts, [(0, 1), (60, 60), (120, 60)])
+
+    def test_a_timer_that_waited_behind_readings_closes_nothing(self):
+        room = Room()
+        room.add(1, NOON)
+        [timer] = room.harness._clock._timers
+        room.stay_down(HOUR)
+        room.add(1, NOON + MINUTE)
+        room.harness._pass_on(timer.message, timer.sender)
+        room.add(1, NOON + 2 * MINUTE)
+        room.wait(HOUR)
+        self.assertEqual(room.counts, [(0, 3)])
+
+
+class Clocks(unittest.TestCase):
+    def test_a_device_whose_clock_is_off_by_hours_loses_no_reading(self):
+        for error in [-5 * HOUR, 5 * HOUR]:
+            room = Room()
+            for _ in range(12):
+                room.add(1, room.now + error)
+                room.wait(10 * MINUTE)
+            room.wait(DAY)
+            self.assertEqual(room.counts, [(error / MINUTE, 6), (error / MINUTE + 60, 6)])
+
+    def test_a_reading_from_the_future_closes_no_window(self):
+        room = Room()
+        room.add(1, NOON)
+        room.add(1, NOON + 20 * HOUR)
+        with self.assertRaisesRegex(fogfun.Reject, "too far ahead.*correct the wrong clock"):
+            room.add(1, NOON + DAY + 1)
+        room.add(1, NOON)
+        room.wait(DAY)
+        self.assertEqual(room.counts, [(0, 2), (20 * 60, 1)])
+
+    def test_a_clock_that_stands_still_keeps_no_window_open(self):
+        room = Room()
+        for _ in range(6):
+            room.add(1, NOON)
+            room.wait(10 * MINUTE)
+        self.assertEqual(room.counts, [(0, 6)])
+
+    def test_a_step_of_the_nodes_clock_closes_no_window_early(self):
+        room = Room()
+        room.add(1, NOON)
+        room.set_clock(30 * DAY)
+        room.wait(30 * MINUTE)
+        room.add(1, NOON + 30 * MINUTE)
+        room.wait(HOUR)
+        self.assertEqual(room.counts, [(0, 2)])
+
+    def test_the_calls_time_is_not_late_after_a_small_step_back(self):
+        room = Room()
+        room.add(1)
+        room.wait(HOUR)
+        room.set_clock(-5)
+        room.add(1)
+        room.wait(HOUR)
+        self.assertEqual(room.counts, [(0, 1), (60, 1)])
+
+    def test_a_time_has_several_forms(self):
+        room = Room(zone=BERLIN)
+        for time in [
+            NOON,
+            NOON + 0.5,
+            "2027-03-01T12:00:00Z",
+            "2027-03-01T13:00:00",
+            datetime(2027, 3, 1, 13),
+        ]:
+            room.add(1, time)
+        room.wait(HOUR)
+        self.assertEqual(room.counts, [(0, 5)])
+
+
+class Mistakes(unittest.TestCase):
+    def test_an_unusable_reading_is_rejected_with_its_reason(self):
+        values = [float("nan"), float("inf"), 10**400, "21.5", None, True, {"celsius": 1}]
+        cases = [(value, None, "not a finite number") for value in values]
+        cases += [(1, time, "is unusable") for time in ["noon", "", str(NOON), float("nan"), 1e308, True, []]]
+        cases += [(1, time, "before 2001") for time in [0, -5, 86_400, "2000-01-01T00:05:00"]]
+        cases += [(1, NOON * 1000, "milliseconds"), (1, NOON * 10**9, "too far ahead")]
+        for value, time, reason in cases:
+            with self.subTest(value=value, time=time), self.assertRaisesRegex(fogfun.Reject, reason):
+                Room().add(value, time)
+
+    def test_a_caught_refusal_leaves_no_trace_in_any_window(self):
+        closed = []
+        windows = fogfun.Windows(
+            "w", 2 * HOUR, step=HOUR, on_close=lambda _, window: closed.append(window.count)
+        )
+
+        def add_twice(context, _):
+            windows.add(context, 1e308)
+            with self.assertRaisesRegex(fogfun.Reject, "infinite"):
+                windows.add(context, 1e308)
+
+        functions = StatefulFunctions()
+        functions.register("a/f", add_twice, [windows])
+        harness = Harness(functions, False)
+        harness.send("a/f", "x", None)
+        harness.advance(DAY)
+        self.assertEqual(closed, [1, 1])
+
+    def test_impossible_windows_are_refused_where_they_are_declared(self):
+        for size, options, reason in [
+            (0, {}, "whole seconds"),
+            (0.5, {}, "whole seconds"),
+            (7 * MINUTE, {}, "divide an hour"),
+            (5 * HOUR, {}, "divide a day"),
+            (HOUR, {"step": 2 * HOUR}, "multiple of `step`"),
+            (HOUR, {"lateness": -1}, "between 0"),
+            (DAY, {"step": MINUTE}, "at most 300 steps"),
+            (HOUR, {"initial": 0}, "needs `reduce`"),
+        ]:
+            with self.subTest(reason), self.assertRaisesRegex(ValueError, reason):
+                Room(size, **options)
+
+    def test_windows_that_are_not_in_the_specs_say_so(self):
+        room = Room()
+        room.add(1)
+        windows = fogfun.Windows("hours", HOUR, on_close=print)
+        functions = StatefulFunctions()
+        functions.register("a/room", lambda context, _: windows.add(context, 1), [])
+        room.harness.reload(functions)
+        with self.assertRaisesRegex(TypeError, "add the windows `hours` to the `specs`"):
+            room.add(1)
+        with self.assertRaisesRegex(fogfun.Reject, "no longer in the `specs`"):
+            room.wait(HOUR)
+
+    def test_the_fullest_state_fits(self):
+        room = Room(300, step=1)
+        for seconds in [0, 300]:
+            room.add(-1.2345678901234567e-300, NOON + seconds)
+        self.assertEqual(len(room.state["open"]), 600)
+        self.assertLess(len(json.dumps(room.state)), 190_000)
+        with self.assertRaisesRegex(fogfun.Reject, "too far ahead"):
+            room.add(1, NOON + 301)
+        room.stay_down(HOUR)
+        room.add(1)
+        self.assertEqual(len(room.closed), 600)
+
+
+class Changes(unittest.TestCase):
+    def test_an_open_window_keeps_its_size_and_gets_its_remaining_readings(self):
+        room = Room()
+        room.add(1)
+        room.wait(40 * MINUTE)
+        room.load(15 * MINUTE)
+        room.add(1)
+        room.wait(DAY)
+        self.assertEqual(room.counts, [(30, 1), (0, 2)])
+
+    def test_a_longer_lateness_opens_no_closed_window(self):
+        room = Room()
+        room.add(1)
+        room.wait(HOUR)
+        room.load(HOUR, lateness=DAY)
+        room.add(1)
+        with self.assertRaises(fogfun.Late):
+            room.add(1, NOON)
+
+    def test_a_new_reduce_does_not_get_the_numbers_of_an_open_window(self):
+        room = Room()
+        room.add(1)
+        room.load(HOUR, reduce=max, initial=0)
+        with self.assertRaisesRegex(TypeError, "opened without `reduce`"):
+            room.add(1)
+
+
+class Reducing(unittest.TestCase):
+    def test_each_window_begins_with_its_own_copy_of_the_initial_value(self):
+        def tally(counts, door):
+            counts[door] = counts.get(door, 0) + 1
+            return counts
+
+        room = Room(2 * HOUR, step=HOUR, reduce=tally, initial={})
+        room.add("front")
+        room.wait(HOUR)
+        room.add("back")
+        room.wait(DAY)
+        expected = [{"front": 1}, {"front": 1, "back": 1}, {"back": 1}]
+        self.assertEqual([window.value for window in room.closed], expected)
+
+    def test_a_value_that_json_would_change_is_an_error(self):
+        for value, reason in [({1: 2}, "only strings as keys"), ({1}, "sorted")]:
+            with self.assertRaisesRegex(TypeError, reason):
+                Room(reduce=lambda _, reading: reading).add(value)
+
+
+class Calendar(unittest.TestCase):
+    def test_hours_and_days_follow_the_local_clock(self):
+        for zone, time, size, start, hours in [
+            (BERLIN, "2027-03-28T12:00", DAY, "2027-03-28T00:00+01:00", 23),
+            (BERLIN, "2027-10-31T12:00", DAY, "2027-10-31T00:00+02:00", 25),
+            (BERLIN, "2027-10-31T00:30", HOUR, "2027-10-31T02:00+02:00", 1),
+            (BERLIN, "2027-10-31T01:30", HOUR, "2027-10-31T02:00+01:00", 1),
+            (BERLIN, "2027-03-28T12:00", 7 * DAY, "2027-03-22T00:00+01:00", 167),
+            (KATHMANDU, "2027-03-01T12:00", HOUR, "2027-03-01T17:00+05:45", 1),
+            (LORD_HOWE, "2027-10-02T15:45", HOUR, "2027-10-03T01:00+10:30", 1.5),
+            (HAVANA, "2027-03-14T12:00", DAY, "2027-03-14T01:00-04:00", 23),
+            (HAVANA, "2027-11-07T05:30", DAY, "2027-11-07T00:00-04:00", 25),
+        ]:
+            with self.subTest(zone=zone.name, time=time):
+                [(begin, end)] = windows_at(unix(time) * 1000, size * 1000, size * 1000, zone)
+                self.assertEqual(local_time(begin / 1000, zone).isoformat(timespec="minutes"), start)
+                self.assertEqual(end - begin, hours * HOUR * 1000)
+
+
+def plain_boundaries(first, last, step, zone):
+    """Watches the local clock in steps of five minutes."""
+    boundaries = []
+    reached = None
+    for time in range(first - first % 300, last, 300):
+        shown = local_time(time, zone).replace(tzinfo=None) - datetime(2024, 1, 1)
+        number, rest = divmod(shown, timedelta(seconds=step))
+        is_new = reached is not None and number > reached
+        if (not rest) if step <= HOUR else is_new:
+            boundaries.append(time)
+        reached = number if reached is None else max(reached, number)
+    return boundaries
+
+
+def plain_windows(readings, size, step, zone):
+    """Computes the windows of readings, each a time and a value, without any state."""
+    readings = sorted(readings, key=lambda reading: reading[0])
+    boundaries = plain_boundaries(readings[0][0] - 3 * size, readings[-1][0] + 3 * size, step, zone)
+    windows = []
+    for start, end in zip(boundaries, boundaries[size // step :]):
+        if values := [value for time, value in readings if start <= time < end]:
+            numbers = (len(values), sum(values), min(values), max(values), sum(values) / len(values))
+            windows.append((start, end, *numbers, values[0], values[-1]))
+    return windows
+
+
+class Properties(unittest.TestCase):
+    def draw(self, seed):
+        self.random = random.Random(seed)
+        self.zone, change = self.random.choice(CHANGES)
+        self.step = self.random.choice([5 * MINUTE, 20 * MINUTE, HOUR, HOUR, 2 * HOUR, 6 * HOUR, DAY])
+        self.size = self.step * self.random.choice([1, 1, 2, 5])
+        self.lateness = self.random.choice([0, MINUTE, self.step, 3 * self.step])
+        start = unix(change) - self.random.randrange(6 * self.step)
+        return Room(self.size, step=self.step, lateness=self.lateness, start=start, zone=self.zone)
+
+    def check(self, room, readings):
+        room.wait(30 * DAY)
+        found = [
+            (it.start.timestamp(), it.end.timestamp(), *list(vars(it).values())[2:]) for it in room.closed
+        ]
+        self.assertEqual(found, plain_windows(readings, self.size, self.step, self.zone))
+        self.assertEqual(room.state["open"], [])
+
+    def pause(self):
+        return self.random.choice([0, 1, self.random.randrange(self.step // 2), self.step // 5])
+
+    def test_readings_within_the_lateness_all_count_through_downtimes_and_with_a_wrong_clock(self):
+        for seed in range(100):
+            with self.subTest(seed=seed):
+                room = self.draw(seed)
+                error = self.random.choice([0, 0, -3 * HOUR, 2 * HOUR])
+                readings = []
+                backlog = []
+                for _ in range(50):
+                    is_down = self.random.random() < (0.9 if backlog else 0.05)
+                    if is_down or backlog:
+                        room.stay_down(self.pause())
+                    else:
+                        room.wait(self.pause())
+                    time = int(room.now) + error - self.random.randint(0, self.lateness)
+                    backlog.append((time, self.random.randint(-50, 50)))
+                    while backlog and not is_down:
+                        readings.append(backlog.pop(0))
+                        room.add(readings[-1][1], readings[-1][0])
+                self.check(room, readings)
+
+    def test_each_reading_counts_once_or_is_handed_back_whatever_its_time(self):
+        refusals = set()
+        for seed in range(100):
+            with self.subTest(seed=seed):
+                room = self.draw(seed)
+                readings = []
+                for _ in range(50):
+                    self.random.choice([room.wait, room.wait, room.stay_down])(3 * self.pause())
+                    error = self.random.choice([0, self.step, 5 * self.step, 2 * DAY])
+                    time = int(room.now) + self.random.randint(-error, error)
+                    value = self.random.randint(-50, 50)
+                    try:
+                        room.add(value, time)
+                        readings.append((time, value))
+                    except fogfun.Reject as refusal:
+                        refusals.add(type(refusal))
+                        self.assertFalse(room.now - self.lateness <= time <= room.now + DAY)
+                self.check(room, readings)
+        self.assertEqual(refusals, {fogfun.Late, fogfun.Reject})
+
+
+if __name__ == "__main__":
+    unittest.main()
