@@ -65,6 +65,8 @@ pub(super) struct Client {
     pub(super) will: Option<Box<Will>>,
     /// Whether storage has a key of this session.
     is_stored: bool,
+    /// Whether a retained will is still to be stored, because storage had no room.
+    owes_will: bool,
     /// When to forget the held ids that the current connection has not used.
     forget_at: Option<Instant>,
 }
@@ -119,6 +121,7 @@ impl Client {
             unused_number: stored.unused_number,
             will: stored.will.as_ref().and_then(Will::inherit).map(Box::new),
             is_stored: is_persistent || stored.will.is_some(),
+            owes_will: false,
             forget_at: None,
         }
     }
@@ -358,6 +361,9 @@ impl Client {
 
     /// Ends the client's turn: sends what may leave.
     pub(super) fn finish(&mut self, allowance: Allowance, turn: &mut Turn<'_>) {
+        if self.owes_will {
+            self.store(turn);
+        }
         self.send(turn);
         if self.filters.is_reading() && self.connection.as_deref().is_some_and(Connection::is_open) {
             let pause = self.read_retained(turn);
@@ -481,6 +487,7 @@ impl Client {
         // Storage that is stuck takes no new wills, which would pile up in memory with each new client id.
         let stores_will =
             will.is_some() && (self.is_stored || !turn.common.is_damaged && turn.port.has_room());
+        self.owes_will = will.is_some() && !self.is_persistent && !stores_will;
         if !self.is_persistent && !stores_will {
             return self.delete_stored_will(turn);
         }
@@ -510,7 +517,7 @@ impl Client {
     pub(super) fn note_unpassed(&self, count: u64, why: &str, turn: &mut Turn<'_>) {
         if 0 < count {
             let text =
-                format!("records with QoS 0 of {} do not reach the functions, because {why}", self.name());
+                format!("records with QoS 0 of {} are dropped where they wait, because {why}", self.name());
             turn.event("qos-0-dropped", &text);
             turn.common.status.dropped += count;
         }

@@ -654,11 +654,15 @@ impl Hub {
 
     fn publish_will(&mut self, will: Option<Record>, turn: &mut Turn<'_>) {
         let Some(will) = will.filter(|_| !self.is_stopping) else { return };
-        if !turn.common.is_damaged && !turn.port.has_room() {
+        let parts = will.parts();
+        let leaves_at_once =
+            parts.is_relayed() && self.exchange.waiting() == 0 && !self.exchange.connectors.is_taken(&parts);
+        let is_late = !leaves_at_once && !turn.common.is_damaged && !turn.port.has_room();
+        if is_late {
             self.late_will_bytes += WILL_BYTES + will.bytes().len();
         }
-        if turn.common.config.memory_bytes / 4 < self.late_will_bytes {
-            let topic = quoted(will.parts().topic);
+        if is_late && turn.common.config.memory_bytes / 4 < self.late_will_bytes {
+            let topic = quoted(parts.topic);
             let text = format!("a will on {topic} is dropped: storage is stuck, and others fill the memory");
             turn.event("listener-memory", &text);
             turn.common.status.dropped += 1;

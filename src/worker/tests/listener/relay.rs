@@ -287,4 +287,9 @@ fn wills_take_bounded_memory_while_storage_is_stuck() {
     assert_eq!(status.retained + status.dropped, 400);
     assert!((100..250).contains(&status.retained), "{}", status.retained);
     assert!(rig.trouble("listener-memory").contains("a will on"));
+    let home = rig.begin(clean("home"));
+    rig.send(home, subscribe(&[("lwt", 0)]));
+    let device = rig.begin(Hello { will: Some(("lwt", &[])), will_flags: 0, ..clean("device") });
+    rig.hang_up(device);
+    assert_eq!(rig.heard(home)[2..], ["lwt gone"], "a will with QoS 0 waits for nothing");
 }
