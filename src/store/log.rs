@@ -4,7 +4,7 @@
 //! renames the file to its `log-` name, and syncs the directory. So a new segment supersedes older entries
 //! only after their replacements are durable.
 //!
-//! - After a failed write or sync the log never writes to that segment again. Only the entries that were
+//! - After a failed write or sync the log never appends to that segment again. Only the entries that were
 //!   synced before the failure count.
 //! - A segment that the base covers becomes a spare. Spares and segments together stay within the log's bound
 //!   plus two segments.
@@ -147,6 +147,23 @@ impl<D: Disk> Log<D> {
         self.close_active();
         self.shrink_buffer(prepared.segment.end);
         self.active = Some(prepared);
+        Ok(())
+    }
+
+    /// Makes the end of the last adopted segment durable, by writing its `bytes` over themselves. Unlike a new
+    /// segment, this needs no room on the disk.
+    pub(super) fn rewrite_in_place(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if let Some(segment) = self.closed.last().filter(|_| !bytes.is_empty()) {
+            let offset = segment.end - bytes.len() as u64;
+            let mut file = self.disk.open(&log_name(segment.number))?;
+            self.disk.write(&mut file, offset, bytes)?;
+            self.disk.sync(&mut file)?;
+            self.bytes_written += in_pages(offset, bytes);
+            self.syncs += 1;
+        }
+        // The last process may have ended before the segment's name was durable.
+        self.disk.sync_directory()?;
+        self.syncs += 1;
         Ok(())
     }
 

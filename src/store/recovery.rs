@@ -33,6 +33,8 @@ pub(super) struct Scan {
     pub(super) proven: u64,
     /// The good entries after `proven`.
     pub(super) tail: VecDeque<Entry>,
+    /// The bytes of the tail as they were read. They end where the last segment does.
+    pub(super) tail_bytes: Vec<u8>,
     /// The highest ballot anywhere in the log.
     pub(super) ballot: Ballot,
     /// Session entries found after a corruption.
@@ -96,6 +98,8 @@ struct Walk {
     epoch_behind_hole: Option<Epoch>,
     /// The highest term of any intact entry.
     term: u64,
+    /// Where the tail begins in its segment.
+    tail_offset: usize,
 }
 
 impl Walk {
@@ -187,7 +191,18 @@ impl Walk {
             }
             offset += entry.size();
         }
+        self.copy_tail(buffer);
         Ok(())
+    }
+
+    /// A segment proves all earlier ones, so the tail lies in the one that was read last.
+    fn copy_tail(&mut self, buffer: &SegmentBytes) {
+        self.scan.tail_bytes.clear();
+        if let Some(segment) = self.scan.segments.last().filter(|_| !self.scan.tail.is_empty()) {
+            let end = usize::try_from(segment.end).unwrap_or(usize::MAX);
+            let bytes = buffer.bytes.get(self.tail_offset..end).unwrap_or_default();
+            self.scan.tail_bytes.extend_from_slice(bytes);
+        }
     }
 
     /// Treats a bad entry on an unreadable page as corruption, since it may have been synced.
@@ -257,6 +272,9 @@ impl Walk {
         self.scan.last.pass(entry.number, entry.term, &content);
         visit(entry, &content, &self.scan.last).map_err(malformed)?;
         if self.scan.proven < entry.number {
+            if self.scan.tail.is_empty() {
+                self.tail_offset = offset;
+            }
             self.scan.tail.push_back(entry.to_entry());
         }
         self.scan.unfolded_bytes += entry.size() as u64;

@@ -9,7 +9,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::support;
-use crate::support::module_yaml::ModuleYaml;
+use crate::support::connection::Connection;
+use crate::support::module_yaml::{ModuleYaml, at_listener};
+use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, PATIENCE};
 use crate::support::publisher::publish;
 use crate::support::skipped::skipped;
@@ -17,7 +19,7 @@ use crate::support::small_disk::fill;
 use crate::support::subscriber::Subscriber;
 use crate::support::trouble::{Rig, script};
 use crate::support::wait_until;
-use crate::support::wire::{Qos, Version};
+use crate::support::wire::{self, Publish, Qos, Received, Version};
 
 /// Allows a short keep-alive, which must be at least twice the longest invocation.
 const HASTY: &str = "invocation_max_ms = 500\n";
@@ -262,7 +264,7 @@ fn a_card_that_becomes_read_only_under_a_quiet_node_ends_no_process() {
 }
 
 #[test]
-fn a_start_on_a_full_disk_is_refused_and_loses_nothing() {
+fn a_start_on_a_full_disk_loses_nothing() {
     let Some(mut rig) = Rig::start(SMALL_LOG) else { return };
     rig.node.stop();
     let Some(_card) = Card::mount(&rig.node.data()) else { return };
@@ -273,21 +275,52 @@ fn a_start_on_a_full_disk_is_refused_and_loses_nothing() {
     rig.node.kill();
     let filler = rig.node.data().join("filler");
     fill(&filler);
-    rig.node.start_with(&[]);
-    match rig.node.wait_end(Duration::from_secs(3)) {
-        Some(ended) => {
-            assert_eq!(ended.code(), Some(1), "{}", rig.node.log_tail());
-            assert!(rig.node.log().contains("No space left"), "{}", rig.node.log_tail());
-        }
-        // The start may succeed, because a recycled segment needs no new space.
-        None => rig.node.kill(),
-    }
+    rig.node.start();
+    rig.node.kill();
     std::fs::remove_file(&filler).unwrap();
     rig.node.start();
     rig.assert_right(&expected);
     let (status, code) = rig.node.status();
     assert_eq!(code, Some(0), "{status}");
     rig.node.stop();
+}
+
+#[test]
+fn the_listener_starts_on_a_full_disk_and_passes_qos_0() {
+    let port = free_port();
+    let connect = |id| Connection::session(port, Version::Mqtt5, id, true, 10).unwrap().0;
+    let mut node = Node::new(&node::example("counting"), &at_listener(port), &[]);
+    std::fs::create_dir_all(node.data()).unwrap();
+    let Some(_card) = Card::mount(&node.data()) else { return };
+    node.start();
+    node.wait_ready();
+    let retained =
+        |value| Publish { pkid: 1, retain: true, ..Publish::new("mode", Qos::AtLeastOnce, value, None) };
+    let mut switch = connect("switch");
+    wire::publish(Version::Mqtt5, &retained("home"), &mut switch.out);
+    switch.wait_packet().unwrap();
+    let filler = node.data().join("filler");
+
+    for _restart in 0..2 {
+        node.kill();
+        fill(&filler);
+        node.start();
+        node.wait_ready();
+        let mut lamp = connect("lamp");
+        wire::subscribe(Version::Mqtt5, "#", Qos::AtMostOnce, &mut lamp.out);
+        lamp.wait_packet().unwrap();
+        assert!(matches!(lamp.wait_packet().unwrap(), Received::Publish(it) if it.payload[..] == *b"home"));
+        switch = connect("switch");
+        wire::publish(Version::Mqtt5, &retained("away"), &mut switch.out);
+        wire::publish(Version::Mqtt5, &Publish::new("lamp", Qos::AtMostOnce, "on", None), &mut switch.out);
+        switch.write().unwrap();
+        assert!(matches!(lamp.wait_packet().unwrap(), Received::Publish(it) if it.payload[..] == *b"on"));
+        wait_until("status says so", PATIENCE, || node.status().0["node"]["store"]["latched"].is_string());
+    }
+
+    std::fs::remove_file(&filler).unwrap();
+    switch.wait_packet().expect("the record is acknowledged once there is room");
+    node.stop();
 }
 
 fn wait_flow_of(rig: &Rig, expected: &BTreeMap<String, u64>) {

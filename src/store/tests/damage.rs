@@ -33,6 +33,33 @@ fn a_full_disk_is_a_state() {
 }
 
 #[test]
+fn a_single_board_starts_on_a_full_disk_and_shows_only_what_is_durable() {
+    for fault in [Fault::Crash, Fault::Fails(ErrorKind::Other)] {
+        // The last epoch is written, but its sync has not happened or has failed.
+        let (disk, base, mut store) = written(3);
+        disk.plan(disk.operations() + 1, fault);
+        assert!(!append(&mut store, vec![frame(4)]));
+        disk.crash(Crash::KillsProcess);
+        disk.set_space(Some(disk.used()));
+        for (start, crash) in [(2, Crash::LosesUnsynced), (3, Crash::KillsProcess)] {
+            let (_, seen) = open(&disk, &base, start).unwrap();
+            assert_eq!(seen.recovered.epoch, Epoch(4));
+            disk.crash(crash);
+        }
+
+        let (mut store, _) = open(&disk, &base, 4).unwrap();
+        assert!(!append(&mut store, vec![frame(5)]));
+        disk.set_space(None);
+        assert!(matches!(store.handle(StoreCommand::Rewrite), StoreEvent::Appended { .. }));
+        disk.crash(Crash::LosesUnsynced);
+        let (_, seen) = open(&disk, &base, 5).unwrap();
+        assert_eq!(seen.recovered.epoch, Epoch(5));
+        assert_eq!(seen.recovered.degraded, None);
+        check(&seen);
+    }
+}
+
+#[test]
 fn a_read_only_disk_is_a_state() {
     let (disk, base, mut store) = written(5);
     disk.set_read_only(true);

@@ -55,9 +55,9 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// because a single board must not append to a replicated log.
     ///
     /// Passes every record after the base's mark to `replay`, in order. Before returning, rewrites and syncs
-    /// the entries that are not proven to be synced, in a new segment that also takes later appends.
-    /// `entropy` is a fresh random number for each start. After an error, the caller must discard what was
-    /// replayed.
+    /// the entries that are not proven to be synced: in a new segment that also takes later appends, or in
+    /// their place if the disk is full. `entropy` is a fresh random number for each start. After an error,
+    /// the caller must discard what was replayed.
     pub fn open(
         mut disk: D,
         base: B,
@@ -135,7 +135,7 @@ impl<D: Disk, B: Base> Store<D, B> {
                 store.synced = synced;
                 store.unfolded_bytes = unfolded_bytes;
             }
-            Err(error) => store.start_write_blocked(scan, error)?,
+            Err(error) => store.start_without_segment(scan, error)?,
         }
         recovered.entry = store.synced.entry;
         recovered.log = limits.fill(store.unfolded_bytes);
@@ -152,17 +152,28 @@ impl<D: Disk, B: Base> Store<D, B> {
         Ok((store, recovered))
     }
 
-    /// Lets a member start on a full disk, so that it can report that. Its first segment stays the pending
-    /// write. Returns the `error` in any other case.
-    fn start_write_blocked(&mut self, scan: Scan, error: io::Error) -> io::Result<()> {
+    /// Starts on a full disk without a new segment. Returns the `error` for any other failure.
+    ///
+    /// A single board makes its tail durable where it is, and its first append tries the segment again. For a
+    /// member, that segment stays the pending write.
+    fn start_without_segment(&mut self, scan: Scan, error: io::Error) -> io::Result<()> {
         let failure = StoreFailure::of(&error);
-        let is_member = matches!(self.unfolded, Unfolded::Shared(_)) && !self.synced.members.is_empty();
-        if failure != StoreFailure::DiskFull || !is_member || !self.manifest.ready {
+        if failure != StoreFailure::DiskFull || !self.manifest.ready {
             return Err(error);
         }
-        self.kept = Kept { follows: scan.proven, entries: scan.tail.into(), ballot: scan.ballot };
-        self.write_blocked = Some((failure, error.to_string()));
-        Ok(())
+        // A segment that has failed only at its last step may supersede the tail.
+        let is_log_unchanged = self.log.segment_count() == scan.segments.len();
+        match self.unfolded {
+            Unfolded::Alone(_) if scan.lost.is_none() && is_log_unchanged => {
+                self.log.rewrite_in_place(&scan.tail_bytes)
+            }
+            Unfolded::Shared(_) if !self.synced.members.is_empty() => {
+                self.kept = Kept { follows: scan.proven, entries: scan.tail.into(), ballot: scan.ballot };
+                self.write_blocked = Some((failure, error.to_string()));
+                Ok(())
+            }
+            _ => Err(error),
+        }
     }
 
     /// Like [`open`](Self::open), but the store never writes. It discards appends.
