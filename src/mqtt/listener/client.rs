@@ -491,11 +491,14 @@ impl Client {
         if !self.is_persistent && !stores_will {
             return self.delete_stored_will(turn);
         }
+        // An older version writes the session of a connected client anew at its start. So it deletes the will,
+        // which it would otherwise leave to become outdated.
+        let is_absent = self.connection.is_none() && will.is_none();
         let stored = StoredClient {
             incarnation: self.incarnation,
             user: self.user.as_deref(),
             expiry_s: self.expiry_s,
-            absent_since_ms: self.connection.is_none().then(|| self.absent_since.as_millis()),
+            absent_since_ms: is_absent.then(|| self.absent_since.as_millis()),
             unused_number: self.unused_number,
             reached_ms: self.reached_at.map(|time| time.as_millis()),
             is_expected: self.is_expected.then_some(true),

@@ -25,7 +25,7 @@ pub(super) struct StoredClient<'a> {
     pub(super) user: Option<&'a str>,
     #[n(2)]
     pub(super) expiry_s: u32,
-    /// In milliseconds of runtime time; `None` while the client is connected.
+    /// In milliseconds of runtime time; `None` while the client is connected, or has a `will`.
     #[n(3)]
     pub(super) absent_since_ms: Option<u64>,
     /// No record of the queue has had this number or a higher one; `None` if there was no record.
@@ -37,7 +37,7 @@ pub(super) struct StoredClient<'a> {
     /// `Some(true)` if the client is absent only because the node has ended.
     #[n(6)]
     pub(super) is_expected: Option<bool>,
-    /// The client's will, if it is retained. Older versions ignore it.
+    /// The client's will, if it is retained. Older versions delete it when they start.
     #[b(7)]
     pub(super) will: Option<StoredWill<'a>>,
     /// `Some(true)` if the session is clean, and stored only for its will. To older versions it has expired.

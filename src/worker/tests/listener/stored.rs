@@ -50,6 +50,26 @@ fn a_session_that_an_older_version_has_stored_is_resumed() {
 }
 
 #[test]
+fn a_session_with_a_will_is_stored_as_connected_so_that_an_older_version_writes_it_anew() {
+    let mut rig = Rig::new();
+    rig.connect(Hello { will: Some(("lwt", &[])), will_flags: RETAIN, ..persistent("plug") });
+    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Stop(embassy_time::Instant::MAX)));
+    rig.live();
+    rig.crash();
+    let (_, value) = stored(&mut rig, Kind::Client).pop().unwrap();
+    let mut fields = minicbor::Decoder::new(&value);
+    assert_eq!(fields.array().unwrap(), Some(8), "the will is the eighth field");
+    for _ in 0..3 {
+        fields.skip().unwrap();
+    }
+    assert_eq!(
+        fields.datatype().unwrap(),
+        minicbor::data::Type::Null,
+        "the fourth says since when it is absent"
+    );
+}
+
+#[test]
 fn a_clean_session_writes_nothing() {
     let mut rig = Rig::new();
     let subscriber = rig.subscriber(clean("s"), "t", 1);
