@@ -19,6 +19,8 @@ pub struct ListenerStatus {
     pub relayed: u64,
     /// Records of clients that the access list has forbidden.
     pub forbidden: u64,
+    /// Records of clients with QoS 1 or 2 that wait for their acknowledgement.
+    pub unacknowledged: u64,
     pub sent: u64,
     /// Records for subscribers that are unsent or in flight.
     pub queued: u64,

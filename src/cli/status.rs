@@ -178,6 +178,7 @@ fn waiting(status: &Status) -> String {
             "record",
             " in Kafka",
         ),
+        (status.listener().map_or(0, |listener| listener.unacknowledged), "record", " to acknowledge"),
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
         (results, "result", if is_for_others { " to send" } else { " for a broker" }),
         (status.sum(|worker| worker.messages_delayed), "timer", ""),

@@ -27,6 +27,7 @@ use super::stored::{StoredClient, client_key};
 use super::tree::{Options, Tree};
 use super::turn::{LAZILY, Turn, quoted};
 use super::unreleased::UnreleasedIds;
+use super::waiting::WaitingBounds;
 use super::will::Will;
 use super::writer::{Answer, Welcome};
 use crate::mqtt::codec::fields::kind;
@@ -76,8 +77,7 @@ pub(super) struct Client {
 pub(super) struct Allowance {
     /// Whether the exchange takes records, if the worker does.
     pub(super) may_publish: bool,
-    /// The bytes of PUBLISHes that may wait in a connection.
-    pub(super) waiting_bytes_max: usize,
+    pub(super) waiting: WaitingBounds,
     /// The memory that is left for new filters.
     pub(super) room: usize,
 }
@@ -208,7 +208,7 @@ impl Client {
         {
             return self.on_publish(publish, turn);
         }
-        let dropped = connection.unblock(allowance.waiting_bytes_max, turn);
+        let dropped = connection.unblock(allowance.waiting.usual, turn);
         if 0 < dropped {
             self.note_unpassed(dropped, "the node accepts no records", turn);
             return Ok(Step::Again);
@@ -219,12 +219,13 @@ impl Client {
                 None => connection.is_throttled = false,
             }
         }
-        match connection.next(turn.now, allowance.waiting_bytes_max)? {
-            None if connection.is_over(turn.now, allowance.waiting_bytes_max) => return Ok(Step::Left),
+        match connection.next(turn.now, allowance.waiting)? {
+            None if connection.is_over(turn.now, allowance.waiting) => return Ok(Step::Left),
             None => return Ok(Step::Done),
             Some(Packet::Publish(publish))
                 if publish.qos == Qos::AtMostOnce && !connection.holds(publish.topic) =>
             {
+                connection.uses_qos_0 = true;
                 return Ok(Step::Relay(publish));
             }
             Some(Packet::Publish(publish)) => {
@@ -373,7 +374,7 @@ impl Client {
             }
         }
         if let Some(connection) = &mut self.connection {
-            connection.finish(allowance.waiting_bytes_max, turn);
+            connection.finish(allowance.waiting, turn);
         }
     }
 

@@ -112,3 +112,8 @@ pub(super) const TLS_BYTES: usize = 12 * 1024;
 /// A longer pause is trouble and not just load. No client gives up its connection for a shorter one, because
 /// this is the shortest keep-alive.
 pub(super) const STALL_MIN: embassy_time::Duration = embassy_time::Duration::from_secs(1);
+
+/// How long a client with this keep-alive may be silent; `None` if there is no limit [3.1.2-22].
+pub(super) fn silence_max(keep_alive_s: u16) -> Option<embassy_time::Duration> {
+    (0 < keep_alive_s).then(|| embassy_time::Duration::from_millis(1_500 * u64::from(keep_alive_s)))
+}

@@ -4,26 +4,26 @@
 //! is this one socket not read. Time in which the listener does not read is no silence of the client.
 //!
 //! A record with QoS 0 is relayed to its subscribers first, and waits only for the ingresses. If no PUBLISH
-//! has gone on for a second, the connection is *stuck*, and such records are dropped to make room.
+//! has gone on for a second, the connection is *stuck*, and such records are dropped to make room. If its
+//! client publishes with QoS 0, more of its other records may wait then, so that QoS 0 is still read.
 //!
 //! A client that is not read gets no PINGRESP, and may give up its connection although it is alive. So after
 //! such a *stall* it has one and a half times its keep-alive to return, before its will is published.
 //! A client also gets time to return if its connection has waited long for its admission, or if a standby
 //! has ended it.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use embassy_time::{Duration, Instant};
 
-use super::config::{ListenerConfig, STALL_MIN, TLS_BYTES};
+use super::config::{ListenerConfig, STALL_MIN, TLS_BYTES, silence_max};
 use super::connect::Connect;
 use super::cursor::{Refusal, code};
-use super::held::PLACE_BYTES;
 use super::io::{Output, Reached};
 use super::reader::{Packet, Publish, Reader};
 use super::topics::TopicHash;
 use super::turn::Turn;
+use super::waiting::{WaitingBounds, WaitingPublishes};
 use super::writer::Writer;
 use crate::connector::io::ConnectionNumber;
 use crate::mqtt::codec::fields::kind;
@@ -38,17 +38,17 @@ pub(super) struct Connection {
     pub(super) is_resumed: bool,
     /// Whether the client's next packets wait until storage has taken the retained values.
     pub(super) is_throttled: bool,
+    /// Whether the client has published with QoS 0.
+    pub(super) uses_qos_0: bool,
     is_encrypted: bool,
     /// The CONNACK, until its epoch is committed. All packets wait for it.
     connack: Option<(Epoch, Vec<u8>)>,
     reader: Reader,
-    waiting: VecDeque<Publish>,
-    waiting_bytes: usize,
+    waiting: WaitingPublishes,
     progress: Progress,
     reading: Reading,
     /// Whether the socket is closed. What it has brought is still handled.
     is_ended: bool,
-    /// One and a half times the keep-alive [3.1.2-22].
     silence_max: Option<Duration>,
     heard_at: Instant,
     /// The end of the last chance of a client that seems silent. The shell reads its socket meanwhile.
@@ -106,22 +106,21 @@ impl Connection {
         config: &ListenerConfig,
     ) -> Self {
         let Arrival { connection, peer, connect, bytes, is_encrypted, is_paused, is_ended, .. } = arrival;
-        let keep_alive_s = u64::from(connect.keep_alive_s);
         Self {
             peer,
             writer: Writer::new(connection, &connect),
             is_bridge: connect.is_bridge,
             is_resumed: false,
             is_throttled: false,
+            uses_qos_0: false,
             is_encrypted,
             connack: Some(connack),
             reader: Reader::new(connect.version, origin, config.packet_bytes_max, bytes),
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
+            waiting: WaitingPublishes::default(),
             progress: Progress::At(now),
             reading: if is_paused { Reading::Paused } else { Reading::On },
             is_ended,
-            silence_max: (0 < keep_alive_s).then(|| Duration::from_millis(1_500 * keep_alive_s)),
+            silence_max: silence_max(connect.keep_alive_s),
             heard_at: now,
             doubted_until: None,
             held_since: None,
@@ -162,43 +161,39 @@ impl Connection {
         self.writer.release(turn);
     }
 
-    /// Returns the next packet that may be handled. `bytes_max` bounds the PUBLISHes that wait.
-    pub(super) fn next(&mut self, now: Instant, bytes_max: usize) -> Result<Option<Packet>, Refusal> {
-        if self.wanted_reading(bytes_max) == Reading::On { self.reader.next(now) } else { Ok(None) }
+    /// Returns the next packet that may be handled.
+    pub(super) fn next(&mut self, now: Instant, bounds: WaitingBounds) -> Result<Option<Packet>, Refusal> {
+        if self.wanted_reading(bounds) == Reading::On { self.reader.next(now) } else { Ok(None) }
     }
 
     pub(super) fn push_waiting(&mut self, now: Instant, publish: Publish) {
         if self.waiting.is_empty() && self.progress != Progress::Stuck {
             self.progress = Progress::At(now);
         }
-        self.waiting_bytes += bytes_of(&publish);
         self.waiting.push_back(publish);
     }
 
     /// Returns the first PUBLISH that waits, unless one in another connection must go on before it.
     pub(super) fn pop_waiting(&mut self, turn: &mut Turn<'_>) -> Option<Publish> {
-        if self.waiting.front()?.is_delayed_by(&turn.common.held) {
+        if self.waiting.iter().next()?.is_delayed_by(&turn.common.held) {
             turn.resume_soon();
             return None;
         }
         self.progress = Progress::At(turn.now);
-        self.waiting.pop_front().inspect(|publish| self.waiting_bytes -= bytes_of(publish))
+        self.waiting.pop_front()
     }
 
     /// Removes the first record with QoS 0 that has waited for others of its topic, and is free now. Returns
     /// it with its index.
     pub(super) fn take_freed(&mut self, is_free: impl Fn(&Publish) -> bool) -> Option<(usize, Publish)> {
         let is_freed = |it: &Publish| it.qos == Qos::AtMostOnce && it.place.is_some() && is_free(it);
-        let index = self.waiting.iter().position(is_freed)?;
-        let mut publish = self.waiting.remove(index)?;
-        self.waiting_bytes -= bytes_of(&publish);
+        let (index, mut publish) = self.waiting.take_first(is_freed)?;
         publish.place = None;
         Some((index, publish))
     }
 
     /// Puts back what [`take_freed`](Self::take_freed) has removed.
     pub(super) fn put_back(&mut self, index: usize, publish: Publish) {
-        self.waiting_bytes += bytes_of(&publish);
         self.waiting.insert(index, publish);
     }
 
@@ -237,16 +232,13 @@ impl Connection {
         // While memory is short, nothing is kept for a client that has left. None of it was acknowledged.
         if self.is_ended && bytes_max < SMALL_BYTES_MAX {
             let dropped = self.waiting_at_most_once();
-            self.waiting.clear();
-            self.waiting_bytes = 0;
+            self.waiting = WaitingPublishes::default();
             return dropped;
         }
         let mut dropped = 0;
-        while bytes_max < self.waiting_bytes
-            && let Some(at) = self.waiting.iter().position(|publish| publish.qos == Qos::AtMostOnce)
-            && let Some(publish) = self.waiting.remove(at)
+        while bytes_max < self.waiting.bytes()
+            && self.waiting.take_first(|publish| publish.qos == Qos::AtMostOnce).is_some()
         {
-            self.waiting_bytes -= bytes_of(&publish);
             dropped += 1;
         }
         dropped
@@ -255,6 +247,12 @@ impl Connection {
     /// The records with QoS 0 that wait. The client sends all others again.
     pub(super) fn waiting_at_most_once(&self) -> u64 {
         self.waiting.iter().filter(|publish| publish.qos == Qos::AtMostOnce).count() as u64
+    }
+
+    /// The records with QoS 1 and 2 that the client has sent, and that have had no answer.
+    pub(super) fn unacknowledged(&self) -> u64 {
+        let waiting = self.waiting.iter().filter(|publish| publish.qos != Qos::AtMostOnce).count();
+        (waiting + self.writer.unanswered()) as u64
     }
 
     /// Closes the socket. What it has brought is still handled.
@@ -266,22 +264,16 @@ impl Connection {
     /// Drops the repeats of a record that is released. They would count as new ones.
     pub(super) fn forget_waiting(&mut self, id: u16) {
         self.waiting.retain(|publish| publish.id != id);
-        self.waiting_bytes = self.waiting.iter().map(bytes_of).sum();
     }
 
     /// Ends the turn, and pauses or resumes the reading of the socket.
-    pub(super) fn finish(&mut self, bytes_max: usize, turn: &mut Turn<'_>) {
+    pub(super) fn finish(&mut self, bounds: WaitingBounds, turn: &mut Turn<'_>) {
         self.reader.compact();
         if !self.is_ended {
             self.writer.finish(turn);
         }
-        if self.waiting.is_empty() {
-            self.waiting.shrink_to(1);
-        }
-        for publish in self.waiting.iter_mut().filter(|it| !it.is_relayed && it.place.is_none()) {
-            publish.place = Some(turn.common.held.insert(publish.topic, publish.qos));
-        }
-        let wanted = self.wanted_reading(bytes_max);
+        self.waiting.finish(&turn.common.held);
+        let wanted = self.wanted_reading(bounds);
         let before = std::mem::replace(&mut self.reading, wanted);
         if (before == Reading::On) != (wanted == Reading::On) {
             let connection = self.writer.connection;
@@ -336,10 +328,10 @@ impl Connection {
     }
 
     /// Whether the socket is closed, all that it has brought is handled, and no time to return is left.
-    pub(super) fn is_over(&self, now: Instant, bytes_max: usize) -> bool {
+    pub(super) fn is_over(&self, now: Instant, bounds: WaitingBounds) -> bool {
         self.is_ended
             && self.waiting.is_empty()
-            && self.wanted_reading(bytes_max) == Reading::On
+            && self.wanted_reading(bounds) == Reading::On
             && !self.may_return(now)
     }
 
@@ -364,12 +356,12 @@ impl Connection {
 
     /// The memory of large packets, whether they are incomplete or wait.
     pub(super) fn large_memory_bytes(&self) -> usize {
-        self.large_bytes() + self.waiting_bytes.saturating_sub(2 * SMALL_BYTES_MAX)
+        self.large_bytes() + self.waiting.bytes().saturating_sub(2 * SMALL_BYTES_MAX)
     }
 
     /// The memory that the connection takes, apart from large packets.
     pub(super) fn memory_bytes(&self) -> usize {
-        let packets = self.reader.unread_bytes() + self.waiting_bytes - self.large_memory_bytes();
+        let packets = self.reader.unread_bytes() + self.waiting.bytes() - self.large_memory_bytes();
         let of_tls = if self.is_encrypted { TLS_BYTES } else { 0 };
         size_of::<Self>() + of_tls + packets + self.reader.alias_bytes() + self.writer.answer_bytes()
     }
@@ -379,13 +371,15 @@ impl Connection {
         self.silence_max.filter(|_| is_stalled).map_or(self.grace_until, |silence_max| now + silence_max)
     }
 
-    fn wanted_reading(&self, bytes_max: usize) -> Reading {
+    fn wanted_reading(&self, bounds: WaitingBounds) -> Reading {
+        let holds_up_qos_0 = self.uses_qos_0 && self.progress == Progress::Stuck;
+        let bytes_max = if holds_up_qos_0 { bounds.with_qos_0 } else { bounds.usual };
         // A DISCONNECT must not overtake the records before it.
-        let is_full = bytes_max < self.waiting_bytes
+        let is_full = bytes_max < self.waiting.bytes()
             || self.has_waiting() && self.reader.peek() == Some(kind::DISCONNECT);
         if self.connack.is_some() || is_full || self.is_throttled {
             Reading::Paused
-        } else if self.writer.answer_bytes() <= ANSWERS_PER_WAITING * bytes_max {
+        } else if self.writer.answer_bytes() <= ANSWERS_PER_WAITING * bounds.usual {
             Reading::On
         } else if self.writer.has_answers() {
             Reading::Paused
@@ -395,12 +389,11 @@ impl Connection {
     }
 }
 
-fn bytes_of(publish: &Publish) -> usize {
-    size_of::<Publish>() + PLACE_BYTES + publish.record.bytes().len()
-}
-
 /// The bytes of PUBLISHes that may wait in one connection, and of a packet that needs no special care.
 pub(super) const SMALL_BYTES_MAX: usize = 16 * 1024;
+/// The bytes that may wait in a stuck connection whose client also publishes with QoS 0 (chosen: the window of
+/// common clients with records of several KiB).
+pub(super) const STUCK_BYTES_MAX: usize = 256 * 1024;
 /// Answers may take this many times the memory of the PUBLISHes that wait: some 6,000 of them.
 const ANSWERS_PER_WAITING: usize = 16;
 /// The longest pause within a large packet.

@@ -11,7 +11,7 @@ use super::cleanup::Cleanup;
 use super::client::{Allowance, Client, SESSION_BYTES, SMALL_SESSION_BYTES, Step, granted_expiry_s};
 use super::clients::Clients;
 use super::connect::Connect;
-use super::connection::{Arrival, SMALL_BYTES_MAX};
+use super::connection::{Arrival, SMALL_BYTES_MAX, STUCK_BYTES_MAX};
 use super::connectors::SubscribedConnectors;
 use super::cursor::{Refusal, code};
 use super::exchange::{Exchange, is_heard};
@@ -24,6 +24,7 @@ use super::record::{Purpose, Record};
 use super::retained;
 use super::stored::{EXCHANGE, StoredClient, client_key, incarnation_of, number_of};
 use super::turn::{Turn, advance, quoted};
+use super::waiting::WaitingBounds;
 use super::will::Will;
 use super::writer::turn_away;
 use crate::connector::io::{ConnectorIndex, Notice};
@@ -409,8 +410,7 @@ impl Hub {
 
     fn check_large(&mut self, incarnation: u64, turn: &Turn<'_>) -> Result<(), Refusal> {
         self.clients.recount(incarnation);
-        let config = &turn.common.config;
-        let bytes_max = (config.memory_bytes / 2).min(LARGE_BYTES_MAX).max(config.packet_bytes_max);
+        let bytes_max = large_bytes_max(turn).max(turn.common.config.packet_bytes_max);
         let text = "a large packet while those of other clients fill the memory";
         if self.clients.usage().large <= bytes_max {
             Ok(())
@@ -421,12 +421,16 @@ impl Hub {
 
     /// Sessions may take three quarters of the memory. From one half on, little may wait in a connection.
     fn allowance(&self, turn: &Turn<'_>) -> Allowance {
-        let used = self.clients.usage().sessions;
+        let usage = self.clients.usage();
         let bytes_max = turn.common.config.memory_bytes;
+        let is_short = bytes_max / 2 <= usage.sessions;
+        let usual = if is_short { SMALL_BYTES_MAX / 64 } else { SMALL_BYTES_MAX };
+        // What waits beyond the usual bound counts as large packets, and leaves them half of their memory.
+        let has_spare = !is_short && usage.large < large_bytes_max(turn) / 2;
         Allowance {
             may_publish: self.exchange.is_open() && !self.is_stopping && !turn.common.is_damaged,
-            waiting_bytes_max: if used < bytes_max / 2 { SMALL_BYTES_MAX } else { SMALL_BYTES_MAX / 64 },
-            room: (bytes_max / 4 * 3).saturating_sub(used),
+            waiting: WaitingBounds { usual, with_qos_0: if has_spare { STUCK_BYTES_MAX } else { usual } },
+            room: (bytes_max / 4 * 3).saturating_sub(usage.sessions),
         }
     }
 
@@ -718,6 +722,11 @@ impl Hub {
             }
         }
     }
+}
+
+/// The memory for the large packets of all clients.
+fn large_bytes_max(turn: &Turn<'_>) -> usize {
+    (turn.common.config.memory_bytes / 2).min(LARGE_BYTES_MAX)
 }
 
 fn is_live(client: &Client) -> bool {

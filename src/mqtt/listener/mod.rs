@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `cursor`, `connect`, `reader`, `writer` | the strict codec, built on `codec::fields` |
 //! | `handshakes`, `outdated`, `connection` | a connection before, at and after its admission |
-//! | `held` | the order of the records that wait in connections |
+//! | `waiting`, `held` | the records that wait in one connection, and their order among all |
 //! | `client`, `filters`, `unreleased`, `will`, `inherited` | one session |
 //! | `queue`, `unnumbered`, `topics`, `delivery` | the records that wait for one session |
 //! | `exchange`, `tree`, `connectors`, `access` | the way of a record to all that take it |
@@ -58,6 +58,7 @@ mod turn;
 mod unnumbered;
 mod unreleased;
 mod unwritten;
+mod waiting;
 mod will;
 mod writer;
 
@@ -78,6 +79,7 @@ use crate::value::TypeName;
 pub use access::{AccessError, AccessList};
 use client::Client;
 pub use config::{HOME_ID, ListenerConfig, NAME, PACKET_BYTES_DEFAULT, TlsConfig};
+use connection::Connection;
 use connectors::{SubscribedConnectors, mark_key};
 use hub::Hub;
 use io::{Input, Output};
@@ -283,10 +285,12 @@ impl Listener {
     fn listener_status(&self) -> ListenerStatus {
         let clients = &self.hub.clients;
         let counted = &self.common.status;
+        let connections = clients.iter().filter_map(|client| client.connection.as_deref());
         let mut status = ListenerStatus {
             is_serving: matches!(self.phase, Phase::Serving),
             connected: clients.connections() as u64,
             absent: clients.iter().filter(|it| it.is_persistent && it.connection.is_none()).count() as u64,
+            unacknowledged: connections.map(Connection::unacknowledged).sum(),
             queued: clients.iter().map(|client| client.queue.records()).sum(),
             queued_bytes: clients.usage().stored,
             memory_bytes: clients.memory_bytes(self.common.pool.bytes()) as u64,

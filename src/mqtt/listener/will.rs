@@ -9,6 +9,7 @@
 
 use embassy_time::{Duration, Instant};
 
+use super::config::silence_max;
 use super::record::{Parts, Record, expiry_ms};
 use super::stored::StoredWill;
 use super::topics::TopicHash;
@@ -86,7 +87,7 @@ impl Will {
 
     /// Gives the client of an inherited will its time to return.
     pub(super) fn begin_wait(&mut self, now: Instant) {
-        let silence = Duration::from_millis(1_500 * u64::from(self.keep_alive_s));
+        let silence = silence_max(self.keep_alive_s).unwrap_or_default();
         let delay = Duration::from_secs(self.delay_s.into());
         self.state = State::DueAt(now + RETURN_TIME_MIN.max(silence).max(delay));
     }

@@ -144,6 +144,26 @@ fn a_closed_intake_stops_no_lamp_and_costs_only_what_exceeds_the_connection() {
 }
 
 #[test]
+fn qos_0_passes_up_to_256_kib_of_its_own_clients_waiting_records() {
+    let (mut rig, lamp, switch) = house(clean("lamp"));
+    let readings = |ids: std::ops::Range<u16>| -> Vec<u8> {
+        ids.flat_map(|id| publish(QOS_1, id, "meter", &"x".repeat(1_000))).collect()
+    };
+    rig.close_intake(true);
+    rig.send(switch, [publish(0, 0, "lamp", "on"), readings(1..201), publish(0, 0, "lamp", "off")].concat());
+    rig.wait(1_200);
+    assert_eq!(rig.heard(lamp), ["lamp on", "lamp off"]);
+    assert_eq!(rig.status().unacknowledged, 200);
+
+    rig.send(switch, readings(201..301));
+    assert!(rig.sockets[switch].is_paused);
+    rig.close_intake(false);
+    rig.wait(10);
+    assert_eq!(rig.heard(switch).len(), 300);
+    assert_eq!(rig.drain(lamp).len(), 300);
+}
+
+#[test]
 fn a_short_closure_of_the_intake_costs_no_record_of_a_burst() {
     let (mut rig, _, switch) = house(clean("lamp"));
     rig.close_intake(true);
