@@ -171,6 +171,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     if node.serving {
         needs.extend(progress::of_progress(status, &clock, &needs));
     }
+    listener::mention_qos_0(status, &mut needs);
     let (mut needs, others): (Vec<_>, Vec<_>) = needs.into_iter().partition(|need| need.halts);
     needs.extend(others);
     Judgement { headline: headline(status, cluster, &needs, &clock), needs }

@@ -32,13 +32,13 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
         } else {
             let text = because(format!("There is no connection to the broker {place}"), error);
             let advice = if session.is_refused {
-                "Check the user name and password. The node reconnects by itself, and nothing is lost."
+                "Check the user name and password. The node reconnects by itself, and nothing with QoS 1 or 2 is lost."
             } else if session.has_tls_failed {
-                "Correct the certificate, or the files that module.yaml names. The node reconnects by itself, and nothing is lost."
+                "Correct the certificate, or the files that module.yaml names. The node reconnects by itself, and nothing with QoS 1 or 2 is lost."
             } else if place.starts_with("localhost:") {
-                "Check that the broker is running. The node reconnects by itself, and nothing is lost. To do without a broker, write `address: listener` in each ingress and egress."
+                "Check that the broker is running. The node reconnects by itself, and nothing with QoS 1 or 2 is lost. To do without a broker, write `address: listener` in each ingress and egress."
             } else {
-                "Check that the broker is running and listens for other machines. The node reconnects by itself, and nothing is lost."
+                "Check that the broker is running and listens for other machines. The node reconnects by itself, and nothing with QoS 1 or 2 is lost."
             };
             Need::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
         };
@@ -52,7 +52,7 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
         };
         let place = place_of(session);
         let text = format!("The broker {place} is connected, but does not answer");
-        let advice = "Check the broker and the network. Results wait, and nothing is lost.";
+        let advice = "Check the broker and the network. Results wait, and nothing with QoS 1 or 2 is lost.";
         let need = Need::new(AlarmKind::BrokerSilent, text, advice).with_command("fogfun doctor");
         let merged = needs.entry(format!("disconnected {place}")).or_insert(need);
         merged.since_ms = earlier(merged.since_ms, clock.wall(since));

@@ -33,7 +33,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
     let advice = if stops_all {
         "No id runs until the repair. The messages are delivered after it."
     } else if stops_listener {
-        "Devices must keep their other messages until the repair."
+        "Devices must keep their other messages until the repair. On a single board, the repair may end all persistent sessions, and lose the records that are queued for them."
     } else {
         "All other ids keep running. The messages are delivered after the repair."
     };
@@ -57,6 +57,7 @@ mod tests {
         let need = &judged.needs[0];
         assert!(need.text.starts_with("The listener passes only QoS 0"), "{need:?}");
         assert!(!need.text.contains("broker") && !need.advice.contains("keep running"), "{need:?}");
+        assert!(need.advice.contains("may end all persistent sessions"), "{need:?}");
         assert_eq!(need.command.as_deref(), Some("fogfun doctor --accept"));
     }
 

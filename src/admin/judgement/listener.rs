@@ -32,6 +32,18 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
     needs
 }
 
+/// Adds to each need that stops all input that the listener's clients are spared.
+pub(super) fn mention_qos_0(status: &Status, needs: &mut [Need]) {
+    if !status.listener().is_some_and(|listener| listener.is_serving) {
+        return;
+    }
+    for need in
+        needs.iter_mut().filter(|need| matches!(need.kind, AlarmKind::Latched | AlarmKind::NothingComesIn))
+    {
+        need.text += ". QoS 0 still passes between the listener's clients, but functions may miss it";
+    }
+}
+
 /// Returns one need per board that cannot pass clients on. Only that board itself is stalled.
 pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Need> {
     let need = |name: &str, why: &str| {
@@ -68,7 +80,9 @@ fn advice_for(kind: &AlarmKind) -> Option<&'static str> {
         AlarmKind::CertificateUnread => {
             "Correct the files. The earlier certificate still applies, but the next start would fail."
         }
-        AlarmKind::PacketTooLarge => "If the record is right, raise the listener's `packetBytesMax`.",
+        AlarmKind::PacketTooLarge => {
+            "If a right record was too large, raise the listener's `packetBytesMax`. Otherwise correct the client."
+        }
         AlarmKind::ListenerSessionsFull => {
             "Look for a device that takes a new client id each time, and give it a fixed one or a clean session. Or lower `sessionExpiry`, or raise `connectionsMax`."
         }
@@ -116,6 +130,15 @@ mod tests {
     fn a_record_that_was_dropped_for_its_size_needs_the_operator() {
         let listener = json!({ "troubles": [{ "kind": "packet-too-large" }] });
         assert_eq!(headline(&listener), "Running, but one thing needs you");
+    }
+
+    #[test]
+    fn a_closed_intake_says_that_qos_0_goes_on() {
+        let sessions = json!([{ "connection": "connected", "listener": { "is_serving": true } }]);
+        let worker = json!({ "intake_closed": { "why": "backlog", "since_ms": 0 }, "sessions": sessions });
+        let status = json!({ "node": { "serving": true, "runtime_ms": 100_000 }, "workers": [worker] });
+        let needs = judge(&status.into(), 1_000_000).needs;
+        assert!(needs[0].text.contains("QoS 0 still passes"), "{needs:?}");
     }
 
     #[test]

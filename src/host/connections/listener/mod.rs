@@ -405,8 +405,10 @@ impl ListenerSockets {
                 self.inputs.push(Input::Encrypted { connection });
             }
             Err(why) => {
+                let is_full = connections_max <= self.encrypted;
+                let kind = if is_full { "listener-memory" } else { "tls-failed" };
                 let text = format!("a client at {} is turned away: {why}", socket.peer.ip());
-                self.inputs.push(Input::Trouble { kind: "listener-memory", text });
+                self.inputs.push(Input::Trouble { kind, text });
                 self.remove(connection);
             }
         }

@@ -108,7 +108,7 @@ fn bind_both_families(address: SocketAddr) -> io::Result<TcpListener> {
 pub fn remedy(port: u16, error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::AddrInUse => format!(
-            "if a broker such as Mosquitto has the port, use that broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in such a document; or stop that broker for good ({STOP_MOSQUITTO})"
+            "if a broker such as Mosquitto has the port, stop that broker for good ({STOP_MOSQUITTO}); or use that broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in such a document"
         ),
         ErrorKind::AddrNotAvailable => "set `address` to one of this board's IP addresses".to_owned(),
         _ => "choose another `address` or `port`".to_owned(),
