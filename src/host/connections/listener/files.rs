@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use smol::Timer;
 
-use crate::mqtt::listener::AccessList;
 use crate::mqtt::listener::io::Input;
+use crate::mqtt::listener::{AccessList, ListenerConfig};
 
 /// The inode, size and time of a file. A renewal changes it, also behind a symbolic link.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,10 +32,14 @@ pub(super) fn trouble(kind: &'static str, error: Option<String>) -> Input {
     }
 }
 
-pub(super) fn read_access_list(path: &Path) -> Result<Arc<AccessList>, String> {
+pub(super) fn read_access_list(path: &Path, config: &ListenerConfig) -> Result<Arc<AccessList>, String> {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let bytes = std::fs::read(path).map_err(|error| with_path(&error))?;
-    AccessList::read(&bytes).map(Arc::new).map_err(|error| with_path(&error))
+    let list = AccessList::read(&bytes).map_err(|error| with_path(&error))?;
+    if list.names_users() && config.users_file.is_none() {
+        return Err(with_path(&"it has rules for users, but the listener has no `usersFile`"));
+    }
+    Ok(Arc::new(list))
 }
 
 /// Some files that belong together, and the versions in which they were last read.
@@ -82,3 +86,18 @@ fn versions_of(paths: &[PathBuf]) -> Vec<Option<Version>> {
 /// A change applies after one to two of these (chosen).
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLLS_PER_REMINDER: u32 = 300;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_with_rules_for_users_needs_a_users_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "user lamp\ntopic read lamp/#\n").unwrap();
+        let mut config = ListenerConfig::default();
+        assert!(read_access_list(file.path(), &config).unwrap_err().contains("no `usersFile`"));
+        config.users_file = Some("users".into());
+        assert!(read_access_list(file.path(), &config).is_ok());
+    }
+}

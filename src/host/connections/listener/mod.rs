@@ -240,7 +240,8 @@ impl ConnectorServer for ListenerSockets {
 }
 
 impl ListenerSockets {
-    /// Tells the listener whose logins have ended. [`Logins`] reports the errors of the file.
+    /// Tells the listener whose logins have ended. [`Logins`] reads the file too, and reports its errors. It
+    /// admits a new user at once, whereas a half-written file must not disconnect the users that it lacks.
     fn watch_users(&mut self) -> Result<(), String> {
         let Some(path) = self.config.users_file.clone() else { return Ok(()) };
         let files = WatchedFiles::new(vec![path.clone()]);
@@ -260,10 +261,11 @@ impl ListenerSockets {
     fn watch_access_list(&mut self) -> Result<(), String> {
         let Some(path) = self.config.access_file.clone() else { return Ok(()) };
         let files = WatchedFiles::new(vec![path.clone()]);
-        self.inputs.push(Input::Access(read_access_list(&path)?));
+        self.inputs.push(Input::Access(read_access_list(&path, &self.config)?));
         let tell = self.teller();
+        let config = Arc::clone(&self.config);
         let task = async move {
-            let read = || read_access_list(&path).map(|list| tell(Input::Access(list)));
+            let read = || read_access_list(&path, &config).map(|list| tell(Input::Access(list)));
             files.watch(read, |error| tell(trouble("access-unread", error))).await;
         };
         self.watches.push(self.executor.spawn(task));
