@@ -104,7 +104,11 @@ impl Socket {
     pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<Report>> {
         self.is_touched = false;
         let mut is_written = self.write();
-        if is_written && self.is_closing() && self.tls.as_mut().is_some_and(|tls| tls.say_close()) {
+        if is_written
+            && self.is_closing()
+            && let Some(tls) = &mut self.tls
+        {
+            tls.say_close();
             is_written = self.write();
         }
         let mut interest = EventFlags::empty();

@@ -49,7 +49,6 @@ fn describe_files(files: &TlsConfig, error: &rustls::Error) -> String {
 /// The TLS of one connection.
 pub(super) struct Tls {
     connection: ServerConnection,
-    has_said_close: bool,
 }
 
 /// What the bytes of one read have brought.
@@ -69,7 +68,7 @@ impl Tls {
     pub(super) fn new(config: Arc<ServerConfig>) -> io::Result<Self> {
         let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
         connection.set_buffer_limit(Some(ENCRYPTED_BYTES_MAX));
-        Ok(Self { connection, has_said_close: false })
+        Ok(Self { connection })
     }
 
     pub(super) fn decrypt(&mut self, mut encrypted: &[u8]) -> Decrypted {
@@ -108,13 +107,9 @@ impl Tls {
         }
     }
 
-    /// Tells the client that the connection ends. Returns false if it has been told before.
-    pub(super) fn say_close(&mut self) -> bool {
-        let is_first = !std::mem::replace(&mut self.has_said_close, true);
-        if is_first {
-            self.connection.send_close_notify();
-        }
-        is_first
+    /// Tells the client that the connection ends, unless it has been told before.
+    pub(super) fn say_close(&mut self) {
+        self.connection.send_close_notify();
     }
 
     fn decrypt_some(&mut self, encrypted: &mut &[u8], bytes: &mut Vec<u8>) -> Result<(), End> {
