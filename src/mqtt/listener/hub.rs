@@ -1,32 +1,30 @@
-//! Wires the parts of a listener that serves: how sessions begin, take their turns, and end.
+//! Wires the parts of a listener that serves: how sessions take their turns, and end. [`admission`] begins
+//! them.
+
+mod admission;
 
 use std::ops::ControlFlow;
 
 use embassy_time::{Duration, Instant};
-use ring::digest::{SHA256, digest};
-use smol_str::SmolStr;
 
 use super::catch_up::CatchUp;
 use super::cleanup::Cleanup;
-use super::client::{Allowance, Client, SESSION_BYTES, SMALL_SESSION_BYTES, Step, granted_expiry_s};
+use super::client::{Allowance, Client, Step, granted_expiry_s};
 use super::clients::Clients;
-use super::connect::Connect;
-use super::connection::{Arrival, SMALL_BYTES_MAX, STUCK_BYTES_MAX};
+use super::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
 use super::connectors::SubscribedConnectors;
 use super::cursor::{Refusal, code};
 use super::exchange::{Exchange, is_heard};
-use super::handshakes::{BRAKE, CONNECT_TIME_MAX, Handshakes};
+use super::handshakes::{CONNECT_TIME_MAX, Handshakes};
 use super::inherited::InheritedWills;
-use super::io::{Input, Output};
-use super::outdated::{CLOSE_AWAITED, EndedSessions, Order, only_qos_0};
+use super::io::Input;
+use super::outdated::EndedSessions;
 use super::reader::Publish;
 use super::record::{Purpose, Record};
 use super::retained;
 use super::stored::{EXCHANGE, StoredClient, client_key, incarnation_of, number_of};
 use super::turn::{Turn, advance, quoted};
 use super::waiting::WaitingBounds;
-use super::will::Will;
-use super::writer::turn_away;
 use crate::connector::io::{ConnectorIndex, Notice};
 use crate::state::epoch::Epoch;
 use crate::state::key::{Kind, PREFIX_BYTES, listener_key};
@@ -434,170 +432,6 @@ impl Hub {
         }
     }
 
-    /// Decides about a connection, or holds it: if it may turn out to be outdated, or if its client id is
-    /// taken over again and again.
-    fn on_arrival(&mut self, arrival: Arrival, turn: &mut Turn<'_>) {
-        let order = self.order_of(&arrival, turn.now);
-        if order == Order::Older {
-            return self.dismiss(arrival, order, turn);
-        }
-        let rival = self.clients.with_id(&arrival.connect.client_id).filter(|rival| {
-            let (since, count) = rival.takeovers;
-            TAKEOVERS_MAX <= count && turn.now < since + TAKEOVERS_WITHIN && is_live(rival)
-        });
-        if let Some(rival) = rival {
-            let name = rival.name();
-            let address = arrival.peer.ip();
-            let text = format!("{name} and one at {address} keep taking over each other's session");
-            turn.event("client-id-shared", &text);
-            self.handshakes.brake(turn.now, arrival);
-            advance(&mut self.sweep_at, turn.now + BRAKE);
-        } else if order == Order::Unknown && !arrival.is_ended {
-            self.handshakes.hold(turn.now + CLOSE_AWAITED, arrival);
-            advance(&mut self.sweep_at, turn.now + CLOSE_AWAITED);
-        } else {
-            self.admit_unless_outdated(arrival, turn);
-        }
-    }
-
-    fn admit_unless_outdated(&mut self, arrival: Arrival, turn: &mut Turn<'_>) {
-        match self.order_of(&arrival, turn.now) {
-            Order::Older => self.dismiss(arrival, Order::Older, turn),
-            Order::Unknown if arrival.is_ended => self.dismiss(arrival, Order::Unknown, turn),
-            Order::Unknown | Order::Newer => self.admit(arrival, turn),
-        }
-    }
-
-    fn order_of(&self, arrival: &Arrival, now: Instant) -> Order {
-        let id = &arrival.connect.client_id;
-        if let Some(client) = self.clients.with_id(id) {
-            return Order::of(arrival.reached, client.reached_at, now);
-        }
-        self.ended.reached_at(id).map_or(Order::Newer, |last| Order::of(arrival.reached, Some(last), now))
-    }
-
-    /// Closes an outdated connection without an answer. Only its records with QoS 0 count.
-    fn dismiss(&mut self, arrival: Arrival, order: Order, turn: &mut Turn<'_>) {
-        let id = quoted(&arrival.connect.client_id);
-        let address = arrival.peer.ip();
-        let text = format!("the client {id} at {address} has given up a connection that arrives only now");
-        turn.event("connection-outdated", &text);
-        turn.common.wire.push(Output::Close { connection: arrival.connection });
-        if let Some(unnamed) = only_qos_0(arrival, order) {
-            self.admit(unnamed, turn);
-        }
-    }
-
-    /// Gives a connection its session: the one that the client has, or a new one [3.1.4-3, 3.1.2-4 to -6].
-    fn admit(&mut self, arrival: Arrival, turn: &mut Turn<'_>) {
-        let connect = &arrival.connect;
-        let connection = arrival.connection;
-        let user = connect.login.as_ref().map(|login| login.user.as_str());
-        let mut takeovers = (turn.now, 0);
-        let mut resumed = None;
-        if let Some(old) = self.clients.with_id(&connect.client_id) {
-            let (since, count) =
-                Some(old.takeovers).filter(|it| turn.now < it.0 + TAKEOVERS_WITHIN).unwrap_or(takeovers);
-            takeovers = (since, count + u32::from(is_live(old)));
-            let incarnation = old.incarnation;
-            let is_same_user = old.user.as_deref() == user;
-            self.wills.remove(incarnation);
-            if let Some(old) = self.clients.get_mut(incarnation) {
-                old.discard_held_will(turn);
-            }
-            self.disconnect(incarnation, Some(code::TAKEN_OVER), turn);
-            let is_left = self.clients.get(incarnation).is_some_and(|old| !old.is_expired(turn.now));
-            resumed = (is_left && is_same_user && !connect.is_clean_start).then_some(incarnation);
-            if resumed.is_none() {
-                let how = if is_same_user { "with a new session" } else { "as another user" };
-                self.report_replaced(incarnation, how, turn);
-                self.end(incarnation, turn);
-            }
-        }
-        let Some(incarnation) = resumed.or_else(|| self.begin_session(connect, turn)) else {
-            return turn_away(connection, connect.version, code::QUOTA_EXCEEDED, &mut turn.common.wire);
-        };
-        self.clients.assign(connection, Some(incarnation));
-        if let Some(client) = self.clients.touch(incarnation) {
-            let ends = self.ending.iter().filter(|(origin, _)| *origin == client.origin);
-            let ended_in = ends.map(|(_, epoch)| *epoch).fold(self.ended_at_start, Epoch::max);
-            client.takeovers = takeovers;
-            client.attach(arrival, resumed.is_none().then_some(ended_in), turn);
-        }
-        if self.is_stopping {
-            self.begin_stop();
-        } else {
-            self.wills.on_connected(turn.now, &mut self.clients);
-        }
-    }
-
-    /// Creates a session, and returns its incarnation. Logs the reason if there is no room for it.
-    fn begin_session(&mut self, connect: &Connect, turn: &mut Turn<'_>) -> Option<u64> {
-        let is_persistent = 0 < granted_expiry_s(connect.expiry_s, turn);
-        let will_bytes = connect.will.as_ref().map_or(0, Will::memory_bytes);
-        let sessions_max = turn.common.config.persistent_sessions_max();
-        if is_persistent && sessions_max <= self.clients.persistent() && !self.evict_abandoned(turn) {
-            let id = quoted(&connect.client_id);
-            let why = format!("{sessions_max} others are connected, or have records that wait for them");
-            turn.event(
-                "listener-sessions-full",
-                &format!("the client {id} gets no persistent session: {why}"),
-            );
-            return None;
-        }
-        let is_small = !is_persistent && will_bytes <= SMALL_SESSION_BYTES;
-        if !is_small && !self.make_room(SESSION_BYTES + will_bytes, turn) {
-            let text = format!("the client {} gets no session: memory is full", quoted(&connect.client_id));
-            turn.event("listener-memory", &text);
-            return None;
-        }
-        self.incarnation += 1;
-        let id = if connect.client_id.is_empty() { self.assigned_id() } else { connect.client_id.clone() };
-        let user = connect.login.as_ref().map(|login| login.user.as_str());
-        let stored = StoredClient { incarnation: self.incarnation, user, ..StoredClient::default() };
-        self.clients.insert(Client::new(id, &stored, is_persistent, turn.now));
-        Some(self.incarnation)
-    }
-
-    /// Ends abandoned sessions until this much memory is left for others. Returns whether it is.
-    fn make_room(&mut self, bytes: usize, turn: &mut Turn<'_>) -> bool {
-        while self.allowance(turn).room < bytes {
-            if !self.evict_abandoned(turn) {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Ends the session that has been abandoned the longest. Returns whether there was one.
-    fn evict_abandoned(&mut self, turn: &mut Turn<'_>) -> bool {
-        let Some(client) = self.clients.longest_abandoned().filter(|_| turn.port.has_room()) else {
-            return false;
-        };
-        let text =
-            format!("the empty session of {}, which is absent, has made room for another", client.name());
-        turn.event("client-session-evicted", &text);
-        self.end(client.incarnation, turn);
-        true
-    }
-
-    fn report_replaced(&self, incarnation: u64, how: &str, turn: &mut Turn<'_>) {
-        if let Some(old) = self.clients.get(incarnation).filter(|old| 0 < old.queue.records()) {
-            let text = format!(
-                "{} has connected {how}, and lost {} queued records",
-                old.name(),
-                old.queue.records()
-            );
-            turn.event("client-session-replaced", &text);
-        }
-    }
-
-    /// Returns 128 bits that no client can guess, as text.
-    fn assigned_id(&self) -> SmolStr {
-        let hash = digest(&SHA256, [self.seed, self.incarnation].map(u64::to_be_bytes).as_flattened());
-        format!("auto-{}", hex::encode(&hash.as_ref()[..16])).into()
-    }
-
     /// Disconnects the clients of these users. Their sessions stay.
     fn revoke(&mut self, users: &[String], turn: &mut Turn<'_>) {
         let is_revoked = |client: &&Client| client.user.as_ref().is_some_and(|user| users.contains(user));
@@ -739,9 +573,6 @@ const SESSION_KINDS: [Kind; 3] = [Kind::Filter, Kind::Held, Kind::Queued];
 const WILL_BYTES: usize = 256;
 /// The bytes of all large packets that are incomplete.
 const LARGE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// After this many takeovers of a client id within this time, each further one is braked.
-const TAKEOVERS_MAX: u32 = 5;
-const TAKEOVERS_WITHIN: Duration = Duration::from_secs(60);
 /// A timeout that is this late shows that the node did not run.
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_millis(100);
