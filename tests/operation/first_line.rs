@@ -50,7 +50,11 @@ fn a_flipped_bit_in_a_retained_value_is_a_stall_that_the_advised_command_ends() 
 
     let (code, text) = says(&node, &["doctor", "--accept"]);
     assert_eq!(code, Some(0), "{text}");
-    wait_until("a client gets in", PATIENCE, || connect().is_ok());
+    let is_acknowledged = |mut client: Connection| {
+        wire::publish(Version::Mqtt5, &record, &mut client.out);
+        client.wait_packet().is_ok()
+    };
+    wait_until("a record is acknowledged", PATIENCE, || connect().is_ok_and(is_acknowledged));
     wait_until("the node is healthy", PATIENCE, || says(&node, &["status", "--healthy"]).0 == Some(0));
 }
 

@@ -152,6 +152,16 @@ class Home:
             assert heard_by_lamp() == ["door/set"]
         claim("a changed access list grants and withdraws rights of a client that stays connected")
 
+    def check_removed_user(self):
+        guest = ("guest", "for a day")
+        self.bed.run("mosquitto_passwd", "-b", "users", *guest).check_returncode()
+        with self.connect("ada") as ada, self.connect("guest", guest) as removed:
+            self.bed.run("mosquitto_passwd", "-D", "users", "guest").check_returncode()
+            self.node.wait_for_event("client-revoked")
+            assert removed.stream.recv(1) == b""
+            ada.ping()
+        claim("a new user gets in at once, and a removed one is disconnected while the others stay")
+
     def check_addresses(self):
         if not has_ipv6():
             skipped('this machine has no IPv6; `address: "::"` was NOT tried')
@@ -210,6 +220,7 @@ with Bed() as bed:
     home.check_large_record()
     home.check_certificates()
     home.check_access_list()
+    home.check_removed_user()
     home.check_addresses()
     home.check_metrics()
     home.check_full_disk()
