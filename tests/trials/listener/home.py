@@ -29,6 +29,7 @@ spec: {address: listener, node: home, interval: 1 s}
 # The one cipher suite that Tasmota offers by default.
 TASMOTA_CIPHER = "ECDHE-RSA-AES128-GCM-SHA256"
 LARGE_BYTES = 3_000_000
+DISCONNECT = 14
 
 
 def has_ipv6():
@@ -158,7 +159,7 @@ class Home:
         with self.connect("ada") as ada, self.connect("guest", guest) as removed:
             self.bed.run("mosquitto_passwd", "-D", "users", "guest").check_returncode()
             self.node.wait_for_event("client-revoked")
-            assert removed.stream.recv(1) == b""
+            assert removed.stream.recv(1)[0] >> 4 == DISCONNECT
             ada.ping()
         claim("a new user gets in at once, and a removed one is disconnected while the others stay")
 
