@@ -150,8 +150,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Makes the end of the last adopted segment durable, by writing its `bytes` over themselves. Unlike a new
-    /// segment, this needs no room on the disk.
+    /// Makes the end of the last adopted segment durable, by writing its `bytes` over themselves. Unlike a
+    /// new segment, this needs no room on the disk.
     pub(super) fn rewrite_in_place(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some(segment) = self.closed.last().filter(|_| !bytes.is_empty()) {
             let offset = segment.end - bytes.len() as u64;

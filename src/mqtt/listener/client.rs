@@ -492,8 +492,8 @@ impl Client {
         if !self.is_persistent && !stores_will {
             return self.delete_stored_will(turn);
         }
-        // An older version writes the session of a connected client anew at its start. So it deletes the will,
-        // which it would otherwise leave to become outdated.
+        // An older version writes the session of a connected client anew at its start. So it deletes the
+        // will, which it would otherwise leave to become outdated.
         let is_absent = self.connection.is_none() && will.is_none();
         let stored = StoredClient {
             incarnation: self.incarnation,

@@ -391,8 +391,8 @@ impl Connection {
 
 /// The bytes of PUBLISHes that may wait in one connection, and of a packet that needs no special care.
 pub(super) const SMALL_BYTES_MAX: usize = 16 * 1024;
-/// The bytes that may wait in a stuck connection whose client also publishes with QoS 0 (chosen: the window of
-/// common clients with records of several KiB).
+/// The bytes that may wait in a stuck connection whose client also publishes with QoS 0 (chosen: the window
+/// of common clients with records of several KiB).
 pub(super) const STUCK_BYTES_MAX: usize = 256 * 1024;
 /// Answers may take this many times the memory of the PUBLISHes that wait: some 6,000 of them.
 const ANSWERS_PER_WAITING: usize = 16;
