@@ -111,6 +111,7 @@
 //! | handle messages | [`Handlers`], [`Module::bind`] |
 //! | send messages and results, set timers, read the time | [`Context`] |
 //! | keep state | [`PersistedValue`], [`PersistedTable`], [`PersistedAppendingBuffer`], [`Expiration`] |
+//! | add up readings by the hour or the day | [`Windows`] |
 //! | use your own types, and change them later | [`json_value!`], [`value`] |
 //! | fail, or refuse a message | [`FunctionError`], [`ErrorContext`] |
 //! | call a slow service | [`Module::bind_operation`] |
@@ -175,7 +176,7 @@ pub use cli::run;
 pub use function::router::{Downstream, Router};
 pub use function::{
     Context, ErrorContext, Expiration, FunctionError, Handlers, IntoFunction, PersistedAppendingBuffer,
-    PersistedTable, PersistedValue, StatefulFunction, Tick,
+    PersistedTable, PersistedValue, StatefulFunction, Summary, Tick, Window, WindowError, Windows,
 };
 /// The library of dates and times whose types [`Context::now`] and [`Context::send_at`] use.
 pub use jiff;

@@ -1,11 +1,15 @@
 //! [`Handlers`]: a function that consists of one handler for each type of message.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use crate::function::tick::{self, Tick};
+use crate::function::windows::{self, Window, Windows};
 use crate::function::{Context, FunctionError, StatefulFunction};
 use crate::value::json::is_plain;
 use crate::value::{TypedValue, Value, ValueError};
@@ -43,7 +47,8 @@ type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> +
 /// ```
 ///
 /// # Which handler gets a message
-/// 1. A schedule's tick goes to [`on_tick`](Self::on_tick).
+/// 1. A schedule's tick goes to [`on_tick`](Self::on_tick), and a closed window to
+///    [`on_window`](Self::on_window).
 /// 2. Any other message goes to the handler for its type name, or for a type whose
 ///    [earlier form](crate::json_value#an-earlier-form) has that name.
 /// 3. JSON without a type name, such as a record with `format: json` and no `valueType`, goes to the handler
@@ -57,6 +62,8 @@ type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> +
 pub struct Handlers {
     typed: Vec<Handler>,
     tick: Option<Arc<Call>>,
+    /// By the name of the windows.
+    windows: BTreeMap<&'static str, Arc<Call>>,
     fallback: Option<Arc<Call>>,
 }
 
@@ -117,6 +124,28 @@ impl Handlers {
         self
     }
 
+    /// Adds the handler that gets each of these windows when it closes. The windows need it for their timer
+    /// too. If windows of one name have two handlers, their messages fail.
+    #[must_use]
+    pub fn on_window<A: Serialize + DeserializeOwned + 'static>(
+        mut self,
+        windows: &Windows<A>,
+        handler: impl Fn(&mut Context<'_>, Window<A>) -> Result<(), FunctionError> + Send + Sync + 'static,
+    ) -> Self {
+        let name = windows.name();
+        let windows = windows.clone();
+        let call: Arc<Call> = if self.windows.contains_key(name) {
+            failing(format!("the function has two handlers for the windows `{name}`"))
+        } else {
+            Arc::new(move |context, message| match windows.handle(context, message)? {
+                Some(window) => handler(context, window),
+                None => Ok(()),
+            })
+        };
+        self.windows.insert(name, call);
+        self
+    }
+
     /// Sets the handler for the messages that no other handler takes.
     #[must_use]
     pub fn fallback(
@@ -133,6 +162,12 @@ impl Handlers {
         if let Some(schedule) = tick::schedule_of(context, message) {
             let handler = self.tick.as_deref().or(self.fallback.as_deref());
             let missing = || format!("no handler takes the tick of the schedule `{schedule}`; add `on_tick`");
+            return handler.ok_or_else(|| FunctionError::terminal(missing()));
+        }
+        if message.typename == windows::MESSAGE_TYPENAME {
+            let name = windows::sender_of(message)?;
+            let handler = self.windows.get(name.as_str()).map(Arc::as_ref);
+            let missing = || format!("no handler takes the windows `{name}`; add `on_window`");
             return handler.ok_or_else(|| FunctionError::terminal(missing()));
         }
         if let Some(handler) = self.typed.iter().find(|handler| (handler.has_typename)(&message.typename)) {

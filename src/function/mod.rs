@@ -30,6 +30,7 @@ mod table;
 pub mod testing;
 mod tick;
 mod value;
+mod windows;
 
 pub use buffer::PersistedAppendingBuffer;
 pub use context::Context;
@@ -44,6 +45,7 @@ pub(crate) use provider::WithKinds;
 pub use table::{PersistedTable, Subkey, TableKey};
 pub use tick::Tick;
 pub use value::PersistedValue;
+pub use windows::{Summary, Window, WindowError, Windows};
 
 use crate::value::TypedValue;
 

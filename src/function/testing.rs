@@ -1,7 +1,8 @@
 //! A [`Harness`] tests one function with in-memory state and a manual clock, without node or broker.
 //!
 //! It applies state changes as the runtime does. It returns messages, delayed messages and records for
-//! inspection instead of delivering them. It accepts every function type and egress as a target.
+//! inspection instead of delivering them. It accepts every function type and egress as a target. Only
+//! the messages of windows can be delivered by the harness itself, because a test cannot make them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use smol_str::SmolStr;
 
-use crate::function::effects::{Change, Effects, Mutation, StateAccess, StateValue};
+use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{
     CallClock, Context, Directory, FunctionError, IntoFunction, StatefulFunction, TableKey, WithKinds, tick,
+    windows,
 };
 use crate::store::BaseError;
 use crate::value::message::Message;
@@ -47,6 +49,7 @@ pub struct Harness<F> {
     function: WithKinds<F>,
     states: BTreeMap<Address, MemoryState>,
     effects: Effects,
+    window_messages: WindowMessages,
     now_ms: u64,
     unix_ms: u64,
     zone: TimeZone,
@@ -60,6 +63,7 @@ impl<F: StatefulFunction> Harness<F> {
             function: WithKinds::new(function),
             states: BTreeMap::new(),
             effects: Effects::default(),
+            window_messages: WindowMessages::default(),
             now_ms: 0,
             unix_ms: FIRST_UNIX_MS,
             zone: TimeZone::UTC,
@@ -101,6 +105,7 @@ impl<F: StatefulFunction> Harness<F> {
     /// If the function fails; state is then unchanged.
     pub fn deliver(&mut self, message: &Message) -> Result<&Effects, FunctionError> {
         self.effects.clear();
+        self.window_messages.remove(message);
         let state = self.states.entry(message.target.clone()).or_default();
         state.expire(self.now_ms);
         let unix_ms = || self.unix_ms;
@@ -116,15 +121,39 @@ impl<F: StatefulFunction> Harness<F> {
         .with_clock(CallClock { unix_ms: &unix_ms, zone: &self.zone });
         context.run(&mut self.function, &message.argument)?;
         state.apply(&self.effects.mutations);
+        self.window_messages.note(&self.effects, self.now_ms);
         Ok(&self.effects)
     }
 
     /// Lets time pass, in runtime time and on the wall clock. No timer fires: to test a timer's handler, pass
     /// the timer's value to [`invoke`](Self::invoke).
     pub fn advance(&mut self, time: Duration) {
-        let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let time_ms = milliseconds(time);
         self.now_ms = self.now_ms.saturating_add(time_ms);
         self.unix_ms = self.unix_ms.saturating_add(time_ms);
+    }
+
+    /// Lets time pass as [`advance`](Self::advance) does, but also fires the timers of
+    /// [`Windows`](crate::Windows), and passes each closed window to its handler. Returns the effects of all
+    /// these calls.
+    ///
+    /// # Errors
+    /// If the function fails. Time then stops at that call, and its message is dropped.
+    pub fn advance_windows(&mut self, time: Duration) -> Result<Effects, FunctionError> {
+        let end_ms = self.now_ms.saturating_add(milliseconds(time));
+        let mut total = Effects::default();
+        while let Some(next) = self.window_messages.pop_due(end_ms) {
+            self.advance(Duration::from_millis(next.due_ms.saturating_sub(self.now_ms)));
+            let Effects { messages, delayed, egress, operations, mutations } =
+                self.deliver(&next.message)?.clone();
+            total.messages.extend(messages);
+            total.delayed.extend(delayed);
+            total.egress.extend(egress);
+            total.operations.extend(operations);
+            total.mutations.extend(mutations);
+        }
+        self.advance(Duration::from_millis(end_ms - self.now_ms));
+        Ok(total)
     }
 
     /// Sets the wall clock and the time zone of [`Context::now`]. Runtime time stays as it is. A time before
@@ -181,6 +210,54 @@ impl<F: StatefulFunction> Harness<F> {
 
 /// 2026-01-01T00:00:00Z.
 const FIRST_UNIX_MS: u64 = 1_767_225_600_000;
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The timers and closed windows that wait for delivery, in the order in which they were sent.
+#[derive(Debug, Default)]
+struct WindowMessages(Vec<Waiting>);
+
+#[derive(Debug)]
+struct Waiting {
+    due_ms: u64,
+    token: Option<SmolStr>,
+    message: Message,
+}
+
+impl WindowMessages {
+    fn note(&mut self, effects: &Effects, now_ms: u64) {
+        for message in effects.messages.iter().filter(|message| is_of_windows(message)) {
+            self.0.push(Waiting { due_ms: now_ms, token: None, message: message.clone() });
+        }
+        for effect in &effects.delayed {
+            if let DelayedEffect::Send { delay, message, token } = effect
+                && is_of_windows(message)
+            {
+                self.0.retain(|waiting| waiting.token != *token || waiting.message.target != message.target);
+                let due_ms = now_ms.saturating_add(milliseconds(*delay));
+                self.0.push(Waiting { due_ms, token: token.clone(), message: message.clone() });
+            }
+        }
+    }
+
+    /// Forgets a message that a test delivers itself.
+    fn remove(&mut self, message: &Message) {
+        if is_of_windows(message) {
+            self.0.retain(|waiting| waiting.message != *message);
+        }
+    }
+
+    fn pop_due(&mut self, end_ms: u64) -> Option<Waiting> {
+        let (index, next) = self.0.iter().enumerate().min_by_key(|(_, waiting)| waiting.due_ms)?;
+        (next.due_ms <= end_ms).then(|| self.0.remove(index))
+    }
+}
+
+fn is_of_windows(message: &Message) -> bool {
+    message.argument.typename == windows::MESSAGE_TYPENAME
+}
 
 /// The state of one address in memory.
 #[derive(Debug, Default, Clone, PartialEq)]

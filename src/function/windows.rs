@@ -1,0 +1,367 @@
+//! [`Windows`] over the readings of an id, from one state and one timer.
+//!
+//! ```text
+//! reading ─► add ─► state ─► a message to the same address for each closed window ─► on_window
+//!                     ▲
+//!                   timer
+//! ```
+//!
+//! Each id has a *clock* of its own: the latest time of its readings, but no later than the node's time. A
+//! window closes when that clock reaches its end plus the lateness. While the id is silent, the timer moves
+//! the clock on at the speed of real time. So a backlog, or a device with a slow clock, fills windows as live
+//! readings do.
+//!
+//! A closed window travels as a message, so that a failure of its handler holds up no reading and no other
+//! window. This file checks readings and makes the effects. `state` decides what closes, and `calendar` where
+//! windows begin. `src/python/fogfun/_windows.py` follows the same rules.
+
+mod calendar;
+mod state;
+mod summary;
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ZonedDateTime};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::function::value::state_name;
+use crate::function::{Context, FunctionError, PersistedValue};
+use crate::value::{TypedValue, json};
+use calendar::{Calendar, DAY_MS};
+use state::{Open, State, Timer};
+pub use summary::Summary;
+
+/// The type name of the timers and closed windows that an id sends to itself.
+pub(super) const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
+
+/// How many steps the size and the lateness may span together, and how many a reading may be ahead. An id so
+/// has about 600 open windows at most, whose summaries take 160 KB of the 256 KiB that a state may have.
+const STEPS_MAX: i64 = 300;
+
+/// No time zone that a device mistakes for UTC puts its readings further ahead.
+const AHEAD_MS_MAX: i64 = DAY_MS;
+
+/// The longest size, step and lateness. Chosen.
+const DURATION_MS_MAX: i64 = 366 * DAY_MS;
+
+/// The beginning of 2001. A clock that was never set shows 1970 or 2000.
+const TIME_MS_MIN: i64 = 978_307_200_000;
+
+/// Adds up the readings of each id by time. Like [`PersistedValue`], this handle holds no data.
+///
+/// The handler that [`Handlers::on_window`](crate::Handlers::on_window) names gets each window once, when it
+/// closes. `A` is what a window holds: a [`Summary`] of numbers, or a serde type of your own for
+/// [`reduce`](Self::reduce). [The reference](mod@crate::reference#windows) has the rules.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use fogfun::testing::Harness;
+/// use fogfun::{Address, Context, FunctionError, Handlers, TypeName, Window, Windows};
+///
+/// const ROOM: TypeName = TypeName::from_static("home/room");
+/// const MEANS: TypeName = TypeName::from_static("home/means");
+/// const HOURS: Windows = Windows::tumbling("hours", Duration::from_secs(3600));
+///
+/// fn reading(context: &mut Context<'_>, celsius: f64) -> Result<(), FunctionError> {
+///     Ok(HOURS.add(context, celsius)?)
+/// }
+///
+/// fn report(context: &mut Context<'_>, hour: Window) -> Result<(), FunctionError> {
+///     context.egress(&MEANS, hour.value.mean())
+/// }
+///
+/// let mut harness = Harness::of(Handlers::new().on(reading).on_window(&HOURS, report));
+/// let attic = Address::new(ROOM, "attic")?;
+/// harness.invoke(&attic, 18.0)?;
+/// harness.invoke(&attic, 21.0)?;
+/// let effects = harness.advance_windows(Duration::from_secs(3600))?;
+/// assert_eq!(effects.egress[0].value.get::<f64>()?, 19.5);
+/// # Ok::<(), FunctionError>(())
+/// ```
+pub struct Windows<A = Summary> {
+    name: &'static str,
+    calendar: Calendar,
+    lateness_ms: i64,
+    holds: PhantomData<fn() -> A>,
+}
+
+/// A closed window. It has at least one reading.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Window<A = Summary> {
+    /// When the window began, in the time zone of [`Context::now`].
+    pub start: ZonedDateTime,
+    /// When the window ended. A reading at this time belongs to the next window.
+    pub end: ZonedDateTime,
+    /// What the readings add up to.
+    pub value: A,
+}
+
+/// Why a reading was not counted. With `?`, a late or unusable reading becomes a dead letter at once.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum WindowError {
+    /// One of the reading's windows has closed. No window has changed.
+    #[error("{0}")]
+    Late(String),
+    /// The reading's number is not finite, or its time is impossible. No window has changed.
+    #[error("{0}")]
+    Unusable(String),
+    /// The state or an effect has failed. The handler must return this error.
+    #[error(transparent)]
+    Failed(#[from] FunctionError),
+}
+
+/// What an id sends to itself: a closed window, or else its timer.
+#[derive(Serialize, Deserialize)]
+struct Message<A> {
+    windows: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    closed: Option<Open<A>>,
+    #[serde(rename = "due", skip_serializing_if = "Option::is_none")]
+    due_ms: Option<i64>,
+}
+
+impl<A> Windows<A> {
+    /// Declares windows that follow each other. `name` is the name of a state.
+    ///
+    /// # Panics
+    /// As [`sliding`](Self::sliding) does for a step of this size.
+    #[must_use]
+    pub const fn tumbling(name: &'static str, size: Duration) -> Self {
+        Self::sliding(name, size, size)
+    }
+
+    /// Declares windows of which one begins every `step`. `name` is the name of a state.
+    ///
+    /// # Panics
+    /// Unless the name has 1 to 64 bytes, and the size is 1 to 300 steps and at most 366 days. The step must
+    /// be whole seconds that divide an hour, whole hours that divide a day, or whole days. In a `const` this
+    /// fails at compile time.
+    #[must_use]
+    pub const fn sliding(name: &'static str, size: Duration, step: Duration) -> Self {
+        // A constant function cannot drop the checked name, which owns no memory.
+        std::mem::forget(state_name(name));
+        let calendar = Calendar::new(milliseconds(size), milliseconds(step));
+        Self { name, calendar, lateness_ms: 0, holds: PhantomData }.with_lateness(Duration::ZERO)
+    }
+
+    /// Keeps each window open for `lateness` after its end.
+    ///
+    /// # Panics
+    /// If the lateness is over 366 days, or size and lateness together span more than 300 steps. In a `const`
+    /// this fails at compile time.
+    #[must_use]
+    pub const fn with_lateness(self, lateness: Duration) -> Self {
+        let lateness_ms = milliseconds(lateness);
+        assert!(
+            self.calendar.size_ms() + lateness_ms <= STEPS_MAX * self.calendar.step_ms(),
+            "size and lateness together may span at most 300 steps; take a longer step"
+        );
+        Self { lateness_ms, ..self }
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        self.name
+    }
+}
+
+impl Windows<Summary> {
+    /// Counts a number at the time of this call.
+    ///
+    /// # Errors
+    /// As [`add_at`](Self::add_at). The reading is late only if the node's clock was set back.
+    pub fn add(&self, context: &mut Context<'_>, number: f64) -> Result<(), WindowError> {
+        self.count(context, None, |summary, time_ms| Summary::with(summary, number, time_ms))
+    }
+
+    /// Counts a number at the time at which the device has measured it.
+    ///
+    /// # Errors
+    /// If the reading is late, or the number or its window's sum is not finite. If the time is before 2001,
+    /// or ahead of the node's by more than a day or 300 steps.
+    pub fn add_at(
+        &self,
+        context: &mut Context<'_>,
+        time: impl Into<Timestamp>,
+        number: f64,
+    ) -> Result<(), WindowError> {
+        self.count(context, Some(time.into()), |summary, time_ms| Summary::with(summary, number, time_ms))
+    }
+}
+
+impl<A: Serialize + DeserializeOwned + Default> Windows<A> {
+    /// Applies `change` to each window that contains the time of this call. A new window holds the default.
+    ///
+    /// # Errors
+    /// As [`reduce_at`](Self::reduce_at). The reading is late only if the node's clock was set back.
+    pub fn reduce(&self, context: &mut Context<'_>, change: impl Fn(&mut A)) -> Result<(), WindowError> {
+        self.count(context, None, |value, _| Ok(changed(value, &change)))
+    }
+
+    /// Applies `change` to each window that contains `time`. A new window holds the default.
+    ///
+    /// # Errors
+    /// If the reading is late, or the open windows together exceed 256 KiB. If the time is before 2001, or
+    /// ahead of the node's by more than a day or 300 steps.
+    pub fn reduce_at(
+        &self,
+        context: &mut Context<'_>,
+        time: impl Into<Timestamp>,
+        change: impl Fn(&mut A),
+    ) -> Result<(), WindowError> {
+        self.count(context, Some(time.into()), |value, _| Ok(changed(value, &change)))
+    }
+}
+
+impl<A: Serialize + DeserializeOwned> Windows<A> {
+    /// Replaces the value of each window at `time` by what `update` makes of it and of the reading's time.
+    fn count(
+        &self,
+        context: &mut Context<'_>,
+        time: Option<Timestamp>,
+        update: impl Fn(Option<A>, i64) -> Result<A, WindowError>,
+    ) -> Result<(), WindowError> {
+        let mut state = self.state().get_or_default(context)?;
+        let now = context.now();
+        let zone = now.time_zone();
+        let now_ms = now.timestamp().as_millisecond();
+        let time_ms = time.map_or(state.call_time_ms(now_ms), Timestamp::as_millisecond);
+        self.check_time(time_ms, now_ms, zone)?;
+        let spans = self.calendar.spans_at(time_ms, zone);
+        if spans.iter().any(|span| span.end <= state.closed_until_ms()) {
+            return Err(WindowError::Late(format!(
+                "the reading of {} is late: the windows `{}` are closed until {}; raise their lateness, or \
+                 handle `WindowError::Late`",
+                text(time_ms, zone),
+                self.name,
+                text(state.closed_until_ms(), zone)
+            )));
+        }
+        state = state.with_reading(spans, time_ms, |value| update(value, time_ms))?;
+        let waiting = state.timer();
+        let closed = state.advance(time_ms.min(now_ms), self.lateness_ms, now_ms);
+        Ok(self.apply(context, state, closed, waiting)?)
+    }
+
+    fn check_time(&self, time_ms: i64, now_ms: i64, zone: &TimeZone) -> Result<(), WindowError> {
+        let mistake = if time_ms < TIME_MS_MIN {
+            "is before 2001; set the clock that it comes from, or check its unit".to_owned()
+        } else if now_ms + AHEAD_MS_MAX.min(STEPS_MAX * self.calendar.step_ms()) < time_ms {
+            format!("is too far ahead of the node's, {}; correct the wrong clock", text(now_ms, zone))
+        } else {
+            return Ok(());
+        };
+        Err(WindowError::Unusable(format!("the time {} {mistake}", text(time_ms, zone))))
+    }
+
+    /// Handles a message that these windows have sent. Returns the window, unless the message is a timer.
+    pub(super) fn handle(
+        &self,
+        context: &mut Context<'_>,
+        message: &TypedValue,
+    ) -> Result<Option<Window<A>>, FunctionError> {
+        let message: Message<A> = serde_json::from_slice(message.bytes())?;
+        let now = context.now();
+        if let Some(Open { start_ms, end_ms, value }) = message.closed {
+            let start = Timestamp::from_millisecond(start_ms)?.to_zoned_datetime(now.time_zone().clone());
+            let end = Timestamp::from_millisecond(end_ms)?.to_zoned_datetime(now.time_zone().clone());
+            return Ok(Some(Window { start, end, value }));
+        }
+        let mut state = self.state().get_or_default(context)?;
+        if let Some(timer) = state.timer().filter(|timer| Some(timer.due_ms) == message.due_ms) {
+            let closed = state.on_timer(timer, self.lateness_ms, now.timestamp().as_millisecond());
+            self.apply(context, state, closed, None)?;
+        }
+        Ok(None)
+    }
+
+    /// Stores the state, sends the closed windows, and sets the state's timer unless it is `waiting` already.
+    fn apply(
+        &self,
+        context: &mut Context<'_>,
+        state: State<A>,
+        closed: Vec<Open<A>>,
+        waiting: Option<Timer>,
+    ) -> Result<(), FunctionError> {
+        let new_timer = state.timer().filter(|timer| Some(*timer) != waiting);
+        self.state().set(context, state)?;
+        let address = context.self_address();
+        for window in closed {
+            context.send(address.clone(), self.message(Some(window), None))?;
+        }
+        if let Some(Timer { due_ms, .. }) = new_timer {
+            // All function types share the tokens of an id, and a type's name may be too long for a token.
+            let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
+            let token = format!("windows-{}-{function:08x}", self.name);
+            let due = Timestamp::from_millisecond(due_ms)?;
+            context.send_at_with_token(due, address.clone(), self.message(None, Some(due_ms)), &token)?;
+        }
+        Ok(())
+    }
+
+    fn message(&self, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
+        let message = Message { windows: self.name.to_owned(), closed, due_ms };
+        TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
+    }
+
+    fn state(&self) -> PersistedValue<State<A>> {
+        PersistedValue::new(self.name)
+    }
+}
+
+// Deriving these traits would demand them of `A`.
+impl<A> Clone for Windows<A> {
+    fn clone(&self) -> Self {
+        Self { holds: PhantomData, ..*self }
+    }
+}
+
+impl<A> fmt::Debug for Windows<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Windows")
+            .field("name", &self.name)
+            .field("calendar", &self.calendar)
+            .field("lateness_ms", &self.lateness_ms)
+            .finish()
+    }
+}
+
+impl From<WindowError> for FunctionError {
+    fn from(error: WindowError) -> Self {
+        match error {
+            WindowError::Late(text) | WindowError::Unusable(text) => Self::terminal(text),
+            WindowError::Failed(error) => error,
+        }
+    }
+}
+
+/// Returns the name of the windows that have sent a message of the type [`MESSAGE_TYPENAME`].
+pub(super) fn sender_of(message: &TypedValue) -> Result<String, FunctionError> {
+    Ok(serde_json::from_slice::<Message<serde::de::IgnoredAny>>(message.bytes())?.windows)
+}
+
+fn changed<A: Default>(value: Option<A>, change: impl Fn(&mut A)) -> A {
+    let mut value = value.unwrap_or_default();
+    change(&mut value);
+    value
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "the assertion bounds the duration")]
+const fn milliseconds(duration: Duration) -> i64 {
+    assert!(duration.as_millis() <= DURATION_MS_MAX as u128, "a duration of windows is at most 366 days");
+    duration.as_millis() as i64
+}
+
+fn text(time_ms: i64, zone: &TimeZone) -> String {
+    let time = Timestamp::from_millisecond(time_ms).unwrap_or(Timestamp::MAX);
+    time.display_with_offset(zone.to_offset(time)).to_string()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,145 @@
+//! What an id stores of its windows, and when they close. All times are Unix milliseconds.
+//!
+//! Invariants:
+//! - `closed_until_ms` never goes back. Each window that ends by then was closed or empty, and never opens.
+//! - While a window is open, `timer` stands for the earliest one. Any other timer is outdated.
+
+use std::ops::Range;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::value::payload::Payload;
+use crate::value::{Value, ValueError, json};
+
+/// A timer that comes this much too late has waited through a downtime. Chosen.
+const OVERDUE_MS: i64 = 10_000;
+
+/// How long such a timer waits again at least, while the devices reconnect and send their backlog. Chosen.
+const GRACE_MS_MIN: i64 = 60_000;
+
+/// A timer is kept if it fires at most this much too late. That saves a new timer for most readings.
+const TIMER_SLACK_MS: i64 = 1_000;
+
+/// If the node's clock is set back by at most this much, no reading at the call's time is late. Chosen.
+const SET_BACK_MS_MAX: i64 = 60_000;
+
+/// The windows of one id.
+#[derive(Serialize, Deserialize)]
+pub(super) struct State<A> {
+    #[serde(rename = "clock")]
+    clock_ms: i64,
+    #[serde(rename = "closed_until")]
+    closed_until_ms: i64,
+    /// In the order of their ends.
+    open: Vec<Open<A>>,
+    timer: Option<Timer>,
+}
+
+/// A window with its readings so far.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Open<A> {
+    #[serde(rename = "start")]
+    pub(super) start_ms: i64,
+    #[serde(rename = "end")]
+    pub(super) end_ms: i64,
+    pub(super) value: A,
+}
+
+/// The timer of an id with open windows.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct Timer {
+    /// What the id's clock shows when the timer fires.
+    #[serde(rename = "clock")]
+    clock_ms: i64,
+    /// When the timer fires, by the node's clock.
+    #[serde(rename = "due")]
+    pub(super) due_ms: i64,
+}
+
+impl<A> State<A> {
+    pub(super) fn closed_until_ms(&self) -> i64 {
+        self.closed_until_ms
+    }
+
+    pub(super) fn timer(&self) -> Option<Timer> {
+        self.timer
+    }
+
+    /// The time of a reading that has none of its own.
+    pub(super) fn call_time_ms(&self, now_ms: i64) -> i64 {
+        if self.clock_ms - now_ms <= SET_BACK_MS_MAX { self.clock_ms.max(now_ms) } else { now_ms }
+    }
+
+    /// Updates each open window that contains `time_ms`, and opens those of `spans` that are missing.
+    ///
+    /// This includes the windows that were opened with another size, so that they are complete too.
+    pub(super) fn with_reading<E>(
+        self,
+        mut spans: Vec<Range<i64>>,
+        time_ms: i64,
+        update: impl Fn(Option<A>) -> Result<A, E>,
+    ) -> Result<Self, E> {
+        let mut open = Vec::with_capacity(self.open.len() + 1);
+        for mut window in self.open {
+            let own = window.start_ms..window.end_ms;
+            if own.contains(&time_ms) {
+                window.value = update(Some(window.value))?;
+                spans.retain(|span| *span != own);
+            }
+            open.push(window);
+        }
+        for span in spans {
+            open.push(Open { start_ms: span.start, end_ms: span.end, value: update(None)? });
+        }
+        open.sort_by_key(|window| (window.end_ms, window.start_ms));
+        Ok(Self { open, ..self })
+    }
+
+    /// Returns the windows that the state's timer closes. An overdue timer first waits for a backlog.
+    pub(super) fn on_timer(&mut self, timer: Timer, lateness_ms: i64, now_ms: i64) -> Vec<Open<A>> {
+        if OVERDUE_MS < now_ms - timer.due_ms {
+            self.timer = Some(Timer { due_ms: now_ms + lateness_ms.max(GRACE_MS_MIN), ..timer });
+            return Vec::new();
+        }
+        self.timer = None;
+        self.advance(timer.clock_ms, lateness_ms, now_ms)
+    }
+
+    /// Moves the id's clock, returns the windows that it has passed, and plans the timer for the next one.
+    pub(super) fn advance(&mut self, clock_ms: i64, lateness_ms: i64, now_ms: i64) -> Vec<Open<A>> {
+        let has_moved = self.clock_ms < clock_ms;
+        self.clock_ms = self.clock_ms.max(clock_ms);
+        self.closed_until_ms = self.closed_until_ms.max(self.clock_ms - lateness_ms);
+        let passed = self.open.partition_point(|window| window.end_ms <= self.closed_until_ms);
+        let closed = self.open.drain(..passed).collect();
+        self.timer = self.open.first().map(|earliest| {
+            let clock_ms = earliest.end_ms + lateness_ms;
+            let due_ms = now_ms + clock_ms - self.clock_ms;
+            let is_on_time = |waiting: &Timer| (0..=TIMER_SLACK_MS).contains(&(waiting.due_ms - due_ms));
+            let fits = |waiting: &Timer| waiting.clock_ms == clock_ms && (!has_moved || is_on_time(waiting));
+            self.timer.filter(fits).unwrap_or(Timer { clock_ms, due_ms })
+        });
+        closed
+    }
+}
+
+// Deriving this trait would demand it of `A`.
+impl<A> Default for State<A> {
+    fn default() -> Self {
+        Self { clock_ms: 0, closed_until_ms: 0, open: Vec::new(), timer: None }
+    }
+}
+
+impl<A: Serialize + DeserializeOwned> Value for State<A> {
+    const TYPENAME: &'static str = "fogfun.types/windows";
+    const IS_JSON: bool = true;
+
+    fn encode(&self) -> Payload {
+        json::encode(Self::TYPENAME, self)
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, ValueError> {
+        json::decode_named(Self::TYPENAME, bytes)
+    }
+}
