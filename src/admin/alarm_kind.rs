@@ -42,6 +42,8 @@ keywords! {
         FormerSession = "former-session",
         FunctionBehind = "function-behind",
         HelperFailed = "helper-failed",
+        HttpFailing = "http-failing",
+        HttpHeld = "http-held",
         Joins = "joins",
         KafkaBatch = "kafka-batch",
         KafkaGap = KAFKA_GAP,

@@ -526,6 +526,9 @@ pub struct ConnectorStatus {
     /// Whether `last_error` is a failed TLS handshake.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_tls_failed: bool,
+    /// Whether the egress connects only to send, and passes its peer's answers on in `problems`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_demand: bool,
     /// Why the schedules trust the clock, or that they do not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<String>,

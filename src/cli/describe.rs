@@ -5,6 +5,7 @@ use std::ops::Range;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
+use crate::http::egress::EgressConfig as HttpEgressConfig;
 use crate::kafka::config::Role as KafkaRole;
 use crate::module::Specification;
 use crate::mqtt::config::{Format, Role};
@@ -69,7 +70,13 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
         "mqttTopics": subscriptions,
         "kafkaEgresses": producers,
         "kafkaTopics": kafka_topics,
+        "httpEgresses": module.of_kind().iter().map(|(_, config)| describe_http(config)).collect::<Vec<_>>(),
     })
+}
+
+/// Has no URL and no header, because those may contain secrets.
+fn describe_http(config: &HttpEgressConfig) -> Value {
+    json!({"id": config.name.as_str(), "format": config.format.name()})
 }
 
 fn describe_schedules(config: &SchedulesConfig, span: Option<&Range<u64>>) -> Vec<Value> {

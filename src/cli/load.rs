@@ -32,6 +32,7 @@ use crate::host::snapshots::SnapshotTask;
 use crate::host::snapshots::place::Destination;
 use crate::host::storage::base::is_of_first_version;
 use crate::host::storage::files::{read_small, read_small_text};
+use crate::http::egress::EgressConfig as HttpEgressConfig;
 use crate::module::{AUTO_BOARD, Application, BoardProfile, Specification, parse_duration};
 use crate::mqtt::config::IDENTITY;
 use crate::schedule::SchedulesConfig;
@@ -193,7 +194,11 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
             Some(&endpoint.transport.tls).filter(|files| files.ca.is_some() || files.client.is_some()),
         )
     });
-    for (name, files) in sessions.chain(kafka).chain(metrics).chain(endpoints) {
+    let http = application.of_kind::<HttpEgressConfig>();
+    let http = http.iter().map(|(_, egress)| {
+        (egress.name.as_str(), Some(&egress.tls).filter(|files| files.ca.is_some() || files.client.is_some()))
+    });
+    for (name, files) in sessions.chain(kafka).chain(metrics).chain(endpoints).chain(http) {
         files.map(tls::config).transpose().map_err(|error| format!("{name}: {error}"))?;
     }
     if let Some(tls) = application.listener.as_ref().and_then(|listener| listener.tls.as_ref()) {

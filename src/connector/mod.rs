@@ -246,6 +246,9 @@ pub struct Outgoing<'a> {
 pub enum SendError {
     /// The value waits in the egress's backlog, and is sent again when the outbox has room.
     NoRoom,
+    /// Like `NoRoom`, for a value that the egress has dated. It returns with this Unix time, in milliseconds,
+    /// as its `Envelope::time_ms`, however long it has waited.
+    NoRoomAt { time_ms: u64 },
     /// The egress cannot send the value, for this reason. It becomes a dead letter.
     Unfit(String),
 }

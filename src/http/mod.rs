@@ -1,7 +1,8 @@
 //! HTTP without sockets, threads or a clock: the settings of ports, and the meaning of requests and
 //! responses.
 //!
-//! `server` handles incoming records, and `client` calls functions in other processes. The host does the I/O.
+//! `server` handles incoming records, `egress` sends results, and `client` calls functions in other
+//! processes. The host does the I/O.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -13,6 +14,7 @@ use hyper::body::{Body, Frame, SizeHint};
 pub(crate) mod client;
 pub mod config;
 pub mod connector;
+pub(crate) mod egress;
 pub(crate) mod server;
 
 /// A request's or an answer's body, in one piece.

@@ -153,11 +153,20 @@ pub(crate) struct Report {
     warnings: Vec<LoadError>,
     /// The environment variable `TZ`, which schedules go by unless they name a zone.
     pub(crate) time_zone: Option<String>,
+    /// The values of the environment variables that the file uses. They may be secrets.
+    pub(crate) variables: Vec<String>,
 }
 
 impl Report {
     pub(crate) fn new(source: Arc<Source>) -> Self {
-        Self { source, errors: Vec::new(), omitted: 0, warnings: Vec::new(), time_zone: None }
+        Self {
+            source,
+            errors: Vec::new(),
+            omitted: 0,
+            warnings: Vec::new(),
+            time_zone: None,
+            variables: Vec::new(),
+        }
     }
 
     /// Resolves a path relative to the file's directory.
@@ -264,7 +273,8 @@ fn without_secrets(line: &str) -> String {
     let names_secret = |key: &str| {
         let key = key.trim_end_matches(['"', '\'', ' ']);
         let key = key.rsplit(|character| !is_part(character)).next().unwrap_or_default().to_lowercase();
-        let is_like = ["passwor", "secret", "token"].iter().any(|word| key.contains(word));
+        let is_like =
+            ["passwor", "secret", "token", "authorization", "apikey"].iter().any(|word| key.contains(word));
         // A header's secret is under the key `value`.
         key == "value" || is_like && !key.ends_with("file")
     };

@@ -3,6 +3,7 @@
 //! Parsing is pure. The caller supplies one function for the environment, and another through which
 //! [`Specification::with_files`] reads files.
 
+use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use super::declared::{FileUse, NamedFile};
 use super::error::{LoadErrors, Report, Source, Span};
 use super::fields::{self, Fields};
 use super::kinds::{
-    KINDS, Specification, TIME_KIND, TimeSettings, read_zone_file, separate_ids, share_broker, twice,
+    KINDS, Specification, TIME_KIND, TimeSettings, check_files_of_http_egress, read_zone_file, separate_ids,
+    share_broker, twice,
 };
 use super::yaml::{self, Value, Yaml};
 use super::{endpoint, suggest, translate};
@@ -35,7 +37,11 @@ impl Specification {
         report.time_zone = environment("TZ");
         let time = TimeSettings::of_system(report.time_zone.as_deref());
         let mut module = Self { source, time, ..Self::default() };
-        let mut documents = yaml::read(text, Some(environment), &mut report);
+        let variables = RefCell::new(Vec::new());
+        let noted =
+            |name: &str| environment(name).inspect(|value| variables.borrow_mut().push(value.clone()));
+        let mut documents = yaml::read(text, Some(&noted), &mut report);
+        report.variables = variables.into_inner();
         share_broker(&mut documents, &mut report);
         if documents.is_empty() {
             let help = "for example a document of kind `fogfun.mqtt.v1/ingress`".to_owned();
@@ -141,6 +147,7 @@ impl Specification {
         for endpoint in &mut self.endpoints {
             endpoint::read_files(endpoint, read, &mut report);
         }
+        self.others.iter().for_each(|other| check_files_of_http_egress(other, read, &mut report));
         self.others.iter_mut().for_each(|other| read_zone_file(other, read, &mut report));
         self.warnings.extend(report.take_warnings());
         report.finish(self)

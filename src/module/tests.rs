@@ -13,6 +13,7 @@ use crate::value::credentials::{Secret, TlsFiles};
 mod devices;
 mod endpoints;
 mod entities;
+mod http_egress;
 mod pasted;
 
 fn environment(name: &str) -> Option<String> {

@@ -33,6 +33,7 @@ mod run;
 pub mod simulation;
 pub mod swarm;
 pub mod watch;
+pub mod web_server;
 #[cfg(any(test, feature = "sim"))]
 pub mod workload;
 

@@ -151,6 +151,17 @@ impl Run {
         })
     }
 
+    /// Expects exactly these [requests](Outcome::requests) of HTTP egresses at a URL, in this order.
+    #[must_use]
+    pub fn expect_requests<T: Into<String>>(self, url: &str, bodies: impl IntoIterator<Item = T>) -> Self {
+        let url = url.to_owned();
+        let expected: Vec<String> = bodies.into_iter().map(Into::into).collect();
+        self.check(move |outcome| match outcome.requests(&url) {
+            came if came == expected => Ok(()),
+            came => Err(format!("{url}: {came:?} came, not {expected:?}")),
+        })
+    }
+
     /// Expects a [`PersistedValue`](crate::PersistedValue) of one address to equal `expected`.
     #[must_use]
     pub fn expect_state<T>(self, function_type: &str, id: &str, name: &str, expected: T) -> Self
@@ -468,6 +479,20 @@ spec: {id: test/out, address: mqtt://broker, topic: 'out/{caller.id}', format: n
         counters_at(2, ["listener"; 2]).seeds(0..20).unwrap();
         counters_at(1, ["mqtt://broker", "listener"]).seeds(0..10).unwrap();
         counters_at(2, ["listener", "mqtt://broker"]).seeds(0..10).unwrap();
+    }
+
+    #[test]
+    fn a_module_sends_each_request_once_whatever_fails() {
+        let yaml = "
+kind: fogfun.mqtt.v1/ingress
+spec: {id: test/in, address: mqtt://broker, topics: [{topic: 'used/{id}', format: number, targets: [test/bill]}]}
+---
+kind: fogfun.http.v1/egress
+spec: {id: test/out, url: 'https://bills.example/{file:key}/{caller.id}', format: number}
+";
+        let run = Run::new(Module::new().bind(BILL, bill), yaml).unwrap();
+        let run = run.publish("used/ann", "2").publish("used/ann", "2").publish("used/ann", "3");
+        run.expect_requests("https://bills.example/secret/ann", ["2", "2", "3"]).seeds(0..20).unwrap();
     }
 
     #[test]

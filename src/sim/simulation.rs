@@ -35,6 +35,7 @@ mod plants;
 mod posts;
 mod programs;
 mod questions;
+mod requests;
 mod restored;
 mod routes;
 pub mod sabotage;
@@ -73,6 +74,7 @@ use listener::ListenerRoutes;
 use losses::Recoveries;
 use outages::Outages;
 use posts::Posts;
+use requests::{WebRequest, WebRoutes};
 use sabotage::Sabotage;
 use trace::Trace;
 
@@ -136,6 +138,7 @@ pub struct Simulation {
     links: BTreeMap<u64, BrokerConnection>,
     next_link: u64,
     kafka: KafkaRoutes,
+    web: WebRoutes,
     listener: ListenerRoutes,
     clients: Vec<(u64, Client)>,
     endpoint: Option<Endpoint>,
@@ -223,6 +226,7 @@ enum Event {
     },
     Broker(BrokerInput),
     Kafka(KafkaRequest),
+    Web(Box<WebRequest>),
     /// The device with this index connects to the listener.
     DeviceDials(usize),
     FromBroker {
@@ -259,6 +263,7 @@ impl Simulation {
             links: BTreeMap::new(),
             next_link: 1,
             kafka: KafkaRoutes::default(),
+            web: WebRoutes::default(),
             listener: ListenerRoutes::default(),
             clients: Vec::new(),
             endpoint: None,
@@ -420,6 +425,7 @@ impl Simulation {
                 self.broker.handle_input(self.now, input);
             }
             Event::Kafka(request) => self.handle_kafka(request),
+            Event::Web(request) => self.handle_web_request(*request),
             Event::FromBroker { link, bytes } => {
                 self.pass_to_device(link, &bytes);
                 self.take_from_broker(link, bytes);

@@ -57,7 +57,8 @@ pub enum Trouble {
     FailingFunction,
     /// Functions run in another process and are called over HTTP.
     RemoteFunction,
-    /// Calls of remote functions fail, time out or get invalid replies; sometimes all fail for a while.
+    /// Calls of remote functions and requests of HTTP egresses fail, time out or get invalid replies;
+    /// sometimes all fail for a while.
     EndpointFailure,
     /// The broker loses the egress session.
     LostSession,

@@ -412,6 +412,19 @@ fn each_broken_rule_for_kafka_is_found_by_a_seed_that_passes_without() {
 }
 
 #[test]
+fn a_server_that_honours_the_key_gets_each_result_once_whatever_fails() {
+    holds(1, Workload::Http, seeds(40));
+    holds(3, Workload::Http, seeds(12));
+}
+
+#[test]
+fn each_broken_rule_of_the_http_egress_is_found_by_a_seed_that_passes_without() {
+    for (_, sabotage) in Sabotage::NAMED.into_iter().filter(|(name, _)| name.starts_with("http-")) {
+        found_and_passes_without(|seed| Case::planted(seed, sabotage), " of id ");
+    }
+}
+
+#[test]
 fn a_read_without_a_check_is_found() {
     found(Sabotage::TrustsBase);
 }

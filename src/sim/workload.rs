@@ -32,6 +32,7 @@ use crate::compute::Mode;
 mod books;
 mod downtime;
 mod growth;
+mod http;
 mod kafka;
 mod listener;
 mod schedules;
@@ -61,10 +62,12 @@ pub enum Workload {
     Kafka,
     /// Counters between clients of the listener.
     Listener,
+    /// Counters whose results leave as HTTP requests and as points.
+    Http,
 }
 
 impl Workload {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -75,6 +78,7 @@ impl Workload {
         Self::Downtime,
         Self::Kafka,
         Self::Listener,
+        Self::Http,
     ];
 
     pub fn name(self) -> &'static str {
@@ -89,6 +93,7 @@ impl Workload {
             Self::Downtime => "downtime",
             Self::Kafka => "kafka",
             Self::Listener => "listener",
+            Self::Http => "http",
         }
     }
 
@@ -100,7 +105,7 @@ impl Workload {
     pub fn records(self) -> u64 {
         match self {
             Self::Counting => 150,
-            Self::Downtime => 60,
+            Self::Downtime | Self::Http => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
             Self::Growth | Self::Damage => 100,
         }
@@ -170,6 +175,7 @@ impl Case {
             Sabotage::TrustsGuess | Sabotage::ShortensPage => Workload::Schedules,
             Sabotage::FiresBeforeRecords | Sabotage::SortsOwnTimersOnly => Workload::Downtime,
             Sabotage::Kafka(_) => Workload::Kafka,
+            Sabotage::Http(_) => Workload::Http,
             _ if sabotage.name().is_some_and(|name| name.starts_with("listener-")) => Workload::Listener,
             _ => Workload::Counting,
         };
@@ -195,6 +201,7 @@ impl Case {
             Workload::Downtime => downtime::run(self, recorder),
             Workload::Kafka => kafka::run(self, recorder),
             Workload::Listener => listener::run(self, recorder),
+            Workload::Http => http::run(self, recorder),
         }?;
         Ok(Passed {
             counts: simulation.counts,

@@ -128,7 +128,13 @@ pub enum Writer {
     Mqtt,
     /// Incarnations from [`HASHED_INCARNATIONS`] on.
     Kafka,
+    /// The `Outbox` keys with the incarnation [`HTTP_OUTBOX`].
+    Http,
 }
+
+/// The incarnation in the outbox of an HTTP egress. It is not 0, because an MQTT egress uses that until its
+/// first connection. Versions without this egress take it for Kafka's, and keep its keys unread.
+pub const HTTP_OUTBOX: u64 = u64::MAX - 1;
 
 /// The first incarnation that is a hash instead of a count. `Accepted` keys from here on may be offsets.
 pub const HASHED_INCARNATIONS: u64 = 1 << 63;
@@ -261,7 +267,7 @@ impl<'a> Key<'a> {
             return Some("the listener".to_owned());
         }
         let what = match self.writer() {
-            Some(Writer::Plain | Writer::Kafka) => "the ingress or egress",
+            Some(Writer::Plain | Writer::Kafka | Writer::Http) => "the ingress or egress",
             Some(Writer::Mqtt) | None => "MQTT session",
         };
         let session = self.session().map(|name| format!("{what} {}", name.escape_debug()));
@@ -272,6 +278,7 @@ impl<'a> Key<'a> {
     pub fn writer(&self) -> Option<Writer> {
         match *self {
             Key::Session { .. } | Key::Progress { .. } => Some(Writer::Mqtt),
+            Key::Outbox { incarnation: HTTP_OUTBOX, .. } => Some(Writer::Http),
             Key::Outbox { incarnation, .. } | Key::Accepted { incarnation, .. } => Some(match incarnation {
                 0 => Writer::Plain,
                 HASHED_INCARNATIONS.. => Writer::Kafka,

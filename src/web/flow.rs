@@ -187,7 +187,8 @@ fn of_session(status: &Status, name: &str) -> Option<String> {
         Some(session) => Some(if session.peer.is_some() { "out of reach" } else { "broker away" }.to_owned()),
         None => set_aside(status, name).or_else(|| {
             let session = status.sessions().find(|session| session.name == name)?;
-            (!session.problems.is_empty()).then(|| "a topic needs you".to_owned())
+            let words = if session.is_on_demand { "requests fail" } else { "a topic needs you" };
+            (!session.problems.is_empty()).then(|| words.to_owned())
         }),
     }
 }

@@ -13,6 +13,7 @@ mod epochs;
 mod expiry;
 mod failures;
 mod http;
+mod http_egress;
 mod kinds;
 mod listener;
 mod memory;

@@ -4,6 +4,7 @@ mod damage;
 mod faults;
 mod host;
 mod http;
+mod http_egress;
 mod kill;
 mod listener;
 mod power;

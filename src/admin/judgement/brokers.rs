@@ -106,6 +106,14 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                     "Give this egress another `id`, and put the earlier one back until they are sent.",
                 ),
                 _ if clock.age_ms(problem.since_ms) < GRACE_MS => continue,
+                AlarmKind::HttpHeld => (
+                    AlarmKind::HttpHeld,
+                    "Correct the egress's `url` or login and restart the node, or correct the server. The node tries again by itself, and nothing is lost.",
+                ),
+                AlarmKind::HttpFailing => (
+                    AlarmKind::HttpFailing,
+                    "Look for the cause in the server's log. The node tries again by itself, and nothing is lost.",
+                ),
                 _ if session.flink.is_some() => (
                     AlarmKind::KafkaWaits,
                     "Run create-topics.sh of `fogfun flink files`, or check the user's rights at Kafka. Nothing is lost.",

@@ -73,8 +73,8 @@ impl<'a> NodeProcess<'a> {
             && let Some(status) = self.status()
         {
             self.has_run = true;
-            self.has_subscribed =
-                status.sessions().all(|session| session.is_connected() && !session.subscribing);
+            let mut sessions = status.sessions().filter(|session| !session.is_on_demand);
+            self.has_subscribed = sessions.all(|session| session.is_connected() && !session.subscribing);
         }
         Ok(self.has_subscribed)
     }

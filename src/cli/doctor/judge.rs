@@ -11,6 +11,7 @@ use crate::connector::ConnectorConfig;
 use crate::connector::moving::GATEWAY;
 use crate::host::commands::examine::{Broker, Storage};
 use crate::host::connections::mqtt_client::ClientError;
+use crate::http::egress::{BodyFormat, Cause, EgressConfig, Outcome};
 use crate::kafka::config::KafkaConfig;
 use crate::module::BoardProfile;
 use crate::mqtt::client::reason::describe_connack;
@@ -216,6 +217,26 @@ pub(super) fn kafka(config: &KafkaConfig, probed: Result<usize, String>) -> Find
                 false => "correct module.yaml, or Kafka's listeners, topics or rights. The node waits for it",
             };
             Finding::fail(&name, format!("{place}: {error}"), advice)
+        }
+    }
+}
+
+pub(super) fn http_egress(config: &EgressConfig, probed: Outcome) -> Finding {
+    let name = format!("http {}", config.name);
+    let place = config.place();
+    match probed {
+        Outcome::Taken if config.format == BodyFormat::Influx => {
+            Finding::ok(&name, format!("{place}: takes an empty batch"))
+        }
+        Outcome::Taken => Finding::ok(&name, format!("{place}: connected; path and login were not tried")),
+        Outcome::Failed(failure) if failure.cause == Cause::Refused => {
+            let advice = "correct the egress's `url`, unless the server only objects to the empty batch";
+            Finding::warn(&name, format!("{place}: to an empty batch, {}", failure.text), advice)
+        }
+        Outcome::Failed(failure) => {
+            let advice =
+                "check that the server is running, and the egress's `url` and login. Results wait for it";
+            Finding::fail(&name, format!("{place}: {}", failure.text), advice)
         }
     }
 }

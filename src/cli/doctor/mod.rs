@@ -19,8 +19,10 @@ use crate::host::commands::launch::{Launch, as_node};
 use crate::host::commands::repair::{self, Condition};
 use crate::host::connections::kafka_probe;
 use crate::host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
+use crate::host::http::egress;
 use crate::host::node::start;
 use crate::host::process::{clock, sensors};
+use crate::http::egress::{EgressConfig, REQUESTS_MAX};
 use crate::module::{BoardProfile, Specification};
 use crate::store::io::WITHOUT_LOG;
 
@@ -156,7 +158,7 @@ fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
     findings
 }
 
-/// Logs in at each MQTT broker and at Kafka.
+/// Logs in at each MQTT broker and at Kafka, and tries the server of each HTTP egress.
 fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Finding> {
     let mut findings = Vec::new();
     for session in &specification.sessions {
@@ -166,6 +168,9 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Findin
     let gateway = specification.flink.iter().flat_map(|flink| flink.probes(kept));
     for kafka in specification.kafka.iter().map(|kafka| kafka.config.clone()).chain(gateway) {
         findings.push(judge::kafka(&kafka, kafka_probe::run(&kafka).finish()));
+    }
+    for (_, config) in specification.of_kind::<EgressConfig>() {
+        findings.push(judge::http_egress(&config, egress::probe(&config)));
     }
     findings
 }
@@ -298,5 +303,6 @@ fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
 /// Sockets that a module may have open at the same time.
 fn connections(specification: &Specification) -> u64 {
     let endpoints = specification.endpoints.iter().map(|endpoint| u64::from(endpoint.transport.pool_size));
-    specification.sessions.len() as u64 + specification.http.len() as u64 + endpoints.sum::<u64>()
+    let requests = specification.of_kind::<EgressConfig>().len() * REQUESTS_MAX;
+    (specification.sessions.len() + specification.http.len() + requests) as u64 + endpoints.sum::<u64>()
 }

@@ -3,7 +3,9 @@
 //! - `client` calls remote functions and the buckets of snapshots.
 //! - `server` accepts the connections of the ingresses, the live page, the metrics and `fogfun serve`.
 //! - `ingress` answers the requests that bring records to the module's ports.
+//! - `egress` sends the requests of the HTTP egresses, through `client`.
 
 pub mod client;
+pub(crate) mod egress;
 pub mod ingress;
 pub(super) mod server;

@@ -38,7 +38,7 @@ use crate::host::connections::reactor::Reactor;
 use crate::host::connections::server::{ConnectorServer, ServerStart};
 use crate::host::event::{Event, Paths};
 use crate::host::http::client::HttpClient;
-use crate::host::http::ingress;
+use crate::host::http::{egress, ingress};
 use crate::host::node::wall_clock::WallClockReader;
 use crate::host::operator::alarms::Alarms;
 use crate::host::operator::page::{self, PageStart};
@@ -67,7 +67,7 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// The server of each kind of ingress or egress. Connections to brokers are in [`Network`].
-const SERVERS: &[fn(&ServerStart<'_>) -> Box<dyn ConnectorServer>] = &[ingress::start];
+const SERVERS: &[fn(&ServerStart<'_>) -> Box<dyn ConnectorServer>] = &[ingress::start, egress::start];
 
 pub struct ShellConfig {
     /// The worker that owns each session.

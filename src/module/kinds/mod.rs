@@ -24,6 +24,7 @@ mod dead_letters;
 mod endpoint;
 mod home_assistant;
 mod http;
+mod http_egress;
 mod id_template;
 mod kafka;
 mod metrics;
@@ -40,6 +41,7 @@ mod transport;
 
 pub use dead_letters::WhenFull;
 use endpoint::Version;
+pub(super) use http_egress::check_files as check_files_of_http_egress;
 pub(super) use kafka::separate_ids;
 pub(super) use mqtt_broker::share_broker;
 pub(super) use schedule::read_zone_file;
@@ -66,6 +68,10 @@ pub(super) const KINDS: &[Kind] = &[
     Kind {
         name: "fogfun.http.v1/ingress",
         read: |spec, module, report| module.add_http(http::read_ingress(spec, report)),
+    },
+    Kind {
+        name: "fogfun.http.v1/egress",
+        read: |spec, module, report| module.add(http_egress::read(spec, report)),
     },
     Kind {
         name: "fogfun.schedule.v1/ingress",
@@ -102,10 +108,11 @@ pub(super) const KINDS: &[Kind] = &[
 ];
 
 /// For each kind, what becomes of the keys that it has stored and that no connector of the module uses.
-pub(super) const RETIRERS: [(Writer, fn(Leftover<'_>) -> Retired); 3] = [
+pub(super) const RETIRERS: [(Writer, fn(Leftover<'_>) -> Retired); 4] = [
     (Writer::Plain, Retired::of_outbox),
     (Writer::Mqtt, crate::mqtt::connector::retire),
     (Writer::Kafka, crate::kafka::offsets::retire),
+    (Writer::Http, Retired::of_outbox),
 ];
 
 /// Remote functions, since StateFun 3.1.

@@ -126,31 +126,36 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
     });
     let protocols = [("5", Protocol::V5), ("3.1.1", Protocol::V311)];
     let protocol = fields.one_of("protocol", &protocols, report).unwrap_or(Protocol::V5);
+    let tls = url.as_ref().is_some_and(|url| url.tls);
+    let tls_files = tls_files(fields, (url.is_some() && !tls).then_some("mqtt"), files, report);
+    let without_url = if is_listener { LISTENER } else { "" };
+    let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
+    Broker { host, port, protocol, tls: tls.then_some(tls_files) }
+}
+
+/// Reads the keys that name the files for TLS. `plain_scheme` is the address's scheme, if that has no TLS.
+pub(super) fn tls_files(
+    fields: &mut Fields<'_>,
+    plain_scheme: Option<&str>,
+    files: &mut Vec<NamedFile>,
+    report: &mut Report,
+) -> TlsFiles {
     let ca_node = fields.optional("caFile");
     let certificate_node = fields.optional("clientCertificateFile");
     let key_node = fields.optional("clientKeyFile");
-    let given = [ca_node, certificate_node, key_node];
     let ca = file(ca_node, FileUse::Ca, files, report);
     let certificate = file(certificate_node, FileUse::ClientCertificate, files, report);
     let key = file(key_node, FileUse::ClientKey, files, report);
-    let tls = url.as_ref().is_some_and(|url| url.tls);
-    if let (false, Some(_), Some(node)) = (tls, &url, given.iter().flatten().next()) {
-        let help = "did you mean `mqtts://`?".to_owned();
-        report.add(node.place, "this file is for TLS, but `mqtt://` does not use TLS", help);
+    if let (Some(scheme), Some(node)) = (plain_scheme, ca_node.or(certificate_node).or(key_node)) {
+        let help = format!("did you mean `{scheme}s://`?");
+        report.add(node.place, format!("this file is for TLS, but `{scheme}://` does not use TLS"), help);
     }
     match (certificate_node, key_node) {
         (Some(node), None) => report.add(node.place, "a client certificate requires `clientKeyFile`", None),
         (None, Some(node)) => report.add(node.place, "a client key requires `clientCertificateFile`", None),
         _ => {}
     }
-    let without_url = if is_listener { LISTENER } else { "" };
-    let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
-    Broker {
-        host,
-        port,
-        protocol,
-        tls: tls.then(|| TlsFiles { ca, client: certificate.zip(key), key_password: None }),
-    }
+    TlsFiles { ca, client: certificate.zip(key), key_password: None }
 }
 
 pub(super) fn file(

@@ -214,7 +214,7 @@ impl RecoveredSession {
         let value = value.filter(|value| !value.is_empty());
         let unreadable = &mut self.unreadable;
         match *key {
-            _ if key.writer() == Some(Writer::Kafka) => {
+            _ if matches!(key.writer(), Some(Writer::Kafka | Writer::Http)) => {
                 self.of_other_kind += u64::from(value.is_some() && matches!(key, Key::Outbox { .. }));
             }
             Key::Session { .. } => {

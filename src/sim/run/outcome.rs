@@ -45,6 +45,15 @@ impl Outcome<'_> {
         records.iter().map(|record| String::from_utf8_lossy(record).into_owned()).collect()
     }
 
+    /// The bodies that HTTP egresses have sent to a URL, in order, at a server that honours the
+    /// `Idempotency-Key`. With `format: influx`, each point is one line. A placeholder `{file:…}` in the URL
+    /// stands for the word `secret`.
+    #[must_use]
+    pub fn requests(&mut self, url: &str) -> Vec<String> {
+        let bodies = self.simulation.web_server().taken(url).iter();
+        bodies.map(|body| String::from_utf8_lossy(body).into_owned()).collect()
+    }
+
     /// The committed value of a [`PersistedValue`](crate::PersistedValue) of one address; `None` if there is
     /// none, or it cannot be read as a `T`.
     #[must_use]

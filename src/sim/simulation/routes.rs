@@ -150,11 +150,12 @@ impl Simulation {
                 unreachable!("it was noted when it came out of the machines")
             }
             ShellRequest::Parcel { parcel, .. } if parcel.get::<FunctionsLeft>().is_some() => {}
-            ShellRequest::Parcel { parcel, .. } => match parcel.get::<Vec<Output>>() {
-                Some(outputs) => {
+            ShellRequest::Parcel { session, parcel } => match (parcel.get::<Vec<Output>>(), parcel.get()) {
+                (Some(outputs), _) => {
                     outputs.iter().for_each(|output| self.run_listener_output(board, output.clone()))
                 }
-                None => self.answer_post(&parcel),
+                (_, Some(request)) => self.send_request(board, session, request),
+                (None, None) => self.answer_post(&parcel),
             },
             ShellRequest::Replied { waiter, value } => self.take_reply(board, &waiter, &value),
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use crate::connector::io::Hold;
 use crate::sim::disk::Lie;
 use crate::sim::kafka::Mistake;
+use crate::sim::web_server::Mistake as HttpMistake;
 use crate::small_map::SmallMap;
 use crate::state::epoch::Epoch;
 use crate::state::frame::{FrameBuilder, read_sections};
@@ -155,6 +156,7 @@ pub enum Sabotage {
     /// A late reply is applied, although its request has gone to another board.
     TakesLateReply,
     Kafka(Mistake),
+    Http(HttpMistake),
     Listener(ListenerMistake),
 }
 
@@ -179,7 +181,7 @@ pub enum ListenerMistake {
 
 impl Sabotage {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 100] = [
+    pub const NAMED: [(&'static str, Self); 103] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -266,6 +268,9 @@ impl Sabotage {
         ("kafka-reads-aborted", Self::Kafka(Mistake::ReadsAborted)),
         ("kafka-hides-gap", Self::Kafka(Mistake::HidesGap)),
         ("kafka-ignores-intake", Self::Kafka(Mistake::IgnoresIntake)),
+        ("http-renews-key", Self::Http(HttpMistake::RenewsKey)),
+        ("http-trusts-silence", Self::Http(HttpMistake::TrustsSilence)),
+        ("http-shares-times", Self::Http(HttpMistake::SharesTimes)),
         ("listener-acknowledges-at-reading", Self::Listener(ListenerMistake::AcknowledgesAtReading)),
         ("listener-reverses-answers", Self::Listener(ListenerMistake::ReversesAnswers)),
         ("listener-publishes-uncommitted", Self::Listener(ListenerMistake::PublishesUncommitted)),

@@ -152,6 +152,7 @@ impl Scratch {
                 self.numbers([40, request.link]);
                 self.bytes(&request.bytes);
             }
+            Event::Web(request) => self.text(request),
             Event::DeviceDials(device) => self.numbers([42, *device as u64]),
             Event::BrokerClosed { link } => self.numbers([10, *link]),
         }

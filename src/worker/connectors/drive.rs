@@ -20,6 +20,7 @@ use crate::state::key::{Key, group_of};
 use crate::state::value::Envelope;
 use crate::store::{BaseError, BaseRead};
 use crate::value::key_group::KeyGroup;
+use crate::value::message::Headers;
 use crate::worker::mailbox::key_of;
 
 use crate::value::{Address, TypedValue};
@@ -417,7 +418,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         index: usize,
         arrival: u64,
-        envelope: Envelope,
+        mut envelope: Envelope,
         has_room: bool,
     ) -> bool {
         let slot = &self.connectors.slots[index];
@@ -442,7 +443,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Err(SendError::Unfit(text)) => {
                 self.dead_letter_for(now, index, envelope, Reason::new("not-publishable", text));
             }
-            Err(SendError::NoRoom) => {
+            Err(no_room @ (SendError::NoRoom | SendError::NoRoomAt { .. })) => {
+                if let SendError::NoRoomAt { time_ms } = no_room {
+                    Headers::stamp(&mut envelope.headers, time_ms);
+                }
                 self.push_backlog(index, arrival, &envelope);
                 return true;
             }

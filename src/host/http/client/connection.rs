@@ -11,7 +11,7 @@ use smol::Task;
 
 use super::failure;
 use super::socket::{Socket, Traffic};
-use super::{Endpoint, Shared, TLS_FILES_AGE_MAX};
+use super::{Route, Shared, TLS_FILES_AGE_MAX};
 use crate::host::connections::{dial, tls};
 use crate::http::Whole;
 use crate::http::client::{CONNECTION_BUFFER_BYTES, Failure, HEAD_BYTES_MAX};
@@ -38,9 +38,9 @@ impl Connection {
     }
 }
 
-pub(super) async fn open(shared: &Shared, endpoint: &Endpoint, url: &Url) -> Result<Connection, Failure> {
-    let tls = async { if url.tls { tls_config(endpoint).await.map(Some) } else { Ok(None) } };
-    let connect = endpoint.config.transport.connect;
+pub(super) async fn open(shared: &Shared, route: &Route, url: &Url) -> Result<Connection, Failure> {
+    let tls = async { if url.tls { tls_config(route).await.map(Some) } else { Ok(None) } };
+    let connect = route.transport.connect;
     let opened = match &url.server {
         Server::Program(program) => shared.programs.connect(program, connect).await,
         server => dial::open(server, tls, connect).await,
@@ -64,18 +64,18 @@ pub(super) async fn handshake(
     builder.max_buf_size(CONNECTION_BUFFER_BYTES).max_header_size(HEAD_BYTES_MAX).handshake(socket).await
 }
 
-/// Returns the endpoint's TLS configuration, which is cached for [`TLS_FILES_AGE_MAX`].
-async fn tls_config(endpoint: &Endpoint) -> io::Result<Arc<ClientConfig>> {
-    let known = endpoint.tls.borrow().clone();
+/// Returns the route's TLS configuration, which is cached for [`TLS_FILES_AGE_MAX`].
+async fn tls_config(route: &Route) -> io::Result<Arc<ClientConfig>> {
+    let known = route.tls.borrow().clone();
     if let Some((read, config)) = known
         && read.elapsed() < TLS_FILES_AGE_MAX
     {
         return Ok(config);
     }
-    let files = endpoint.files.borrow().clone();
+    let files = route.files.borrow().clone();
     let mut config = tls::read(&files).await?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let config = Arc::new(config);
-    *endpoint.tls.borrow_mut() = Some((Instant::now(), Arc::clone(&config)));
+    *route.tls.borrow_mut() = Some((Instant::now(), Arc::clone(&config)));
     Ok(config)
 }

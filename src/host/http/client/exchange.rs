@@ -16,7 +16,7 @@ use smol::Timer;
 use super::connection::{self, Connection};
 use super::pool::{Origin, Slot};
 use super::socket::Traffic;
-use super::{Endpoint, Shared};
+use super::{MakeRequest, Route, Shared};
 use crate::host::connections::timeout::timeout;
 use crate::http::client::{Failure, Headers, Partial, redirect};
 use crate::remote::call::{Call, CallFailure, CallOutcome};
@@ -27,26 +27,45 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> CallOutcome {
     let Some(endpoint) = shared.endpoints.get(call.endpoint.0) else {
         unreachable!("a worker knows only endpoints of the module")
     };
-    let exchange = Exchange { shared, endpoint, call, is_connected: Cell::new(false) };
+    let exchange = Exchange { shared, route: &endpoint.route, is_connected: Cell::new(false) };
     let headers = endpoint.headers().await;
     let answered = match &*headers {
         Ok(headers) => match &call.url.server {
             Server::Program(program) => {
-                let attempt = async || exchange.attempt(headers).await;
+                let attempt = async || exchange.attempt(call, headers).await;
                 // Boxed, so that a call to a URL does not carry this future too.
                 Box::pin(shared.programs.call(program, call.trial, exchange.transport(), attempt)).await
             }
-            _ => exchange.attempt(headers).await,
+            _ => exchange.attempt(call, headers).await,
         },
         Err(text) => Err(Failure::new(CallFailure::Unreachable, text.as_str())),
     };
     answered.unwrap_or_else(|Failure { kind, text }| CallOutcome::Failed { failure: kind, text })
 }
 
+pub(super) async fn send(
+    shared: &Rc<Shared>,
+    route: &Route,
+    url: &Url,
+    request: MakeRequest<'_>,
+    deadline: Instant,
+) -> Result<Response<Bytes>, Failure> {
+    let exchange = Exchange { shared, route, is_connected: Cell::new(false) };
+    let asked = timeout(deadline.saturating_duration_since(Instant::now()), exchange.ask(url, request)).await;
+    let (response, lease) = asked.unwrap_or_else(|| Err(exchange.late()))?;
+    let (head, mut incoming) = response.into_parts();
+    let mut body = Vec::new();
+    let read = read_beginning(&mut incoming, &mut body, route.transport.payload_bytes_max);
+    if timeout(BEGINNING_TIME_MAX, read).await == Some(Read::Whole) {
+        drop(incoming);
+        exchange.keep(lease);
+    }
+    Ok(Response::from_parts(head, body.into()))
+}
+
 struct Exchange<'a> {
     shared: &'a Rc<Shared>,
-    endpoint: &'a Endpoint,
-    call: &'a Call,
+    route: &'a Route,
     /// Whether the call has a connection. Without one, a timeout is `Unreachable` instead of `TimedOut`.
     is_connected: Cell<bool>,
 }
@@ -59,7 +78,7 @@ struct Lease {
 
 impl Exchange<'_> {
     fn transport(&self) -> &Transport {
-        &self.endpoint.config.transport
+        &self.route.transport
     }
 
     fn late(&self) -> Failure {
@@ -71,15 +90,15 @@ impl Exchange<'_> {
         }
     }
 
-    async fn attempt(&self, headers: &Headers) -> Result<CallOutcome, Failure> {
-        timeout(self.transport().call, self.follow(headers)).await.unwrap_or_else(|| Err(self.late()))
+    async fn attempt(&self, call: &Call, headers: &Headers) -> Result<CallOutcome, Failure> {
+        timeout(self.transport().call, self.follow(call, headers)).await.unwrap_or_else(|| Err(self.late()))
     }
 
-    async fn follow(&self, headers: &Headers) -> Result<CallOutcome, Failure> {
-        let mut url = Arc::clone(&self.call.url);
+    async fn follow(&self, call: &Call, headers: &Headers) -> Result<CallOutcome, Failure> {
+        let mut url = Arc::clone(&call.url);
         let mut redirects = 0;
         loop {
-            let (response, lease) = self.ask(&url, headers).await?;
+            let (response, lease) = self.ask(&url, &|| headers.request(call, &url)).await?;
             let redirects_max = self.transport().redirects_max;
             let Some(next) = redirect(&url, &response).filter(|_| 0 < redirects_max) else {
                 return self.answer(response, lease).await;
@@ -99,16 +118,16 @@ impl Exchange<'_> {
     }
 
     /// Sends the request, on an idle connection if there is one, and awaits the head of the response.
-    async fn ask(&self, url: &Url, headers: &Headers) -> Result<(Response<Incoming>, Lease), Failure> {
+    async fn ask(&self, url: &Url, request: MakeRequest<'_>) -> Result<(Response<Incoming>, Lease), Failure> {
         let calls = &self.shared.calls;
-        let origin = Origin::new(self.call.endpoint, url);
+        let origin = Origin::new(self.route.index, url);
         let slot = self.shared.pool.enter(origin, usize::from(self.transport().pool_size));
         calls.borrow_mut().calls_beyond_the_pool += u64::from(slot.is_beyond);
         if let Some(mut connection) = slot.reuse(Instant::now()) {
             self.is_connected.set(true);
             calls.borrow_mut().connections_reused += 1;
             let received = connection.traffic.received();
-            match self.send(&mut connection, url, headers).await {
+            match self.send(&mut connection, request).await {
                 Ok(response) => return Ok((response, Lease { slot, connection })),
                 Err(failure) => {
                     let was_closed =
@@ -121,19 +140,18 @@ impl Exchange<'_> {
             }
         }
         self.is_connected.set(false);
-        let mut connection = connection::open(self.shared, self.endpoint, url).await?;
+        let mut connection = connection::open(self.shared, self.route, url).await?;
         self.is_connected.set(true);
-        let response = self.send(&mut connection, url, headers).await?;
+        let response = self.send(&mut connection, request).await?;
         Ok((response, Lease { slot, connection }))
     }
 
     async fn send(
         &self,
         connection: &mut Connection,
-        url: &Url,
-        headers: &Headers,
+        request: MakeRequest<'_>,
     ) -> Result<Response<Incoming>, Failure> {
-        let request = headers.request(self.call, url)?;
+        let request = request()?;
         let traffic = Rc::clone(&connection.traffic);
         traffic.begin();
         unless_quiet(self.transport(), &traffic, async {
@@ -179,6 +197,29 @@ pub(super) async fn read(incoming: &mut Incoming, mut body: Partial) -> Result<B
     }
     body.end()
 }
+
+#[derive(PartialEq)]
+enum Read {
+    Whole,
+    /// The rest of the body is still on the connection, or lost.
+    Part,
+}
+
+/// Appends at most `bytes_max` bytes of a body to `body`.
+async fn read_beginning(incoming: &mut Incoming, body: &mut Vec<u8>, bytes_max: usize) -> Read {
+    while let Some(frame) = poll_fn(|context| Pin::new(&mut *incoming).poll_frame(context)).await {
+        let Ok(frame) = frame else { return Read::Part };
+        body.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+        if bytes_max < body.len() {
+            body.truncate(bytes_max);
+            return Read::Part;
+        }
+    }
+    Read::Whole
+}
+
+/// How long a request whose status is known waits for the body, which only explains the status.
+const BEGINNING_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The largest random extension of a connection's idle time, as a fraction of it.
 const TTL_JITTER: f64 = 0.2;

@@ -1,4 +1,5 @@
-//! The HTTP/1.1 client that calls remote functions, over TCP, TLS or a UNIX socket, on thread 0.
+//! The HTTP/1.1 client that calls remote functions, over TCP, TLS or a UNIX socket, on thread 0. The HTTP
+//! egresses use its connections through `HttpClient::send`.
 //!
 //! ```text
 //! Call ─→ task ─→ pool ──────→ connection ─→ POST ─→ response ─→ body, bounded ─→ `Called`
@@ -31,6 +32,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use hyper::{Request, Response};
 use rustls::ClientConfig;
 use smol::{LocalExecutor, Timer};
 
@@ -42,10 +45,12 @@ use crate::engine::Delivery;
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
 use crate::host::programs::Programs;
-use crate::http::client::Headers;
+use crate::http::Whole;
+use crate::http::client::{Failure, Headers};
 use crate::module::{Declared, Specification};
-use crate::remote::call::{Call, CallOutcome};
-use crate::remote::config::EndpointConfig;
+use crate::remote::call::{Call, CallOutcome, EndpointIndex};
+use crate::remote::config::{EndpointConfig, Transport};
+use crate::remote::url::Url;
 use crate::value::credentials::TlsFiles;
 use crate::worker::io::{WorkerIndex, WorkerInput};
 
@@ -65,7 +70,7 @@ impl HttpClient {
         inbox: Arc<Inbox<Event>>,
     ) -> Self {
         let shared = Shared {
-            endpoints: endpoints.into_iter().map(Endpoint::new).collect(),
+            endpoints: endpoints.into_iter().enumerate().map(Endpoint::new).collect(),
             executor: Rc::downgrade(executor),
             inbox,
             pool: Rc::new(Pool::default()),
@@ -104,6 +109,18 @@ impl HttpClient {
     /// Performs a call for the caller itself instead of a worker.
     pub(in crate::host) async fn perform(&self, call: &Call) -> CallOutcome {
         exchange::perform(&self.shared, call).await
+    }
+
+    /// Sends a request whose status matters more than its answer, and follows no redirect. The response has
+    /// as much of the body as arrives soon and fits the route's `payload_bytes_max`.
+    pub(in crate::host) async fn send(
+        &self,
+        route: &Route,
+        url: &Url,
+        request: MakeRequest<'_>,
+        deadline: Instant,
+    ) -> Result<Response<Bytes>, Failure> {
+        exchange::send(&self.shared, route, url, request, deadline).await
     }
 
     pub fn status(&self) -> HttpStatus {
@@ -156,28 +173,42 @@ impl Shared {
     }
 }
 
-struct Endpoint {
-    config: Arc<EndpointConfig>,
-    /// The headers of every request except `host` and `content-length`, or the reason why they are invalid.
-    headers: RefCell<Rc<Result<Headers, String>>>,
+/// Builds a request. It is called again if an idle connection turns out to be closed.
+type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<Whole>, Failure>;
+
+/// The settings with which the connections of an endpoint or an egress are opened and kept.
+pub(in crate::host) struct Route {
+    /// Routes share no connections, because they may have different certificates.
+    index: EndpointIndex,
+    transport: Transport,
     /// The TLS files and the key's password.
     files: RefCell<TlsFiles>,
-    secrets: Option<Declared<EndpointConfig>>,
-    /// When the secrets were read.
-    read_at: Cell<Instant>,
     /// The cached TLS configuration, and when its files were read.
     tls: RefCell<Option<(Instant, Arc<ClientConfig>)>>,
 }
 
+impl Route {
+    pub(in crate::host) fn new(index: EndpointIndex, transport: Transport) -> Self {
+        Self { index, files: RefCell::new(transport.tls.clone()), transport, tls: RefCell::new(None) }
+    }
+}
+
+struct Endpoint {
+    route: Route,
+    /// The headers of every request except `host` and `content-length`, or the reason why they are invalid.
+    headers: RefCell<Rc<Result<Headers, String>>>,
+    secrets: Option<Declared<EndpointConfig>>,
+    /// When the secrets were read.
+    read_at: Cell<Instant>,
+}
+
 impl Endpoint {
-    fn new(config: Arc<EndpointConfig>) -> Self {
+    fn new((index, config): (usize, Arc<EndpointConfig>)) -> Self {
         Self {
+            route: Route::new(EndpointIndex(index), config.transport.clone()),
             headers: RefCell::new(Rc::new(Headers::new(&config.transport))),
-            files: RefCell::new(config.transport.tls.clone()),
             secrets: None,
             read_at: Cell::new(Instant::now()),
-            config,
-            tls: RefCell::new(None),
         }
     }
 
@@ -192,7 +223,7 @@ impl Endpoint {
                 smol::unblock(move || declared.read_again(&|path| std::fs::read(path))).await
             {
                 *self.headers.borrow_mut() = Rc::new(Headers::new(&config.transport));
-                *self.files.borrow_mut() = config.transport.tls.clone();
+                *self.route.files.borrow_mut() = config.transport.tls.clone();
             }
         }
         Rc::clone(&self.headers.borrow())

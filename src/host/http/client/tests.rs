@@ -558,7 +558,7 @@ fn a_connection_that_ends_before_the_request_says_why() {
     let shared = &client.http.shared;
     let url = Url::parse(&server.url("/")).unwrap();
     let failure = smol::block_on(client.executor.run(async {
-        let mut connection = connection::open(shared, &shared.endpoints[0], &url).await.unwrap();
+        let mut connection = connection::open(shared, &shared.endpoints[0].route, &url).await.unwrap();
         while !connection.sender.is_closed() {
             smol::future::yield_now().await;
         }

@@ -1,0 +1,237 @@
+//! Performs the requests of the HTTP egresses, on thread 0. [`crate::http::egress`] decides what is sent.
+//!
+//! Invariant: every request is answered by exactly one parcel, within the egress's timeout and a moment.
+//!
+//! A redirect is followed only if it keeps the method (301, 307, 308) and stays at the same server. Another
+//! server would get the secrets in the URL, and a 302 or 303 often leads to a login page, whose 200 would
+//! count as a delivery.
+
+use std::cell::{Cell, RefCell};
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hyper::Response;
+use smol::LocalExecutor;
+
+use super::client::{HttpClient, Route};
+use crate::connector::io::{ConnectorIndex, Parcel};
+use crate::host::connections::server::{ConnectorServer, ServerStart};
+use crate::host::connections::{dial, tls};
+use crate::host::event::Event;
+use crate::host::process::clock::wall_ms;
+use crate::host::process::inbox::Inbox;
+use crate::host::programs::is_under_dev;
+use crate::host::storage::files::read_small;
+use crate::http::client::{Failure, redirect};
+use crate::http::egress::{
+    Answered, BodyFormat, Cause, EgressConfig, Filled, Mask, Outcome, REQUESTS_MAX, Request,
+};
+use crate::remote::call::{CallFailure, EndpointIndex};
+use crate::remote::config::Transport;
+use crate::remote::url::Url;
+use crate::value::credentials::Secret;
+use crate::value::key_group::KeyGroup;
+
+pub(in crate::host) fn start(node: &ServerStart<'_>) -> Box<dyn ConnectorServer> {
+    let configs = node.application.of_kind::<EgressConfig>().into_iter();
+    let egress = |(session, config)| (session, Rc::new(Egress::new(config, node.executor, node.inbox)));
+    Box::new(Egresses {
+        egresses: configs.map(egress).collect(),
+        executor: Rc::clone(node.executor),
+        inbox: Arc::clone(node.inbox),
+        is_started: false,
+    })
+}
+
+/// Tries an egress for `doctor`, without giving its server a record. It connects, and with `format: influx`
+/// it sends an empty batch, which also tests the URL and the login.
+pub(crate) fn probe(config: &Arc<EgressConfig>) -> Outcome {
+    let executor = Rc::new(LocalExecutor::new());
+    let egress = Egress::new(Arc::clone(config), &executor, &Arc::new(Inbox::default()));
+    smol::block_on(executor.run(async {
+        if config.format == BodyFormat::Influx {
+            return egress.perform(&Request::of_points(0, Bytes::new())).await;
+        }
+        let is_tls = config.url.is_tls();
+        let tls = async { if is_tls { Ok(Some(Arc::new(tls::read(&config.tls).await?))) } else { Ok(None) } };
+        match dial::open(config.url.server(), tls, CONNECT_TIME_MAX).await {
+            Ok(_) => Outcome::Taken,
+            Err(error) => Outcome::failed(Cause::Unreachable, error.to_string()),
+        }
+    }))
+}
+
+struct Egresses {
+    egresses: Vec<(ConnectorIndex, Rc<Egress>)>,
+    executor: Rc<LocalExecutor<'static>>,
+    inbox: Arc<Inbox<Event>>,
+    /// An offline command never starts its servers, and sends nothing.
+    is_started: bool,
+}
+
+impl ConnectorServer for Egresses {
+    fn start(&mut self) -> Result<(), String> {
+        self.is_started = true;
+        Ok(())
+    }
+
+    fn handle_parcel(&mut self, session: ConnectorIndex, parcel: &Parcel) {
+        let Some(request) = parcel.get::<Request>().filter(|_| self.is_started).cloned() else { return };
+        let Some((_, egress)) = self.egresses.iter().find(|(own, _)| *own == session) else {
+            unreachable!("only an HTTP egress sends this parcel")
+        };
+        let egress = Rc::clone(egress);
+        let inbox = Arc::clone(&self.inbox);
+        let task = async move {
+            let outcome = egress.perform(&request).await;
+            let parcel = Parcel::new(Answered { number: request.number, outcome });
+            inbox.push(Event::Parcel { session, group: egress.group, parcel });
+        };
+        self.executor.spawn(task).detach();
+    }
+}
+
+struct Egress {
+    config: Arc<EgressConfig>,
+    group: KeyGroup,
+    client: HttpClient,
+    route: Route,
+    secrets: RefCell<Option<Rc<Secrets>>>,
+    /// When the secret files are read again.
+    secrets_due: Cell<Instant>,
+    /// Whether each request is printed, for `fogfun dev`.
+    is_shown: bool,
+}
+
+/// The contents of the secret files, and a mask for them and for the secrets in `module.yaml`.
+struct Secrets {
+    files: Vec<Secret>,
+    mask: Mask,
+}
+
+impl Egress {
+    fn new(
+        config: Arc<EgressConfig>,
+        executor: &Rc<LocalExecutor<'static>>,
+        inbox: &Arc<Inbox<Event>>,
+    ) -> Self {
+        let transport = Transport {
+            call: config.timeout,
+            connect: config.timeout.min(CONNECT_TIME_MAX),
+            read: None,
+            write: None,
+            pool_size: u16::try_from(REQUESTS_MAX).unwrap_or(u16::MAX),
+            pool_ttl: IDLE_TIME_MAX,
+            payload_bytes_max: ANSWER_BYTES_MAX,
+            redirects_max: 0,
+            tls: config.tls.clone(),
+            headers: Vec::new(),
+        };
+        Self {
+            group: KeyGroup::of(config.name.as_str()),
+            config,
+            client: HttpClient::new(Vec::new(), executor, Arc::clone(inbox)),
+            route: Route::new(EndpointIndex(0), transport),
+            secrets: RefCell::new(None),
+            secrets_due: Cell::new(Instant::now()),
+            is_shown: is_under_dev(),
+        }
+    }
+
+    async fn perform(&self, request: &Request) -> Outcome {
+        let secrets = match self.secrets().await {
+            Ok(secrets) => secrets,
+            Err(text) => return Outcome::failed(Cause::Denied, text),
+        };
+        let filled = match request.fill(&self.config, &secrets.files) {
+            Ok(filled) => filled,
+            Err(text) => return Outcome::failed(Cause::Unfit, text),
+        };
+        let answer = self.follow(&filled).await;
+        let outcome = match &answer {
+            Ok(response) => Outcome::of_response(response, &secrets.mask, wall_ms()),
+            Err(failure) => Outcome::of_failure(failure, &secrets.mask),
+        };
+        if self.is_shown {
+            self.show(request, &filled.url, answer.ok().as_ref(), &secrets.mask);
+        }
+        // The operator may be correcting a secret file.
+        if outcome != Outcome::Taken {
+            self.secrets_due.set(Instant::now());
+        }
+        outcome
+    }
+
+    async fn follow(&self, filled: &Filled) -> Result<Response<Bytes>, Failure> {
+        let deadline = Instant::now() + self.config.timeout;
+        let send = async |url: &Url| {
+            let request = || filled.to(url).map_err(|text| Failure::new(CallFailure::Malformed, text));
+            self.client.send(&self.route, url, &request, deadline).await
+        };
+        let mut moved = None;
+        for _ in 0..REDIRECTS_MAX {
+            let url = moved.as_ref().unwrap_or(&filled.url);
+            let response = send(url).await?;
+            let is_followed =
+                |next: &Url| response.status() != 302 && next.tls == url.tls && next.server == url.server;
+            match redirect(url, &response).and_then(Result::ok).filter(is_followed) {
+                Some(next) => moved = Some(next),
+                None => return Ok(response),
+            }
+        }
+        send(moved.as_ref().unwrap_or(&filled.url)).await
+    }
+
+    /// Returns the secrets, after reading their files if that is due. A file that has become unreadable keeps
+    /// its earlier content.
+    async fn secrets(&self) -> Result<Rc<Secrets>, String> {
+        let known = self.secrets.borrow().clone();
+        let is_current =
+            |known: &&Rc<Secrets>| known.files.is_empty() || Instant::now() < self.secrets_due.get();
+        if let Some(known) = known.as_ref().filter(is_current) {
+            return Ok(Rc::clone(known));
+        }
+        self.secrets_due.set(Instant::now() + SECRETS_AGE_MAX);
+        let paths = self.config.secret_files.clone();
+        let files = match smol::unblock(move || read_secrets(&paths)).await {
+            Ok(files) => files,
+            Err(text) => return known.ok_or(text),
+        };
+        let secrets = Rc::new(Secrets { mask: Mask::new(self.config.secrets.iter().chain(&files)), files });
+        *self.secrets.borrow_mut() = Some(Rc::clone(&secrets));
+        Ok(secrets)
+    }
+
+    /// Prints a request as `dev` prints a record: a label, the place, and the payload.
+    fn show(&self, request: &Request, url: &Url, response: Option<&Response<Bytes>>, mask: &Mask) {
+        let EgressConfig { method, url: template, .. } = &*self.config;
+        let body = String::from_utf8_lossy(&request.body);
+        let status = response.map_or("no answer".to_owned(), |response| response.status().to_string());
+        let place = format!("{}{}", template.origin(), mask.quote(&url.path));
+        let line = format!("http {method} {place} {} -> {status}", mask.quote(&body));
+        let _terminal_closed = writeln!(std::io::stdout(), "{line}");
+    }
+}
+
+fn read_secrets(paths: &[PathBuf]) -> Result<Vec<Secret>, String> {
+    let read = |path: &PathBuf| {
+        let bytes =
+            read_small(path).map_err(|error| format!("`{}` cannot be read: {error}", path.display()))?;
+        let secret = Secret::of_file(bytes).filter(|Secret(text)| EgressConfig::check_secret(text).is_ok());
+        secret.ok_or_else(|| format!("`{}` is not one short line of text", path.display()))
+    };
+    paths.iter().map(read).collect()
+}
+
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long an idle connection is kept. Chosen: routers forget a silent connection after about a minute.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// Of a longer answer only this much is read, and its connection is closed.
+const ANSWER_BYTES_MAX: usize = 16 * 1024;
+const REDIRECTS_MAX: usize = 5;
+/// Secret files are read again after this time, and after each failure.
+const SECRETS_AGE_MAX: Duration = Duration::from_secs(60);

@@ -1,0 +1,89 @@
+//! The size of the next batch of points, and the search for the point that a server refuses.
+//!
+//! Servers refuse a whole request for one bad point, and do not say which it is in a form that they share. So
+//! a refusal halves the batch, and a success doubles it. Good points may arrive twice meanwhile, and
+//! overwrite themselves.
+//!
+//! Some servers also answer 400 to a wrong path or a missing parameter, which would make a dead letter of
+//! every point. So an empty batch follows a point that is refused alone. If it gets the same answer, the
+//! settings are at fault, and the point waits. Otherwise the point becomes a dead letter.
+
+use super::lanes::Verdict;
+use super::outcome::{Cause, Failure, Outcome};
+
+#[derive(Debug)]
+pub(super) struct Batches {
+    points_max: usize,
+    /// The number of points in the last request.
+    sent: usize,
+    /// The refusal of a single point, which the next request puts to the test.
+    refusal: Option<Failure>,
+}
+
+impl Batches {
+    pub(super) const NEW: Self = Self { points_max: POINTS_MAX, sent: 0, refusal: None };
+
+    /// Returns the body of the next request, which has the first of the waiting `lines`.
+    pub(super) fn form<'a>(&mut self, lines: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+        let points_max = if self.refusal.is_some() { 0 } else { self.points_max };
+        let mut body = Vec::new();
+        self.sent = 0;
+        for line in lines.take(points_max) {
+            if 0 < self.sent && BYTES_MAX < body.len() + line.len() {
+                break;
+            }
+            body.extend_from_slice(line);
+            self.sent += 1;
+        }
+        body
+    }
+
+    /// Judges the outcome of the last request.
+    pub(super) fn judge(&mut self, outcome: Outcome) -> Verdict {
+        if let Some(refusal) = self.refusal.take() {
+            return judge_empty(refusal, outcome);
+        }
+        let Outcome::Failed(failure) = outcome else {
+            self.points_max = (2 * self.points_max).min(POINTS_MAX);
+            return Verdict::Taken(self.sent);
+        };
+        // A batch without an answer is halved too: a slow link may need longer than the timeout for it.
+        if matches!(failure.cause, Cause::Refused | Cause::Unanswered) {
+            self.points_max = self.sent.div_ceil(2);
+        }
+        match failure.cause {
+            Cause::Unfit => Verdict::Dead(self.sent, failure),
+            Cause::Refused => {
+                self.refusal = (self.sent == 1).then_some(failure);
+                Verdict::Again
+            }
+            _ => Verdict::Wait(failure),
+        }
+    }
+
+    pub(super) fn sent(&self) -> usize {
+        self.sent
+    }
+}
+
+fn judge_empty(refusal: Failure, outcome: Outcome) -> Verdict {
+    match outcome {
+        Outcome::Failed(failure) if failure.cause != Cause::Refused => Verdict::Wait(failure),
+        Outcome::Failed(failure) if is_alike(&failure.text, &refusal.text) => {
+            Verdict::Wait(Failure { cause: Cause::Denied, ..failure })
+        }
+        // Some servers refuse an empty batch as such, in other words.
+        Outcome::Failed(_) | Outcome::Taken => Verdict::Dead(1, refusal),
+    }
+}
+
+/// Ignores digits, because an answer may name the client's port or the time.
+fn is_alike(one: &str, other: &str) -> bool {
+    let is_kept = |byte: &u8| !byte.is_ascii_digit();
+    one.bytes().filter(is_kept).eq(other.bytes().filter(is_kept))
+}
+
+/// The most points in a request. InfluxDB's documentation recommends 5,000.
+const POINTS_MAX: usize = 5_000;
+/// The largest body, in bytes, unless it has one point. Chosen: half of what nginx takes by default.
+const BYTES_MAX: usize = 512 * 1024;

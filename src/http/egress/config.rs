@@ -1,0 +1,84 @@
+//! The settings of an HTTP egress, from `module.yaml`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use hyper::Method;
+use hyper::header::HeaderName;
+
+use super::template::{Template, UrlTemplate};
+use crate::connector::format::Format;
+use crate::value::TypeName;
+use crate::value::credentials::{Secret, TlsFiles};
+
+/// The settings of one `fogfun.http.v1/egress`. `Debug` shows no path, query or header value.
+#[derive(Clone, Debug)]
+pub(crate) struct EgressConfig {
+    pub(crate) name: TypeName,
+    pub(crate) url: UrlTemplate,
+    pub(crate) method: Method,
+    pub(crate) format: BodyFormat,
+    pub(crate) headers: Vec<(HeaderName, Template)>,
+    /// The longest time from the start of a request to the status of its answer.
+    pub(crate) timeout: Duration,
+    pub(crate) tls: TlsFiles,
+    /// The files that the placeholders `{file:…}` name. The shell reads them.
+    pub(crate) secret_files: Vec<PathBuf>,
+    /// The parts of the URL and the headers that may be secret, apart from those in files.
+    pub(crate) secrets: Vec<Secret>,
+}
+
+impl EgressConfig {
+    /// Whether the URL or a header depends on the sender or the value.
+    pub(crate) fn varies_by_record(&self) -> bool {
+        self.templates().any(Template::varies_by_record)
+    }
+
+    /// Checks the content of a secret file. The error is a sentence without its subject.
+    pub(crate) fn check_secret(text: &str) -> Result<(), &'static str> {
+        if SECRET_BYTES_MAX < text.len() || text.contains(char::is_control) {
+            return Err("is not one line of at most 4,000 bytes");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn templates(&self) -> impl Iterator<Item = &Template> {
+        std::iter::once(self.url.path()).chain(self.headers.iter().map(|(_, value)| value))
+    }
+}
+
+/// How a value becomes the body of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BodyFormat {
+    /// One value in each request.
+    Single(Format),
+    /// Many values in each request, as the lines of InfluxDB's line protocol.
+    Influx,
+}
+
+impl BodyFormat {
+    /// Each format with its name in `module.yaml`. The name is also what a stored record has.
+    pub(crate) const ALL: [(&str, Self); 5] = [
+        ("raw", Self::Single(Format::Raw)),
+        ("text", Self::Single(Format::Text)),
+        ("json", Self::Single(Format::Json)),
+        ("number", Self::Single(Format::Number)),
+        ("influx", Self::Influx),
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        Self::ALL.iter().find(|(_, format)| *format == self).map_or("", |(name, _)| name)
+    }
+
+    pub(super) fn content_type(self) -> &'static str {
+        match self {
+            Self::Single(Format::Raw) => "application/octet-stream",
+            Self::Single(Format::Json) => "application/json",
+            Self::Single(Format::Text | Format::Number) | Self::Influx => "text/plain; charset=utf-8",
+        }
+    }
+}
+
+/// The longest secret in a file, in bytes. It leaves room in a header for a word such as `Bearer`.
+const SECRET_BYTES_MAX: usize = 4_000;
+const _: () = assert!(SECRET_BYTES_MAX < crate::limits::HEADER_BYTES_MAX);

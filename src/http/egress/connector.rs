@@ -1,0 +1,272 @@
+//! The HTTP egress as a [`Connector`]: its outbox, and the wiring of its parts.
+//!
+//! Senders finish their records in any order, and a [`Ledger`] removes entries only from its front. So a
+//! finished record leaves an empty entry of eight bytes, and its key is deleted at once.
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+
+use super::batches::Batches;
+use super::config::{BodyFormat, EgressConfig};
+use super::lanes::{Circumstances, Lanes, Sender, Verdict};
+use super::outcome::{Answered, Cause, Failure};
+use super::point_times::PointTimes;
+use super::record::Record;
+use super::request::Request;
+use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
+use crate::connector::io::{ConnectorInput, Notice, Parcel};
+use crate::connector::ledger::Ledger;
+use crate::connector::{Condition, Connector, MemoryUse, Outgoing, Port, Reason, SendError, Stored};
+use crate::state::epoch::Epoch;
+use crate::state::frame::FrameBuilder;
+use crate::state::key::{Direction, HTTP_OUTBOX, Key};
+
+pub(super) struct Egress {
+    config: Arc<EgressConfig>,
+    circumstances: Circumstances,
+    /// An entry is `None` once its record is finished.
+    outbox: Ledger<Option<Box<Record>>>,
+    /// The number and size of the unfinished records.
+    count: u64,
+    bytes: usize,
+    lanes: Lanes,
+    batches: Batches,
+    times: PointTimes,
+    /// The time of the last flush.
+    now: Instant,
+    answers: Vec<Answered>,
+    stop: Option<Stop>,
+    /// Stored results that this egress cannot read.
+    stranded: Option<ConnectorProblem>,
+}
+
+/// A stopping node starts no request whose answer it is unlikely to see, since it would repeat that one.
+#[derive(Clone, Copy)]
+struct Stop {
+    last_start: Instant,
+    deadline: Instant,
+}
+
+impl Egress {
+    pub(super) fn new(now: Instant, config: Arc<EgressConfig>, stored: Stored) -> Self {
+        let mut own = Vec::new();
+        let mut times = None;
+        let mut of_other_kind = 0;
+        for (key, value) in stored {
+            match Key::decode(&key) {
+                Some(Key::Outbox { incarnation: HTTP_OUTBOX, number, .. }) => {
+                    own.push((number, Record::decode(&value).map(Box::new)));
+                }
+                Some(Key::Outbox { .. }) => of_other_kind += 1,
+                Some(key) if key == times_key(&config) => times = Some(value),
+                _ => {}
+            }
+        }
+        // The key of an unreadable record stays, so no new record may get its number.
+        let end = own.last().map_or(0, |(number, _)| number + 1);
+        of_other_kind += own.iter().filter(|(_, record)| record.is_none()).count() as u64;
+        own.retain(|(_, record)| record.is_some());
+        let mut egress = Self {
+            circumstances: Circumstances { varies_by_record: config.varies_by_record(), recovered: end },
+            config,
+            outbox: Ledger::new(Direction::Out, own.first().map_or(end, |(number, _)| *number)),
+            count: 0,
+            bytes: 0,
+            lanes: Lanes::new(),
+            batches: Batches::NEW,
+            times: PointTimes::new(now, times.as_deref()),
+            now,
+            answers: Vec::new(),
+            stop: None,
+            stranded: ConnectorProblem::of_other_kind(of_other_kind, now.as_millis()),
+        };
+        egress.recover(own, end);
+        egress
+    }
+
+    fn recover(&mut self, records: Vec<(u64, Option<Box<Record>>)>, end: u64) {
+        let mut records = records.into_iter().peekable();
+        for number in self.outbox.first()..end {
+            let record = records.next_if(|(stored, _)| *stored == number).and_then(|(_, record)| record);
+            if let Some(record) = &record {
+                self.count += 1;
+                self.bytes += record.memory_bytes();
+                self.lanes.push(record.sender(), number);
+            }
+            self.outbox.push_recovered(record);
+        }
+    }
+
+    fn on_committed(&mut self, epoch: Epoch) {
+        while let Some(committed) = self.outbox.pop_committed(epoch) {
+            for number in committed.entries {
+                self.lanes.push(record(&self.outbox, number).sender(), number);
+            }
+        }
+    }
+
+    fn on_answer(&mut self, Answered { number, outcome }: Answered, port: &mut dyn Port) {
+        let verdict = match self.lanes.sender_of(number) {
+            Some(Sender::Points) => self.batches.judge(outcome),
+            Some(Sender::Caller(_)) => self.lanes.judge(number, outcome, &self.circumstances),
+            None => unreachable!("the shell answers each request once"),
+        };
+        if let Verdict::Wait(failure) = &verdict {
+            port.event("http-retry", &failure.text);
+        }
+        for finished in self.lanes.end(self.now, number, &verdict) {
+            let Some(record) = self.outbox.entry_mut(finished).and_then(Option::take) else {
+                unreachable!("a lane has only unfinished records")
+            };
+            self.outbox.delete([(HTTP_OUTBOX, finished)]);
+            self.count -= 1;
+            self.bytes -= record.memory_bytes();
+            if let Verdict::Dead(_, Failure { cause, text, .. }) = &verdict {
+                let kind = if *cause == Cause::Unfit { "not-publishable" } else { "refused" };
+                port.dead_letter(record.into_letter(), Reason::new(kind, text));
+            }
+        }
+        self.outbox.remove_while(Option::is_none);
+    }
+
+    fn start_requests(&mut self, port: &mut dyn Port) {
+        while let Some((number, sender, records)) = self.lanes.start(self.now) {
+            let request = match sender {
+                Sender::Caller(_) => record(&self.outbox, records[0]).request(number),
+                Sender::Points => {
+                    let lines = records.iter().map(|number| &*record(&self.outbox, *number).body);
+                    Request::of_points(number, self.batches.form(lines).into())
+                }
+            };
+            port.send_now(Parcel::new(request));
+        }
+    }
+
+    fn may_start(&self) -> bool {
+        self.stop.is_none_or(|stop| self.now < stop.last_start)
+    }
+
+    /// The failure that has lasted longest, of those that need the operator and of the others.
+    fn problems(&self) -> impl Iterator<Item = ConnectorProblem> {
+        [("http-held", true), ("http-failing", false)].into_iter().filter_map(|(kind, needs_operator)| {
+            let troubles =
+                || self.lanes.troubles().filter(|(_, it)| it.last.cause.needs_operator() == needs_operator);
+            let (sender, oldest) = troubles().min_by_key(|(_, trouble)| trouble.since)?;
+            let whose = match (sender, troubles().count()) {
+                (Sender::Caller(Some(caller)), 1) => format!("the results of {caller}"),
+                _ => "results".to_owned(),
+            };
+            let text = format!("{whose} for {} wait, because {}", self.config.url.origin(), oldest.last.text);
+            Some(ConnectorProblem { kind: kind.to_owned(), text, since_ms: oldest.since.as_millis() })
+        })
+    }
+}
+
+impl Connector for Egress {
+    fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
+        match input {
+            ConnectorInput::Committed { epoch } => self.on_committed(epoch),
+            ConnectorInput::Notice(Notice::Clock(clock)) => self.times.handle_clock(clock),
+            ConnectorInput::Stop { deadline } => {
+                let last_start = now + deadline.saturating_duration_since(now) / 4;
+                self.stop.get_or_insert(Stop { last_start, deadline });
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn Port) {
+        let Some(Answered { number, outcome }) = parcel.get() else {
+            unreachable!("the shell sends only this")
+        };
+        self.answers.push(Answered { number: *number, outcome: outcome.clone() });
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        let stop = self.stop.into_iter().flat_map(|stop| [stop.last_start, stop.deadline]);
+        let lanes = self.lanes.poll_timeout().filter(|_| self.may_start());
+        stop.filter(|at| self.now < *at).chain(lanes).min()
+    }
+
+    fn flush(&mut self, now: Instant, port: &mut dyn Port) {
+        self.now = now;
+        while let Some(answer) = self.answers.pop() {
+            self.on_answer(answer, port);
+        }
+        if self.may_start() {
+            self.start_requests(port);
+        }
+    }
+
+    fn handle_outgoing(
+        &mut self,
+        now: Instant,
+        value: Outgoing<'_>,
+        _: &mut dyn Port,
+    ) -> Result<(), SendError> {
+        let Outgoing { envelope, message_id, has_room } = value;
+        // A point that comes from the backlog or from a dead letter has its time already.
+        let time_of = |series| envelope.time_ms().or_else(|| self.times.next(now, series));
+        let record = Record::new(self.config.format, envelope, message_id, time_of)?;
+        if !has_room {
+            let new_time_ms = record.time_ms.filter(|_| envelope.time_ms().is_none());
+            return Err(new_time_ms.map_or(SendError::NoRoom, |time_ms| SendError::NoRoomAt { time_ms }));
+        }
+        self.count += 1;
+        self.bytes += record.memory_bytes();
+        self.outbox.push(Some(Box::new(record)));
+        Ok(())
+    }
+
+    fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
+        self.outbox.cut(epoch, (self.config.name.as_str(), HTTP_OUTBOX), frame, |entry| {
+            entry.as_ref().map(|record| |out: &mut Vec<u8>| record.encode(out))
+        });
+        if let Some(encode) = self.times.cut() {
+            frame.put(&times_key(&self.config), encode);
+        }
+    }
+
+    fn condition(&self) -> Condition {
+        let bytes = self.bytes + self.outbox.memory_bytes() + self.lanes.memory_bytes();
+        let is_away = self.lanes.is_failing();
+        let has_work = 0 < self.lanes.in_flight() || 0 < self.count && !is_away && self.may_start();
+        Condition {
+            bytes: MemoryUse { all: bytes, held: 0, outbox: bytes },
+            is_dirty: self.outbox.is_dirty() || self.outbox.has_deletes(),
+            is_away,
+            is_closed: self.config.format == BodyFormat::Influx && !self.times.has_clock(),
+            delays_stop: has_work && self.stop.is_some_and(|stop| self.now < stop.deadline),
+        }
+    }
+
+    fn unsent(&self) -> u64 {
+        self.count
+    }
+
+    fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
+        let in_flight = self.lanes.in_flight();
+        let is_batch = self.config.format == BodyFormat::Influx && 0 < in_flight;
+        let outbox_in_flight = if is_batch { self.batches.sent() } else { in_flight } as u64;
+        let mut status = ConnectorStatus { outbox_in_flight, is_on_demand: true, ..general };
+        status.last_error = self.lanes.unreachable().cloned();
+        if status.last_error.is_none() {
+            status.connection = ConnectionStatus::Connected;
+            status.away_since_ms = None;
+            status.problems.extend(self.problems());
+        }
+        status.problems.extend(self.stranded.clone());
+        Some(status)
+    }
+}
+
+fn record(outbox: &Ledger<Option<Box<Record>>>, number: u64) -> &Record {
+    let Some(Some(record)) = outbox.entry(number) else { unreachable!("a lane has only unfinished records") };
+    record
+}
+
+/// The key of the [`PointTimes`].
+fn times_key(config: &EgressConfig) -> Key<'_> {
+    Key::Accepted { id: config.name.as_str(), incarnation: 0, number: 0 }
+}

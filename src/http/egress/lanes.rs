@@ -1,0 +1,271 @@
+//! The committed records of each sender in order, and which sender has the next request.
+//!
+//! ```text
+//!              ┌───────────────── progress, or no connection ─────────────────┐
+//! first record ┴▶ ready ── fewer than 8 in flight, and the pace allows ─▶ in flight ─ last record ─▶ removed
+//!                   ▲                                                        │
+//!                   └────────── its wait is over ────── resting ◀─ failure ──┘
+//! ```
+//! Invariant: a lane has at least one record, and is in exactly one of the three places.
+//!
+//! A 403 or 404 may concern the whole egress or one id. It is blamed on the id only if the server takes a
+//! request of another sender in the meantime, and afterwards refuses this sender again.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use embassy_time::{Duration, Instant};
+
+use super::outcome::{Cause, Failure, Outcome};
+use super::pace::Pace;
+use crate::backoff::Backoff;
+use crate::connector::queue::shrink;
+use crate::small_map::SmallMap;
+use crate::value::Address;
+
+#[derive(Debug)]
+pub(super) struct Lanes {
+    lanes: BTreeMap<Sender, Lane>,
+    ready: VecDeque<Sender>,
+    resting: BTreeSet<(Instant, Sender)>,
+    in_flight: SmallMap<u64, Attempt>,
+    pace: Pace,
+    /// The number of requests that have started, and of those that the server has taken.
+    started: u64,
+    taken: u64,
+    /// The number of lanes that have a `trouble`.
+    troubled: usize,
+    /// Why the last attempt found no server.
+    unreachable: Option<String>,
+}
+
+/// The records that keep their order.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Sender {
+    /// All points of `format: influx`, which share their requests.
+    Points,
+    /// The records of one function instance, or those of routers.
+    Caller(Option<Address>),
+}
+
+#[derive(Debug, Default)]
+struct Lane {
+    /// The numbers of the records in the ledger.
+    records: VecDeque<u64>,
+    trouble: Option<Box<Trouble>>,
+    has_succeeded: bool,
+    /// Set by a 403 or 404: the egress's settings are right if the server takes more requests than this.
+    missing_at: Option<u64>,
+}
+
+/// The failures of a lane's first record.
+#[derive(Debug)]
+pub(super) struct Trouble {
+    pub(super) since: Instant,
+    pub(super) last: Failure,
+    failures: u32,
+    conflicts: u32,
+    /// Whether the server may still work on one of the attempts.
+    is_in_doubt: bool,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    sender: Sender,
+    /// The pause and the number of taken requests when it started.
+    pause: Duration,
+    taken: u64,
+}
+
+/// What becomes of the first records of a lane when its request has ended.
+#[derive(Debug, PartialEq)]
+pub(super) enum Verdict {
+    /// The server has taken this many.
+    Taken(usize),
+    /// This many become dead letters.
+    Dead(usize, Failure),
+    /// The lane goes on at once, with another request.
+    Again,
+    /// The lane tries again later.
+    Wait(Failure),
+}
+
+/// What the lanes cannot know of a single record.
+pub(super) struct Circumstances {
+    /// Whether other senders have other URLs or headers.
+    pub(super) varies_by_record: bool,
+    /// The records below this number were stored before the start, so the server may have seen them.
+    pub(super) recovered: u64,
+}
+
+impl Lanes {
+    pub(super) fn new() -> Self {
+        Self {
+            lanes: BTreeMap::new(),
+            ready: VecDeque::new(),
+            resting: BTreeSet::new(),
+            in_flight: SmallMap::new(),
+            pace: Pace::OPEN,
+            started: 0,
+            taken: 0,
+            troubled: 0,
+            unreachable: None,
+        }
+    }
+
+    pub(super) fn push(&mut self, sender: Sender, record: u64) {
+        let lane = self.lanes.entry(sender).or_insert_with_key(|sender| {
+            self.ready.push_back(sender.clone());
+            Lane::default()
+        });
+        lane.records.push_back(record);
+    }
+
+    /// Starts the next request, if one is due. Returns its number, its sender and that sender's records.
+    pub(super) fn start(&mut self, now: Instant) -> Option<(u64, Sender, &VecDeque<u64>)> {
+        while self.resting.first().is_some_and(|(until, _)| *until <= now) {
+            self.ready.extend(self.resting.pop_first().map(|(_, sender)| sender));
+        }
+        if REQUESTS_MAX <= self.in_flight.len() || now < self.pace.next_start() {
+            return None;
+        }
+        let sender = self.ready.pop_front()?;
+        shrink(&mut self.ready);
+        self.started += 1;
+        let attempt = Attempt { sender: sender.clone(), pause: self.pace.on_start(now), taken: self.taken };
+        self.in_flight.insert(self.started, attempt);
+        let records = &self.lanes[&sender].records;
+        Some((self.started, sender, records))
+    }
+
+    /// When [`start`](Self::start) has something to do, unless an answer comes first.
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let is_paced = !self.ready.is_empty() && self.in_flight.len() < REQUESTS_MAX;
+        let rested = self.resting.first().map(|(until, _)| *until);
+        rested.into_iter().chain(is_paced.then(|| self.pace.next_start())).min()
+    }
+
+    pub(super) fn sender_of(&self, request: u64) -> Option<&Sender> {
+        self.in_flight.get(&request).map(|attempt| &attempt.sender)
+    }
+
+    /// Judges the outcome of a request with one record.
+    pub(super) fn judge(&self, request: u64, outcome: Outcome, circumstances: &Circumstances) -> Verdict {
+        let Outcome::Failed(failure) = outcome else { return Verdict::Taken(1) };
+        let attempt = &self.in_flight[&request];
+        let lane = &self.lanes[&attempt.sender];
+        let trouble = lane.trouble.as_deref();
+        let is_final = match failure.cause {
+            Cause::Refused | Cause::Unfit => true,
+            Cause::Missing => {
+                circumstances.varies_by_record && lane.missing_at.is_some_and(|taken| taken < attempt.taken)
+            }
+            Cause::Conflict => {
+                let is_in_doubt =
+                    lane.records[0] < circumstances.recovered || trouble.is_some_and(|it| it.is_in_doubt);
+                !is_in_doubt || trouble.is_some_and(|it| CONFLICTS_MAX <= it.conflicts)
+            }
+            _ => false,
+        };
+        if is_final { Verdict::Dead(1, failure) } else { Verdict::Wait(failure) }
+    }
+
+    /// Ends a request. Returns the numbers of the records that it has finished.
+    pub(super) fn end(&mut self, now: Instant, request: u64, verdict: &Verdict) -> Vec<u64> {
+        let Some(attempt) = self.in_flight.remove(&request) else {
+            unreachable!("the caller has its sender")
+        };
+        let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };
+        let count = match verdict {
+            Verdict::Wait(failure) => {
+                self.on_failure(now, attempt, failure);
+                return Vec::new();
+            }
+            Verdict::Again => {
+                self.ready.push_back(attempt.sender);
+                return Vec::new();
+            }
+            Verdict::Taken(count) => {
+                self.taken += 1;
+                lane.has_succeeded = true;
+                lane.missing_at = None;
+                *count
+            }
+            Verdict::Dead(count, _) => *count,
+        };
+        self.pace.on_progress();
+        self.unreachable = None;
+        self.troubled -= usize::from(lane.trouble.take().is_some());
+        let finished = lane.records.drain(..count).collect();
+        shrink(&mut lane.records);
+        if lane.records.is_empty() {
+            self.lanes.remove(&attempt.sender);
+        } else {
+            self.ready.push_back(attempt.sender);
+        }
+        finished
+    }
+
+    fn on_failure(&mut self, now: Instant, attempt: Attempt, failure: &Failure) {
+        self.pace.on_failure(now, attempt.pause, failure);
+        if failure.cause == Cause::Unreachable {
+            self.unreachable = Some(failure.text.clone());
+            return self.ready.push_back(attempt.sender);
+        }
+        self.unreachable = None;
+        let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };
+        if failure.cause == Cause::Missing {
+            // A sender that has had success suggests a change at the server, which the requests that are
+            // still in flight may have preceded.
+            let after_change = self.taken + self.in_flight.len() as u64;
+            lane.missing_at.get_or_insert(if lane.has_succeeded { after_change } else { attempt.taken });
+        }
+        let trouble = lane.trouble.get_or_insert_with(|| {
+            self.troubled += 1;
+            Box::new(Trouble {
+                since: now,
+                last: failure.clone(),
+                failures: 0,
+                conflicts: 0,
+                is_in_doubt: false,
+            })
+        });
+        trouble.last = failure.clone();
+        trouble.failures = trouble.failures.saturating_add(1);
+        trouble.conflicts = trouble.conflicts.saturating_add(u32::from(failure.cause == Cause::Conflict));
+        trouble.is_in_doubt |= matches!(failure.cause, Cause::Unanswered | Cause::Failing);
+        self.resting.insert((now + REST.nth(trouble.failures), attempt.sender));
+    }
+
+    /// Whether the last attempt of the egress, or that of any sender, has failed.
+    pub(super) fn is_failing(&self) -> bool {
+        self.unreachable.is_some() || 0 < self.troubled
+    }
+
+    pub(super) fn unreachable(&self) -> Option<&String> {
+        self.unreachable.as_ref()
+    }
+
+    pub(super) fn troubles(&self) -> impl Iterator<Item = (&Sender, &Trouble)> {
+        self.lanes.iter().filter_map(|(sender, lane)| Some((sender, lane.trouble.as_deref()?)))
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.lanes.len() * LANE_BYTES + self.troubled * TROUBLE_BYTES
+    }
+}
+
+/// The requests that one egress has in flight, each on a connection of its own. Chosen: browsers open six,
+/// so small servers cope with about that many.
+pub(crate) const REQUESTS_MAX: usize = 8;
+/// The wait of a sender after its failures.
+const REST: Backoff = Backoff::millis(250, 30_000);
+/// How often a 409 is taken for an earlier attempt that still runs. That is about a minute.
+const CONFLICTS_MAX: u32 = 8;
+/// Approximate bytes of a lane, with its entries in the map and in a queue.
+const LANE_BYTES: usize = 2 * size_of::<(Sender, Lane)>() + size_of::<Sender>();
+/// Approximate bytes of a [`Trouble`], with its quote.
+const TROUBLE_BYTES: usize = 512;

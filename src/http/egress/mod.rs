@@ -1,0 +1,70 @@
+//! The HTTP egress: each result becomes a request, which is repeated until the server takes or refuses it.
+//!
+//! ```text
+//! value ─▶ record in the ledger ─ commit ─▶ lane of its sender ─ Request ─▶ shell ─▶ server
+//!                  ▲                               │
+//!                  └─ deleted by the next frame ───┴─ Answered ◀─────────── shell ◀─┘
+//! ```
+//! | part | decides |
+//! |---|---|
+//! | `connector` | what is stored, and when a record is finished |
+//! | `lanes`, `pace` | which sender has its turn, and how long failures make it wait |
+//! | `batches`, `influx`, `point_times` | the lines of `format: influx`, their times, and their requests |
+//! | `request`, `template` | the URL and the headers of a request |
+//! | `outcome`, `mask` | what an answer means, and which of its words may be shown |
+//!
+//! Invariants:
+//! - A request carries only committed records, and a sender has at most one request in flight.
+//! - The key and the body of a request depend only on the stored record.
+//! - A record leaves the ledger only with a 2xx answer, or in the frame that stores its dead letter.
+//! - The connector never sees a secret from a file, and the texts that it gets from the shell are masked.
+//!
+//! docs/internals/protocols/http-egress.md has the crash schedules.
+
+mod batches;
+mod config;
+mod connector;
+mod influx;
+mod lanes;
+mod mask;
+mod outcome;
+mod pace;
+mod point_times;
+mod record;
+mod request;
+mod template;
+
+use std::sync::Arc;
+
+use embassy_time::Instant;
+
+pub(crate) use self::config::{BodyFormat, EgressConfig};
+pub(crate) use self::lanes::REQUESTS_MAX;
+pub(crate) use self::mask::{Mask, secrets_in};
+pub(crate) use self::outcome::{Answered, Cause, Outcome};
+pub(crate) use self::request::{Filled, Request};
+pub(crate) use self::template::{Template, UrlTemplate};
+use crate::connector::{Connector, ConnectorConfig, ConnectorRole, Opening};
+use crate::value::TypeName;
+
+impl ConnectorConfig for EgressConfig {
+    fn name(&self) -> &TypeName {
+        &self.name
+    }
+
+    fn role(&self) -> ConnectorRole {
+        ConnectorRole::Egress
+    }
+
+    fn place(&self) -> String {
+        self.url.origin()
+    }
+
+    fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
+        Box::new(connector::Egress::new(now, self, opening.stored))
+    }
+
+    fn follows_clock(&self) -> bool {
+        self.format == BodyFormat::Influx
+    }
+}

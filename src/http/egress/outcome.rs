@@ -1,0 +1,166 @@
+//! What an answer of the server, or the lack of one, means for a request's records.
+
+use bytes::Bytes;
+use embassy_time::Duration;
+use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
+use hyper::{HeaderMap, Response, StatusCode};
+use jiff::fmt::rfc2822::DateTimeParser;
+
+use super::mask::Mask;
+use crate::http::client;
+use crate::remote::call::CallFailure;
+
+/// The parcel with the end of an attempt.
+#[derive(Debug)]
+pub(crate) struct Answered {
+    pub(crate) number: u64,
+    pub(crate) outcome: Outcome,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Outcome {
+    /// The status is 2xx.
+    Taken,
+    Failed(Failure),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Failure {
+    pub(crate) cause: Cause,
+    /// What happened, for the operator. It contains no secret.
+    pub(crate) text: String,
+    /// The pause that the server asks for.
+    pub(crate) retry_after: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// There was no connection, so the server has not seen the request.
+    Unreachable,
+    /// The request timed out, its connection broke, or the answer was not HTTP. The server may have taken it.
+    Unanswered,
+    /// 429 or 503: the server asks for fewer requests.
+    Busy,
+    /// 408, 425 or another 5xx.
+    Failing,
+    /// 401, a redirect, or any status without a cause of its own: the egress's settings are wrong.
+    Denied,
+    /// 403, 404 or 410, which may concern all URLs of the egress or only this one.
+    Missing,
+    /// 409. A server that honours the key answers so while it still works on an earlier attempt.
+    Conflict,
+    /// 400, 413, 414, 415, 422 or 431: the server will never take this record.
+    Refused,
+    /// No request can carry the record.
+    Unfit,
+}
+
+impl Outcome {
+    pub(crate) fn failed(cause: Cause, text: String) -> Self {
+        Self::Failed(Failure { cause, text, retry_after: None })
+    }
+
+    /// Judges a response, of whose body the beginning is enough. `unix_ms` is the board's time.
+    pub(crate) fn of_response(response: &Response<Bytes>, mask: &Mask, unix_ms: u64) -> Self {
+        let status = response.status();
+        if status.is_success() {
+            return Self::Taken;
+        }
+        let headers = response.headers();
+        let detail = match header(headers, &LOCATION).filter(|_| status.is_redirection()) {
+            // A query may carry a secret of the server, such as a signed login.
+            Some(location) => format!("to {}", location.split('?').next().unwrap_or_default()),
+            None => String::from_utf8_lossy(response.body()).into_owned(),
+        };
+        let line = format!("{} {}", status.as_u16(), status.canonical_reason().unwrap_or_default());
+        let text = match mask.quote(&detail) {
+            quote if quote.is_empty() => format!("the server answers {}", line.trim_end()),
+            quote => format!("the server answers {}: {quote}", line.trim_end()),
+        };
+        Self::Failed(Failure { cause: Cause::of(status), text, retry_after: retry_after(headers, unix_ms) })
+    }
+
+    /// Judges an attempt that ended without a response.
+    pub(crate) fn of_failure(failure: &client::Failure, mask: &Mask) -> Self {
+        let text = mask.quote(&failure.text);
+        match failure.kind {
+            CallFailure::Unreachable => Self::failed(Cause::Unreachable, text),
+            _ => Self::failed(Cause::Unanswered, format!("the request gets no valid answer: {text}")),
+        }
+    }
+}
+
+impl Cause {
+    fn of(status: StatusCode) -> Self {
+        match status.as_u16() {
+            400 | 413 | 414 | 415 | 422 | 431 => Self::Refused,
+            403 | 404 | 410 => Self::Missing,
+            409 => Self::Conflict,
+            429 | 503 => Self::Busy,
+            408 | 425 | 500.. => Self::Failing,
+            _ => Self::Denied,
+        }
+    }
+
+    /// Whether the failure lasts until the operator changes the egress or the server.
+    pub(crate) fn needs_operator(self) -> bool {
+        matches!(self, Self::Denied | Self::Missing)
+    }
+}
+
+/// Reads seconds or a date. A date is compared with the server's own clock, if the response has that.
+fn retry_after(headers: &HeaderMap, unix_ms: u64) -> Option<Duration> {
+    let text = header(headers, &RETRY_AFTER)?.trim();
+    let seconds = text.parse().ok().or_else(|| {
+        let now = header(headers, &DATE).and_then(unix_seconds).unwrap_or(unix_ms / 1000);
+        Some(unix_seconds(text)?.saturating_sub(now))
+    })?;
+    Some(Duration::from_secs(seconds.min(RETRY_AFTER_SECONDS_MAX)))
+}
+
+fn unix_seconds(date: &str) -> Option<u64> {
+    DateTimeParser::new().parse_timestamp(date).ok()?.as_second().try_into().ok()
+}
+
+fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// The longest pause that a server can ask for. Chosen: one wrong answer must not stop an egress for days.
+const RETRY_AFTER_SECONDS_MAX: u64 = 3_600;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value::credentials::Secret;
+
+    fn failure(status: u16, headers: &[(&str, &str)], body: &'static str) -> Failure {
+        let response = headers.iter().fold(Response::builder(), |it, (name, value)| it.header(*name, *value));
+        let response = response.status(status).body(Bytes::from(body)).unwrap();
+        let mask = Mask::new([Secret("topsecret".to_owned())].iter());
+        match Outcome::of_response(&response, &mask, 784_111_767_000) {
+            Outcome::Failed(failure) => failure,
+            Outcome::Taken => panic!("{status} is taken"),
+        }
+    }
+
+    #[test]
+    fn an_answer_is_quoted_without_secrets() {
+        assert_eq!(failure(401, &[], "no topsecret\n").text, "the server answers 401 Unauthorized: no ***");
+        assert_eq!(failure(599, &[], "").text, "the server answers 599");
+        let moved = failure(302, &[("location", "https://b/topsecret?session=1")], "");
+        assert_eq!(moved.text, "the server answers 302 Found: to https://b/***");
+        assert_eq!(moved.cause, Cause::Denied);
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_and_at_most_an_hour() {
+        let seconds = |headers: &[_]| failure(429, headers, "").retry_after.map(|wait| wait.as_secs());
+        let date = ("retry-after", "Sun, 06 Nov 1994 08:49:37 GMT");
+        assert_eq!(seconds(&[("retry-after", "7")]), Some(7));
+        assert_eq!(seconds(&[("retry-after", "18446744073709551615")]), Some(3_600));
+        assert_eq!(seconds(&[date]), Some(10));
+        assert_eq!(seconds(&[date, ("date", "Sun, 06 Nov 1994 08:48:37 GMT")]), Some(60));
+        assert_eq!(seconds(&[("retry-after", "-1")]), None);
+    }
+}

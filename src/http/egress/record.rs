@@ -1,0 +1,201 @@
+//! A result for a server: made of a function's value, and stored in the outbox.
+//!
+//! The outbox stores the value and its format instead of the body, so that a dead letter has what the
+//! function sent. It stores no URL and no header: those may hold secrets, and the operator may correct them.
+//! docs/internals/formats/keys.md has the layout.
+
+use minicbor::bytes::ByteSlice;
+use minicbor::{Decode, Encode};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::config::BodyFormat;
+use super::influx::Point;
+use super::lanes::Sender;
+use super::request::Request;
+use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, MQTT_RECORD, NOTHING_AT};
+use crate::connector::format::Format;
+use crate::connector::{MessageId, SendError};
+use crate::state::value::{Envelope, encode};
+use crate::value::message::Headers;
+use crate::value::payload::{Payload, text_heap_bytes};
+use crate::value::{Address, TypeName, TypedValue};
+
+#[derive(Debug)]
+pub(super) struct Record {
+    caller: Option<Address>,
+    value: TypedValue,
+    format: BodyFormat,
+    message_id: MessageId,
+    /// The time that the egress has given to a point without one, in Unix milliseconds.
+    pub(super) time_ms: Option<u64>,
+    /// The body of its request, or its line in a batch.
+    pub(super) body: Payload,
+}
+
+#[derive(Encode, Decode)]
+struct StoredRecord<'a> {
+    #[n(0)]
+    version: u8,
+    #[b(1)]
+    format: &'a str,
+    #[b(2)]
+    message_id: &'a str,
+    /// The function type and the id.
+    #[b(3)]
+    caller: Option<(&'a str, &'a str)>,
+    #[b(4)]
+    typename: &'a str,
+    #[b(5)]
+    value: Option<&'a ByteSlice>,
+    #[n(6)]
+    time_ms: Option<u64>,
+}
+
+impl Record {
+    /// Formats a function's value. `time_of` returns the time for a point without one, given its series.
+    pub(super) fn new(
+        format: BodyFormat,
+        Envelope { caller, argument, .. }: &Envelope,
+        message_id: MessageId,
+        time_of: impl FnOnce(u64) -> Option<u64>,
+    ) -> Result<Self, SendError> {
+        if [KAFKA_PRODUCER_RECORD, MQTT_RECORD, NOTHING_AT].contains(&argument.typename.as_str()) {
+            return Err(SendError::Unfit(HAS_TOPIC.to_owned()));
+        }
+        let encoded = |format: Format| format.encode(argument).map_err(|it| SendError::Unfit(it.to_string()));
+        let mut time_ms = None;
+        let body = match format {
+            BodyFormat::Single(format) => encoded(format)?,
+            BodyFormat::Influx => {
+                // The JSON may also be in a string, which is the easiest way in some SDKs.
+                let point = Point::parse(&encoded(Format::Text)?).map_err(SendError::Unfit)?;
+                let time_ns = match point.time_ns {
+                    Some(own) => own,
+                    None => {
+                        let given = time_ms.insert(time_of(point.series).ok_or(SendError::NoRoom)?);
+                        given.cast_signed().saturating_mul(1_000_000)
+                    }
+                };
+                point.into_line(time_ns).into()
+            }
+        };
+        Ok(Self { caller: caller.clone(), value: argument.clone(), format, message_id, time_ms, body })
+    }
+
+    /// Reads a stored record. Returns `None` for one of a later version.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let stored = minicbor::decode::<StoredRecord<'_>>(bytes).ok().filter(|it| it.version == VERSION)?;
+        let (_, format) = BodyFormat::ALL.into_iter().find(|(name, _)| *name == stored.format)?;
+        let caller = match stored.caller {
+            Some((function_type, id)) => Some(Address::new(TypeName::parse(function_type).ok()?, id).ok()?),
+            None => None,
+        };
+        let value = stored.value.map(|bytes| Payload::copy_from(bytes));
+        let argument = TypedValue { typename: stored.typename.into(), value, ..TypedValue::default() };
+        let envelope = Envelope { caller, argument, headers: None };
+        Self::new(format, &envelope, MessageId::from_text(stored.message_id)?, |_| stored.time_ms).ok()
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let is_point = self.format == BodyFormat::Influx;
+        let stored = StoredRecord {
+            version: VERSION,
+            format: self.format.name(),
+            message_id: if is_point { "" } else { self.message_id.as_str() },
+            caller: self.caller.as_ref().map(|caller| (caller.function_type().as_str(), caller.id())),
+            typename: &self.value.typename,
+            value: self.value.value.as_deref().map(Into::into),
+            time_ms: self.time_ms,
+        };
+        encode(&stored, out);
+    }
+
+    pub(super) fn sender(&self) -> Sender {
+        match self.format {
+            BodyFormat::Influx => Sender::Points,
+            BodyFormat::Single(_) => Sender::Caller(self.caller.clone()),
+        }
+    }
+
+    /// The request for this record alone.
+    pub(super) fn request(&self, number: u64) -> Request {
+        let body = self.body.to_bytes();
+        Request { number, caller: self.caller.clone(), key: Some(self.key()), format: self.format, body }
+    }
+
+    /// The message id and a hash of sender and body. A copy of a data directory that runs elsewhere, or
+    /// storage that has lost commits, can issue a message id again. The server would drop that other record
+    /// as a repeat if the key were the message id alone.
+    fn key(&self) -> String {
+        let caller = self.caller.iter().flat_map(|caller| [caller.function_type().as_str(), caller.id()]);
+        let hash = caller.fold(xxh3_64(&self.body), |hash, text| xxh3_64_with_seed(text.as_bytes(), hash));
+        format!("{}-{:08x}", self.message_id.as_str(), hash >> 32)
+    }
+
+    /// The dead letter. A point keeps its time, so that `dlq retry` overwrites what a server has of it.
+    pub(super) fn into_letter(self) -> Envelope {
+        let mut headers = None;
+        if let Some(time_ms) = self.time_ms {
+            Headers::stamp(&mut headers, time_ms);
+        }
+        Envelope { caller: self.caller, argument: self.value, headers }
+    }
+
+    /// The bytes that it takes in memory, with its number in a lane.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let payloads = self.value.value.iter().chain([&self.body]).map(Payload::heap_bytes).sum::<usize>();
+        let id = self.caller.as_ref().map_or(0, Address::id_bytes_outside);
+        size_of::<Self>() + 2 * size_of::<u64>() + payloads + id + text_heap_bytes(&self.value.typename)
+    }
+}
+
+const VERSION: u8 = 1;
+const HAS_TOPIC: &str = "the record names a topic, but an HTTP egress has none: send the plain value";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(format: BodyFormat, id: &str, value: TypedValue) -> Record {
+        let caller = Address::new(TypeName::from_static("a/b"), id).ok();
+        let envelope = Envelope { caller, argument: value, headers: None };
+        Record::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| Some(1_000)).unwrap()
+    }
+
+    fn stored(record: &Record) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        record.encode(&mut bytes);
+        bytes
+    }
+
+    #[test]
+    fn a_stored_record_has_its_golden_bytes_and_its_golden_request() {
+        let bytes = stored(&record(BodyFormat::Single(Format::Json), "c", TypedValue::new("t", &b"[1]"[..])));
+        assert_eq!(hex::encode(&bytes), "8601646a736f6e65312d322d338263612f6261636174435b315d");
+        let request = Record::decode(&bytes).unwrap().request(0);
+        assert_eq!((request.key.unwrap().as_str(), &*request.body), ("1-2-3-47e53880", &b"[1]"[..]));
+    }
+
+    #[test]
+    fn a_stored_point_keeps_the_time_that_it_was_given() {
+        let json = br#"{"measurement":"m","fields":{"f":1}}"#;
+        let bytes = stored(&record(BodyFormat::Influx, "c", TypedValue::new("t", &json[..])));
+        let golden = format!("870166696e666c7578608263612f62616361745824{}1903e8", hex::encode(json));
+        assert_eq!(hex::encode(&bytes), golden);
+        assert_eq!(&*Record::decode(&bytes).unwrap().body, b"m f=1 1000000000\n");
+    }
+
+    #[test]
+    fn a_record_of_a_later_version_is_not_read() {
+        let mut bytes = stored(&record(BodyFormat::Single(Format::Text), "c", "on".into()));
+        bytes[1] = VERSION + 1;
+        assert!(Record::decode(&bytes).is_none());
+    }
+
+    #[test]
+    fn another_record_with_the_same_message_id_has_another_key() {
+        let key = |id, text: &str| record(BodyFormat::Single(Format::Text), id, text.into()).key();
+        assert_ne!(key("c", "on"), key("c", "off"));
+        assert_ne!(key("c", "on"), key("d", "on"));
+    }
+}

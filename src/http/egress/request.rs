@@ -1,0 +1,79 @@
+//! One attempt at a request, as the connector passes it to the shell, and its URL and headers.
+
+use bytes::Bytes;
+use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
+use hyper::{Method, Uri};
+
+use super::config::{BodyFormat, EgressConfig};
+use super::template::Filling;
+use crate::http::Whole;
+use crate::remote::url::Url;
+use crate::value::Address;
+use crate::value::credentials::Secret;
+
+/// The parcel with one attempt. The shell answers it exactly once, with an `Answered` of this number.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Request {
+    pub(crate) number: u64,
+    pub(crate) caller: Option<Address>,
+    /// The `Idempotency-Key`. A batch of points has none.
+    pub(crate) key: Option<String>,
+    pub(crate) format: BodyFormat,
+    pub(crate) body: Bytes,
+}
+
+/// A request whose placeholders are filled. It contains secrets, so it has no `Debug`.
+pub(crate) struct Filled {
+    pub(crate) url: Url,
+    method: Method,
+    headers: HeaderMap,
+    body: Option<Bytes>,
+}
+
+impl Request {
+    /// A batch of points, or an empty one that tests the URL.
+    pub(crate) fn of_points(number: u64, lines: Bytes) -> Self {
+        Self { number, caller: None, key: None, format: BodyFormat::Influx, body: lines }
+    }
+
+    /// Fills URL and headers. `files` has the contents of the egress's secret files. The error says why no
+    /// request can carry this record.
+    pub(crate) fn fill(&self, config: &EgressConfig, files: &[Secret]) -> Result<Filled, String> {
+        let key = self.key.as_deref();
+        let filling =
+            Filling { caller: self.caller.as_ref(), value: &self.body, key: key.unwrap_or_default(), files };
+        let url = config.url.fill(&filling)?;
+        let text = |text: &str| HeaderValue::from_str(text).map_err(|error| error.to_string());
+        let body = (config.method != Method::GET).then(|| self.body.clone());
+        let mut headers = HeaderMap::with_capacity(config.headers.len() + OWN_HEADERS_MAX);
+        headers.insert(HOST, text(&url.host_header())?);
+        headers.insert(USER_AGENT, HeaderValue::from_static("fogfun"));
+        if let Some(body) = &body {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.format.content_type()));
+            // hyper leaves out the length of an empty body, and some servers answer that with 411.
+            headers.insert(CONTENT_LENGTH, body.len().into());
+        }
+        if let Some(key) = key {
+            headers.insert(HeaderName::from_static("idempotency-key"), text(key)?);
+        }
+        for (name, template) in &config.headers {
+            let value = template.fill_header(&filling);
+            headers.insert(name, value.map_err(|why| format!("the header `{name}` cannot be sent: {why}"))?);
+        }
+        Ok(Filled { url, method: config.method.clone(), headers, body })
+    }
+}
+
+impl Filled {
+    /// The request for `url`, which is its own or the target of a redirect within the same server.
+    pub(crate) fn to(&self, url: &Url) -> Result<hyper::Request<Whole>, String> {
+        let mut request = hyper::Request::new(Whole(self.body.clone()));
+        *request.method_mut() = self.method.clone();
+        *request.uri_mut() = Uri::try_from(url.path.as_str()).map_err(|error| error.to_string())?;
+        *request.headers_mut() = self.headers.clone();
+        Ok(request)
+    }
+}
+
+/// The headers that the egress sets itself.
+const OWN_HEADERS_MAX: usize = 5;

@@ -1,0 +1,299 @@
+//! A URL or a header value with placeholders.
+//!
+//! Invariant: what fills a placeholder stays text. In a URL it is percent-encoded and cannot be a segment
+//! `.` or `..`, and in a header it cannot end the line. Scheme, host and port have no placeholders.
+
+use std::fmt;
+
+use hyper::header::HeaderValue;
+
+use crate::limits::HEADER_BYTES_MAX;
+use crate::remote::url::{Server, Url};
+use crate::value::Address;
+use crate::value::credentials::Secret;
+
+/// A URL with placeholders in its path and query.
+#[derive(Clone, Debug)]
+pub(crate) struct UrlTemplate {
+    /// The server, with the path `/`.
+    root: Url,
+    path: Template,
+}
+
+/// Text with placeholders. `Debug` does not show it, because it may contain a secret.
+#[derive(Clone)]
+pub(crate) struct Template(Vec<Part>);
+
+#[derive(Clone, PartialEq)]
+enum Part {
+    Text(String),
+    CallerId,
+    CallerType,
+    CallerNamespace,
+    Value,
+    IdempotencyKey,
+    /// The content of the secret file with this index.
+    File(usize),
+}
+
+/// What the placeholders stand for in one request.
+pub(super) struct Filling<'a> {
+    pub(super) caller: Option<&'a Address>,
+    pub(super) value: &'a [u8],
+    pub(super) key: &'a str,
+    pub(super) files: &'a [Secret],
+}
+
+impl UrlTemplate {
+    /// Parses a URL. `add_file` returns the index for the path of a secret file. The error quotes no secret.
+    pub(crate) fn parse(text: &str, add_file: &mut dyn FnMut(&str) -> usize) -> Result<Self, String> {
+        let authority = text.find("://").map_or(0, |at| at + "://".len());
+        let end = text[authority..].find(['/', '?']).map_or(text.len(), |at| authority + at);
+        let (origin, path) = text.split_at(end);
+        if origin.contains('{') {
+            return Err(
+                "a placeholder may stand only in the path or the query, and not in the host".to_owned()
+            );
+        }
+        if !["http://", "https://"].iter().any(|scheme| origin.to_ascii_lowercase().starts_with(scheme)) {
+            return Err("a URL must begin with `http://` or `https://`".to_owned());
+        }
+        let root = Url::parse(origin)?;
+        let slash = if path.starts_with('/') { "" } else { "/" };
+        let path = Template::parse(&format!("{slash}{path}"), add_file)?;
+        let literal = path.literals().collect::<Vec<_>>().join("x");
+        Url::parse(&format!("{origin}{literal}"))?;
+        check_segments(&literal)?;
+        Ok(Self { root, path })
+    }
+
+    /// The scheme, host and port. They are all that `status`, the log and the page show of the URL.
+    pub(crate) fn origin(&self) -> String {
+        self.root.to_string().trim_end_matches('/').to_owned()
+    }
+
+    pub(crate) fn server(&self) -> &Server {
+        &self.root.server
+    }
+
+    pub(crate) fn is_tls(&self) -> bool {
+        self.root.tls
+    }
+
+    pub(crate) fn path(&self) -> &Template {
+        &self.path
+    }
+
+    pub(super) fn fill(&self, filling: &Filling<'_>) -> Result<Url, String> {
+        let mut path = String::new();
+        for part in &self.path.0 {
+            let bytes = part.fill(filling)?;
+            match part {
+                Part::Text(text) => path.push_str(text),
+                // The secret of a webhook may be several segments of the path.
+                Part::File(_) if !path.contains('?') => percent_encode(bytes, b"/:@", &mut path),
+                _ => percent_encode(bytes, b"", &mut path),
+            }
+        }
+        if PATH_BYTES_MAX < path.len() {
+            return Err(format!("the URL has {} bytes; the limit is {PATH_BYTES_MAX}", path.len()));
+        }
+        check_segments(&path)?;
+        Ok(Url { tls: self.root.tls, server: self.root.server.clone(), path })
+    }
+}
+
+impl Template {
+    /// Parses a header value. Braces are literal unless they enclose something like a placeholder's name.
+    pub(crate) fn parse(text: &str, add_file: &mut dyn FnMut(&str) -> usize) -> Result<Self, String> {
+        let mut parts = Vec::new();
+        let mut literal = String::new();
+        let mut rest = text;
+        while let Some((before, behind)) = rest.split_once('{') {
+            literal.push_str(before);
+            let Some((name, after)) = behind.split_once('}').filter(|(name, _)| is_placeholder(name)) else {
+                literal.push('{');
+                rest = behind;
+                continue;
+            };
+            parts.push(Part::Text(std::mem::take(&mut literal)));
+            parts.push(Part::named(name, add_file)?);
+            rest = after;
+        }
+        parts.push(Part::Text(literal + rest));
+        Ok(Self(parts))
+    }
+
+    /// The texts before, between and behind the placeholders.
+    pub(crate) fn literals(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|part| if let Part::Text(text) = part { Some(text.as_str()) } else { None })
+    }
+
+    pub(crate) fn varies_by_record(&self) -> bool {
+        let varies = [Part::CallerId, Part::CallerType, Part::CallerNamespace, Part::Value];
+        self.0.iter().any(|part| varies.contains(part))
+    }
+
+    pub(crate) fn has_key(&self) -> bool {
+        self.0.contains(&Part::IdempotencyKey)
+    }
+
+    /// Returns the value of a header. The error is a sentence without its subject.
+    pub(super) fn fill_header(&self, filling: &Filling<'_>) -> Result<HeaderValue, String> {
+        let mut bytes = Vec::new();
+        for part in &self.0 {
+            bytes.extend_from_slice(part.fill(filling)?);
+        }
+        if HEADER_BYTES_MAX < bytes.len() {
+            return Err(format!("it has {} bytes; the limit is {HEADER_BYTES_MAX}", bytes.len()));
+        }
+        let mut value = HeaderValue::from_bytes(&bytes)
+            .map_err(|_| "the id or the value has a line break or another control character")?;
+        value.set_sensitive(true);
+        Ok(value)
+    }
+}
+
+impl fmt::Debug for Template {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<template>")
+    }
+}
+
+impl Part {
+    fn named(name: &str, add_file: &mut dyn FnMut(&str) -> usize) -> Result<Self, String> {
+        match (name, name.strip_prefix(FILE)) {
+            (_, Some(path)) => Ok(Self::File(add_file(path))),
+            ("caller.id", _) => Ok(Self::CallerId),
+            ("caller.type", _) => Ok(Self::CallerType),
+            ("caller.namespace", _) => Ok(Self::CallerNamespace),
+            ("value", _) => Ok(Self::Value),
+            ("idempotencyKey", _) => Ok(Self::IdempotencyKey),
+            _ => Err(UNKNOWN_PLACEHOLDER.to_owned()),
+        }
+    }
+
+    fn fill<'a>(&'a self, filling: &Filling<'a>) -> Result<&'a [u8], &'static str> {
+        let caller =
+            filling.caller.ok_or("`{caller.…}` needs a sender, and no function has sent this record");
+        Ok(match self {
+            Self::Text(text) => text.as_bytes(),
+            Self::CallerId => caller?.id().as_bytes(),
+            Self::CallerType => caller?.function_type().name().as_bytes(),
+            Self::CallerNamespace => caller?.function_type().namespace().as_bytes(),
+            Self::Value => filling.value,
+            Self::IdempotencyKey => filling.key.as_bytes(),
+            Self::File(index) => filling.files[*index].0.as_bytes(),
+        })
+    }
+}
+
+fn is_placeholder(name: &str) -> bool {
+    let is_word = name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"._".contains(&byte));
+    name.starts_with(FILE) || !name.is_empty() && is_word
+}
+
+/// Servers resolve `.` and `..` even if they are percent-encoded, so such an id would name another resource.
+fn check_segments(path: &str) -> Result<(), String> {
+    let mut segments = path.split('?').next().unwrap_or_default().split('/');
+    if segments.any(|segment| segment == "." || segment == "..") {
+        return Err("`.` and `..` cannot be a segment of a URL's path".to_owned());
+    }
+    Ok(())
+}
+
+/// Appends `bytes` to a URL. Only letters, digits, `-._~` and the bytes in `kept` stay as they are.
+pub(super) fn percent_encode(bytes: &[u8], kept: &[u8], out: &mut String) {
+    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
+    for &byte in bytes {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept.contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            out.extend(
+                [b'%', DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]].map(char::from),
+            );
+        }
+    }
+}
+
+const FILE: &str = "file:";
+const UNKNOWN_PLACEHOLDER: &str = "unknown placeholder: there are `{caller.id}`, `{caller.type}`, \
+                                   `{caller.namespace}`, `{value}`, `{idempotencyKey}` and `{file:PATH}`";
+/// The longest path and query, in bytes. RFC 9110 asks servers to take 8,000.
+const PATH_BYTES_MAX: usize = 8_000;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::value::TypeName;
+
+    fn with_filling<T>(id: &str, value: &str, fill: impl FnOnce(&Filling<'_>) -> T) -> T {
+        let caller = Address::new(TypeName::from_static("home/door"), id).unwrap();
+        let files = [Secret("1:a/b&c".to_owned())];
+        fill(&Filling { caller: Some(&caller), value: value.as_bytes(), key: "k-1", files: &files })
+    }
+
+    fn url(template: &str, id: &str, value: &str) -> Result<String, String> {
+        let template = UrlTemplate::parse(template, &mut |_| 0)?;
+        with_filling(id, value, |filling| template.fill(filling)).map(|url| url.to_string())
+    }
+
+    fn header(template: &str, id: &str) -> Result<Vec<u8>, String> {
+        let template = Template::parse(template, &mut |_| 0)?;
+        with_filling(id, "", |filling| template.fill_header(filling)).map(|value| value.as_bytes().to_vec())
+    }
+
+    #[test]
+    fn ids_and_values_are_percent_encoded() {
+        let filled =
+            url("http://h/{caller.namespace}/{caller.type}/{caller.id}?v={value}", "a/../ü?", "x&y=#");
+        assert_eq!(filled.unwrap(), "http://h/home/door/a%2F..%2F%C3%BC%3F?v=x%26y%3D%23");
+        assert_eq!(url("https://h:8?k={idempotencyKey}", "a", "").unwrap(), "https://h:8/?k=k-1");
+    }
+
+    #[test]
+    fn a_secret_may_be_several_segments_but_only_one_parameter() {
+        let filled = url("http://h/bot{file:a/b}/send?p={file:a/b}", "a", "");
+        assert_eq!(filled.unwrap(), "http://h/bot1:a/b%26c/send?p=1%3Aa%2Fb%26c");
+    }
+
+    #[test]
+    fn an_id_cannot_climb_in_the_path() {
+        for id in [".", ".."] {
+            assert!(url("http://h/rooms/{caller.id}/state", id, "").is_err());
+            assert!(url("http://h/rooms?id=/{caller.id}", id, "").is_ok());
+        }
+    }
+
+    #[test]
+    fn the_host_has_no_placeholder() {
+        for template in ["http://{caller.id}/", "http://h{value}", "http://h:{value}/", "{value}://h/"] {
+            assert!(url(template, "a", "1").unwrap_err().contains("not in the host"), "{template}");
+        }
+    }
+
+    #[test]
+    fn an_id_cannot_add_a_header() {
+        assert!(header("{caller.id}", "a\r\nHost: other").unwrap_err().contains("line break"));
+        assert_eq!(header("At {caller.id}", "Küche").unwrap(), "At Küche".as_bytes());
+    }
+
+    #[test]
+    fn braces_of_json_are_literal_and_a_misspelt_placeholder_is_an_error() {
+        assert_eq!(header(r#"{"id":"{caller.id}"}"#, "a").unwrap(), br#"{"id":"a"}"#);
+        assert!(header("{caller.name}", "a").unwrap_err().contains("unknown placeholder"));
+    }
+
+    proptest! {
+        #[test]
+        fn no_id_or_value_changes_the_shape_of_a_url(id in "\\PC{1,20}", value in any::<String>()) {
+            if let Ok(filled) = url("http://h/a/{caller.id}?v={value}", &id, &value) {
+                let url = Url::parse(&filled).unwrap();
+                prop_assert_eq!(url.host_header(), "h");
+                prop_assert_eq!(url.path.replace(|letter| !"/?&=#".contains(letter), ""), "//?=");
+            }
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! `fogfun.http.v1/egress`: how records leave as HTTP requests.
+//!
+//! The URL and the headers may contain secrets, so no error quotes them.
+
+use std::any::Any;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use hyper::Method;
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
+
+use super::mqtt;
+use crate::connector::ConnectorConfig;
+use crate::http::egress::{BodyFormat, EgressConfig, Template, UrlTemplate, secrets_in};
+use crate::limits::{ENDPOINT_HEADERS_MAX, HEADER_BYTES_MAX};
+use crate::module::declared::{Declared, FileUse, NamedFile};
+use crate::module::error::Report;
+use crate::module::fields::{self, Fields};
+use crate::module::yaml::{Entry, Value, Yaml};
+
+pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressConfig>> {
+    let mut fields = Fields::of(spec, "`spec` of `fogfun.http.v1/egress`", report)?;
+    let mut files = Vec::new();
+    let name = fields.required("id", "example/notify").and_then(|node| fields::type_name(node, report));
+    let url_node = fields.required("url", "https://ntfy.example/{caller.id}");
+    let url = url_node.and_then(|node| template(node, UrlTemplate::parse, &mut files, report));
+    let format = fields.required("format", "json");
+    let format = format.and_then(|node| fields::one_of(node, &BodyFormat::ALL, report));
+    let method = fields.one_of("method", &METHODS, report).cloned().unwrap_or(Method::POST);
+    let headers =
+        fields.optional("headers").map(|node| headers(node, &mut files, report)).unwrap_or_default();
+    let secret_files: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
+    let timeout = fields.duration("timeout", TIMEOUT_MIN, TIMEOUT_MAX, report).unwrap_or(TIMEOUT);
+    let is_plain = url.as_ref().is_some_and(|url| !url.is_tls());
+    let tls = mqtt::tls_files(&mut fields, is_plain.then_some("http"), &mut files, report);
+    fields.finish(report);
+    let url = url?;
+    let private = headers.iter().filter(|(name, _)| ![ACCEPT, CONTENT_TYPE].contains(name));
+    let secrets = secrets_in(url.path(), private.map(|(_, value)| value), &report.variables);
+    let config = EgressConfig {
+        name: name?,
+        url,
+        method,
+        format: format?,
+        headers,
+        timeout,
+        tls,
+        secret_files,
+        secrets,
+    };
+    let declared = Declared::new(config, spec, files);
+    if declared.format == BodyFormat::Influx {
+        check_influx(&declared, report);
+    }
+    Some(declared)
+}
+
+/// Checks the files that an HTTP egress names. The shell reads them again when it needs them.
+pub(in crate::module) fn check_files(
+    declared: &Declared<dyn ConnectorConfig>,
+    read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+    report: &mut Report,
+) {
+    if !(&*declared.config as &dyn Any).is::<EgressConfig>() {
+        return;
+    }
+    for file in &declared.files {
+        let Some(bytes) = file.read(read, report) else { continue };
+        if file.used_as != FileUse::Password {
+            file.check_pem(&bytes, report);
+        } else if let Some(Err(what)) = file.secret(bytes, report).as_deref().map(EgressConfig::check_secret)
+        {
+            report.add(file.place, format!("`{}` {what}", file.path.display()), None);
+        }
+    }
+}
+
+/// Parses a text with placeholders, and adds the files that they name.
+fn template<T>(
+    node: &Yaml,
+    parse: impl FnOnce(&str, &mut dyn FnMut(&str) -> usize) -> Result<T, String>,
+    files: &mut Vec<NamedFile>,
+    report: &mut Report,
+) -> Option<T> {
+    let text = fields::text(node, report)?;
+    let parsed = parse(text, &mut |path| {
+        files.push(NamedFile { used_as: FileUse::Password, path: report.beside(path), place: node.place });
+        files.len() - 1
+    });
+    parsed.map_err(|message| report.add(node.place, message, None)).ok()
+}
+
+fn headers(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<(HeaderName, Template)> {
+    if !matches!(node.value, Value::Mapping(_) | Value::Broken) {
+        let help = r#"for example `headers: {Authorization: "Bearer {file:token}"}`"#.to_owned();
+        report.add(node.place, "expected a mapping of names to values", help);
+    }
+    if ENDPOINT_HEADERS_MAX < node.entries().len() {
+        report.add(node.place, format!("at most {ENDPOINT_HEADERS_MAX} headers are allowed"), None);
+    }
+    let mut headers = Vec::new();
+    for entry in node.entries() {
+        let name = header_name(entry, &headers, report);
+        let text = entry.value.text().unwrap_or_default();
+        if HEADER_BYTES_MAX < text.len() || text.contains(char::is_control) {
+            let message = format!("a header's value must be one line of at most {HEADER_BYTES_MAX} bytes");
+            report.add(entry.value.place, message, None);
+        }
+        headers.extend(name.zip(template(&entry.value, Template::parse, files, report)));
+    }
+    headers
+}
+
+fn header_name(entry: &Entry, earlier: &[(HeaderName, Template)], report: &mut Report) -> Option<HeaderName> {
+    let fault = match HeaderName::try_from(&entry.key) {
+        Err(_) => "is not a valid header name",
+        Ok(name) if OWN_HEADERS.contains(&name.as_str()) => "is set by FogFun and cannot be overridden",
+        Ok(name) if earlier.iter().any(|(earlier, _)| *earlier == name) => "appears twice",
+        Ok(name) => return Some(name),
+    };
+    report.reject(entry.key_place, format!("`{}` {fault}", entry.key), None)
+}
+
+fn check_influx(egress: &Declared<EgressConfig>, report: &mut Report) {
+    if egress.varies_by_record() || egress.templates().any(Template::has_key) {
+        let message =
+            "`format: influx` sends many records in one request, so `{file:…}` is its only placeholder";
+        report.add(egress.place(&["format"]), message, "put the id into a tag of the point".to_owned());
+    }
+    if egress.method == Method::GET {
+        report.add(
+            egress.place(&["method"]),
+            "a GET has no body for the points",
+            "leave `method` out".to_owned(),
+        );
+    }
+    let parameters = egress.url.path().literals().flat_map(|text| text.split(['?', '&']));
+    let mut precisions = parameters.filter_map(|parameter| parameter.strip_prefix("precision="));
+    if precisions.any(|precision| !["n", "ns", "nanosecond"].contains(&precision)) {
+        let message = "the points have their times in nanoseconds, but the URL names another `precision`";
+        report.add(egress.place(&["url"]), message, "leave `precision` out".to_owned());
+    }
+}
+
+const METHODS: [(&str, &Method); 5] = [
+    ("POST", &Method::POST),
+    ("PUT", &Method::PUT),
+    ("PATCH", &Method::PATCH),
+    ("DELETE", &Method::DELETE),
+    ("GET", &Method::GET),
+];
+
+/// The headers that the egress sets itself, or that control the connection.
+const OWN_HEADERS: [&str; 12] = [
+    "accept-encoding",
+    "connection",
+    "content-encoding",
+    "content-length",
+    "expect",
+    "host",
+    "idempotency-key",
+    "keep-alive",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT_MIN: Duration = Duration::from_millis(100);
+const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);

@@ -1,0 +1,51 @@
+//! What the reader of `fogfun.http.v1/egress` refuses, and that it shows no secret.
+
+use crate::module::Specification;
+
+fn load(spec: &str) -> Result<Specification, String> {
+    let yaml = format!("kind: fogfun.http.v1/egress\nspec:\n  id: a/out\n  {}", spec.replace("; ", "\n  "));
+    let read = |path: &std::path::Path| match path.to_str() {
+        Some("token") => Ok(b"topsecret\n".to_vec()),
+        Some("lines") => Ok(b"topsecret\nmore\n".to_vec()),
+        _ => Err(std::io::ErrorKind::NotFound.into()),
+    };
+    let module = Specification::parse("module.yaml", &yaml, &|_| Some("topsecret".to_owned()));
+    module.and_then(|module| module.with_files(&read)).map_err(|errors| errors.to_string())
+}
+
+#[test]
+fn each_mistake_is_named_without_quoting_a_secret() {
+    for (spec, words) in [
+        ("format: text", "lacks `url`"),
+        ("url: http://h/", "lacks `format`"),
+        ("format: text; url: h/${S}", "must begin with `http://`"),
+        ("format: text; url: http://{caller.id}/${S}", "not in the host"),
+        ("format: text; url: http://me:${S}@h/", "must not contain user or password"),
+        ("format: text; url: http://h/${S}/{id}", "unknown placeholder"),
+        ("format: text; url: http://h/${S} b", "is not allowed in a URL"),
+        ("format: text; url: http://h/; caFile: ca.pem", "did you mean `https://`?"),
+        ("format: text; url: http://h/; method: post", "expected `POST` or `PUT`"),
+        ("format: text; url: http://h/; headers: ${S}", "expected a mapping"),
+        ("format: text; url: http://h/; headers: {Authorization: topsecret, Host: h}", "is set by FogFun"),
+        ("format: text; url: http://h/; headers: {a: b, A: c}", "appears twice"),
+        ("format: text; url: http://h/; headers: {a b: c}", "not a valid header name"),
+        ("format: text; url: http://h/; headers: {a: \"${S}\\n\"}", "must be one line"),
+        ("format: text; url: http://h/{file:absent}", "cannot read `absent`"),
+        ("format: text; url: http://h/{file:lines}", "`lines` is not one line"),
+        ("format: influx; url: http://h/{caller.id}", "its only placeholder"),
+        ("format: influx; url: http://h/write?db=d&precision=s", "leave `precision` out"),
+        ("format: influx; url: http://h/; method: GET", "a GET has no body"),
+    ] {
+        let errors = load(spec).unwrap_err();
+        assert!(errors.contains(words) && !errors.contains("topsecret"), "{spec}\n{errors}");
+    }
+}
+
+#[test]
+fn the_settings_show_only_the_origin_of_their_url() {
+    let module =
+        load("format: influx; url: https://h:8/${S}?p={file:token}; headers: {Key: '${S}'}").unwrap();
+    let config = &module.connectors()[0];
+    assert_eq!(config.place(), "https://h:8");
+    assert!(!format!("{config:?}").contains("topsecret"), "{config:?}");
+}

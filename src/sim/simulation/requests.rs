@@ -1,0 +1,146 @@
+//! The requests of HTTP egresses on their way to the [server](crate::sim::web_server), and their faults.
+//!
+//! The server may be away, forget a request, handle it long after its timeout, or answer with garbage or an
+//! error although it has handled it. A request outlives the process that has sent it.
+
+use bytes::Bytes;
+use embassy_time::{Duration, Instant};
+use hyper::{Response, StatusCode};
+
+use super::sabotage::Sabotage;
+use super::{BoardEvent, BoardIndex, Event, Simulation};
+use crate::backoff::ticks;
+use crate::connector::io::{ConnectorIndex, Parcel};
+use crate::http::egress::{Answered, Cause, EgressConfig, Mask, Outcome, Request};
+use crate::sim::web_server::{Mistake, WebServer};
+use crate::value::credentials::Secret;
+use crate::worker::io::WorkerInput;
+
+#[derive(Default)]
+pub(super) struct WebRoutes {
+    server: WebServer,
+    down_until: Option<Instant>,
+}
+
+/// A request that reaches the server.
+#[derive(Debug)]
+pub(super) struct WebRequest {
+    url: String,
+    request: Request,
+    /// `None` if the egress gets something else than the server's answer.
+    asker: Option<Asker>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Asker {
+    board: BoardIndex,
+    /// The start of the board's process.
+    start: u64,
+    session: ConnectorIndex,
+    number: u64,
+}
+
+impl Simulation {
+    pub(crate) fn web_server(&mut self) -> &mut WebServer {
+        &mut self.web.server
+    }
+
+    pub(super) fn send_request(&mut self, board: BoardIndex, session: ConnectorIndex, request: &Request) {
+        let egresses = self.application.of_kind::<EgressConfig>();
+        let Some((_, config)) = egresses.iter().find(|(own, _)| *own == session) else {
+            unreachable!("only an HTTP egress sends requests")
+        };
+        let asker = Asker { board, start: self.boards[board.0].start, session, number: request.number };
+        let soon = self.now + Duration::from_ticks(self.random.u64(1..=1 + self.plan.delay_max.as_ticks()));
+        let url = match request.fill(config, &vec![Secret("secret".to_owned()); config.secret_files.len()]) {
+            Ok(filled) => filled.url.to_string(),
+            Err(text) => return self.answer(soon, asker, Outcome::failed(Cause::Unfit, text)),
+        };
+        if Some(self.now) < self.web.down_until && !self.is_healing {
+            return self.answer(soon, asker, Outcome::failed(Cause::Unreachable, "refused".to_owned()));
+        }
+        let request = self.sabotage_request(asker, request.clone());
+        let mut sent = WebRequest { url, request, asker: Some(asker) };
+        let mut arrival = Some(soon);
+        if self.chance(self.plan.faults.endpoint_fails_one_in) {
+            let timeout = self.now + ticks(config.timeout);
+            let late = timeout + Duration::from_millis(self.random.u64(0..LATE_MS_MAX));
+            let silence = Outcome::failed(Cause::Unanswered, "no answer".to_owned());
+            let (at, outcome);
+            (arrival, at, outcome) = match self.random.u8(0..6) {
+                0 => (None, timeout, silence),
+                1 => (Some(late), timeout, silence),
+                2 => (Some(soon), soon, Outcome::failed(Cause::Unanswered, "not HTTP".to_owned())),
+                3 => (Some(soon), soon, self.garbage(&[408, 500, 502, 599])),
+                4 => (None, soon, self.garbage(&[302, 401, 429, 503])),
+                _ => {
+                    self.web.down_until =
+                        Some(self.now + Duration::from_millis(self.random.u64(0..DOWN_MS_MAX)));
+                    (self.random.bool().then_some(soon), soon, silence)
+                }
+            };
+            sent.asker = None;
+            self.answer(at, asker, outcome);
+        }
+        if let Some(at) = arrival {
+            self.schedule_at(at, Event::Web(Box::new(sent)));
+        }
+    }
+
+    pub(super) fn handle_web_request(&mut self, WebRequest { url, request, asker }: WebRequest) {
+        let (status, body) = self.web.server.handle(&url, &request);
+        if let Some(asker) = asker {
+            let at = self.now + Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
+            self.answer(at, asker, judged(status, None, body.into()));
+        }
+    }
+
+    /// An answer with one of these statuses, random bytes, and a `Retry-After` that may be nonsense.
+    fn garbage(&mut self, statuses: &[u16; 4]) -> Outcome {
+        let status = statuses[usize::from(self.random.u8(0..4))];
+        let retry_after =
+            ["0", "3", "soon", "Sun, 06 Nov 1994 08:49:37 GMT"][usize::from(self.random.u8(0..4))];
+        let body: Vec<u8> = (0..self.random.u16(0..400)).map(|_| self.random.u8(..)).collect();
+        judged(status, Some(retry_after), body.into())
+    }
+
+    fn answer(&mut self, at: Instant, Asker { board, start, session, number }: Asker, mut outcome: Outcome) {
+        if start != self.boards[board.0].start {
+            return;
+        }
+        if self.plan.sabotage == Sabotage::Http(Mistake::TrustsSilence)
+            && matches!(&outcome, Outcome::Failed(failure) if failure.cause == Cause::Unanswered)
+        {
+            outcome = Outcome::Taken;
+        }
+        let input = WorkerInput::Parcel { session, parcel: Parcel::new(Answered { number, outcome }) };
+        self.schedule_for(board, at, BoardEvent::Worker { worker: self.owner(board, session), input });
+    }
+
+    fn sabotage_request(&self, asker: Asker, mut request: Request) -> Request {
+        match (self.plan.sabotage, &mut request.key) {
+            (Sabotage::Http(Mistake::RenewsKey), Some(key)) => *key += &asker.start.to_string(),
+            (Sabotage::Http(Mistake::SharesTimes), None) => {
+                let text = String::from_utf8_lossy(&request.body).into_owned();
+                let in_seconds = |line: &str| format!("{}000000000\n", &line[..line.len() - 9]);
+                request.body = text.lines().map(in_seconds).collect::<String>().into();
+            }
+            _ => {}
+        }
+        request
+    }
+}
+
+fn judged(status: u16, retry_after: Option<&'static str>, body: Bytes) -> Outcome {
+    let mut response = Response::new(body);
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or_default();
+    if let Some(text) = retry_after {
+        response.headers_mut().insert("retry-after", hyper::header::HeaderValue::from_static(text));
+    }
+    Outcome::of_response(&response, &Mask::new(std::iter::empty()), super::WALL_MS)
+}
+
+/// The longest time by which a request outlives its timeout, in milliseconds.
+const LATE_MS_MAX: u64 = 5_000;
+/// The longest outage of the server, in milliseconds.
+const DOWN_MS_MAX: u64 = 20_000;

@@ -1,0 +1,56 @@
+//! The server of all HTTP egresses: it honours the `Idempotency-Key`, and stores points as InfluxDB does.
+//!
+//! [`simulation`](super::simulation) adds its faults. It shares no code with the egress, apart from the type
+//! of a request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::http::egress::Request;
+
+#[derive(Default)]
+pub(crate) struct WebServer {
+    /// The server answers 400 to a body or a line with this text.
+    pub(crate) refuses: Option<&'static str>,
+    /// For each URL, the bodies or the lines that were new, in the order of their arrival.
+    taken: BTreeMap<String, Vec<Vec<u8>>>,
+    keys: BTreeSet<String>,
+    lines: BTreeSet<(String, Vec<u8>)>,
+}
+
+/// A planted mistake of an HTTP egress.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mistake {
+    /// A record has another key after each start.
+    RenewsKey,
+    /// A request without an answer counts as delivered.
+    TrustsSilence,
+    /// The points of a series get the same time within a second.
+    SharesTimes,
+}
+
+impl WebServer {
+    /// Handles a request, and returns the status and the body of the answer.
+    pub(super) fn handle(&mut self, url: &str, request: &Request) -> (u16, &'static str) {
+        let is_bad =
+            |body: &[u8]| self.refuses.is_some_and(|text| String::from_utf8_lossy(body).contains(text));
+        let taken = self.taken.entry(url.to_owned()).or_default();
+        match &request.key {
+            Some(key) if !is_bad(&request.body) && self.keys.insert(key.clone()) => {
+                taken.push(request.body.to_vec());
+            }
+            Some(_) => {}
+            // A batch with a bad line is written in part.
+            None => {
+                let lines =
+                    request.body.split(|byte| *byte == b'\n').filter(|it| !it.is_empty() && !is_bad(it));
+                let is_new = |line: &Vec<u8>| self.lines.insert((url.to_owned(), line.clone()));
+                taken.extend(lines.map(<[u8]>::to_vec).filter(is_new));
+            }
+        }
+        if is_bad(&request.body) { (400, "bad value") } else { (204, "") }
+    }
+
+    pub(crate) fn taken(&self, url: &str) -> &[Vec<u8>] {
+        self.taken.get(url).map_or(&[], Vec::as_slice)
+    }
+}

@@ -1,0 +1,440 @@
+//! The HTTP egress in a worker, without sockets. The numbers H1 to H9 are those of the crash schedules in
+//! docs/internals/protocols/http-egress.md.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::Response;
+use serde_json::json;
+
+use super::bench::*;
+use crate::admin::judgement::judge;
+use crate::admin::{AdminReply, AdminRequest, ConnectorStatus, DeadLetterFilter, Status};
+use crate::connector::io::{ClockSource, Notice, Parcel, WallClock};
+use crate::http::egress::{Answered, Cause, EgressConfig, Mask, Outcome, REQUESTS_MAX, Request};
+use crate::module::{Module, Specification};
+use crate::value::TypeName;
+use crate::worker::WorkerLimits;
+use crate::worker::io::{Broadcast, ConnectorIndex, ShellRequest, WorkerInput};
+
+const WEB: TypeName = TypeName::from_static("test/web");
+const PER_ID: &str = "url: 'http://web/{caller.id}', format: text";
+const SHARED: &str = "url: 'http://web/all', format: text";
+const INFLUX: &str = "url: 'http://web/write', format: influx";
+const NOON_MS: u64 = 1_767_268_800_000;
+
+struct Rig {
+    bench: Bench,
+    session: ConnectorIndex,
+}
+
+impl Rig {
+    fn new(spec: &str) -> Self {
+        Self::with(limits(), spec)
+    }
+
+    fn with(limits: WorkerLimits, spec: &str) -> Self {
+        let mut rig = Self { bench: Bench::new(1, limits, forwarding()), session: ConnectorIndex(0) };
+        rig.restart_with(spec);
+        rig
+    }
+
+    fn restart_with(&mut self, spec: &str) {
+        let yaml = format!("kind: fogfun.http.v1/egress\nspec: {{id: {WEB}, {spec}}}");
+        let module = Specification::parse("module.yaml", &yaml, &|_| None).unwrap();
+        let config = EgressConfig::clone(&module.of_kind::<EgressConfig>()[0].1);
+        self.bench.restart_with(1, forwarding());
+        self.session = self.bench.restart_with_kind(forwarding(), config);
+        self.show_clock(NOON_MS);
+    }
+
+    fn show_clock(&mut self, unix_ms: u64) {
+        let clock = WallClock { at: self.bench.now, unix_ms, source: ClockSource::Synchronised };
+        self.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(clock))));
+    }
+
+    /// Has each id send its text, without a commit.
+    fn send(&mut self, records: &[(&str, &str)]) {
+        for (id, text) in records {
+            self.bench.send(&address("test/a", id), *text);
+            self.bench.settle();
+        }
+    }
+
+    /// Sends and commits, and returns the requests that start.
+    fn commit(&mut self, records: &[(&str, &str)]) -> Vec<Request> {
+        self.send(records);
+        self.bench.commit();
+        self.requests()
+    }
+
+    fn requests(&mut self) -> Vec<Request> {
+        let request = |request| match request {
+            ShellRequest::Parcel { parcel, .. } => parcel.get::<Request>().cloned(),
+            _ => None,
+        };
+        self.bench.heard_over_http().into_iter().filter_map(request).collect()
+    }
+
+    /// Ends a request, and returns the requests that start then.
+    fn end(&mut self, request: &Request, outcome: Outcome) -> Vec<Request> {
+        let parcel = Parcel::new(Answered { number: request.number, outcome });
+        self.bench.tell(0, WorkerInput::Parcel { session: self.session, parcel });
+        self.requests()
+    }
+
+    fn wait(&mut self, milliseconds: u64) -> Vec<Request> {
+        self.bench.pass_time(Duration::from_millis(milliseconds));
+        self.requests()
+    }
+
+    /// Answers requests for this many seconds, and returns those that were answered.
+    fn serve(
+        &mut self,
+        mut open: Vec<Request>,
+        seconds: u64,
+        answer: impl Fn(&Request) -> Outcome,
+    ) -> Vec<Request> {
+        let mut answered = Vec::new();
+        for step in 0..=10 * seconds {
+            if 0 < step {
+                self.bench.commit();
+                open = self.wait(100);
+            }
+            while !open.is_empty() {
+                let request = open.remove(0);
+                open.extend(self.end(&request, answer(&request)));
+                answered.push(request);
+            }
+        }
+        answered
+    }
+
+    fn status(&mut self) -> ConnectorStatus {
+        self.bench.status(0).sessions.into_iter().find(|session| session.name == WEB.as_str()).unwrap()
+    }
+
+    /// The kind and text of each alarm that names the egress.
+    fn alarms(&mut self) -> Vec<String> {
+        let node = json!({ "serving": true, "runtime_ms": self.bench.now.as_millis() });
+        let status = Status::from(json!({ "node": node, "workers": [self.bench.status(0)] }));
+        let needs = judge(&status, 0).needs.into_iter().filter(|need| need.text.contains(WEB.as_str()));
+        needs.map(|need| format!("{} {}", need.kind, need.text)).collect()
+    }
+
+    fn dead_letters(&mut self) -> Vec<String> {
+        self.bench.commit();
+        let letters = DeadLetterFilter::default();
+        match self.bench.ask_all(AdminRequest::DeadLetterList { letters, after: None, entries_max: 100 }) {
+            AdminReply::DeadLetters { letters, .. } => {
+                letters.into_iter().map(|letter| letter.reason).collect()
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn retry_dead_letters(&mut self) -> Vec<Request> {
+        self.bench.commit();
+        self.bench.ask_worker(0, AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
+        self.commit(&[])
+    }
+}
+
+fn forwarding() -> Module {
+    module(|context, text| context.egress(&WEB, text))
+}
+
+fn status(status: u16) -> Outcome {
+    answer(Response::builder().status(status), "why")
+}
+
+fn answer(head: hyper::http::response::Builder, body: &'static str) -> Outcome {
+    Outcome::of_response(&head.body(Bytes::from(body)).unwrap(), &Mask::new(std::iter::empty()), 0)
+}
+
+fn failed(cause: Cause) -> Outcome {
+    Outcome::failed(cause, "no way".to_owned())
+}
+
+fn bodies(requests: &[Request]) -> Vec<&str> {
+    requests.iter().map(|request| std::str::from_utf8(&request.body).unwrap()).collect()
+}
+
+fn is_of(request: &Request, id: &str) -> bool {
+    request.caller.as_ref().unwrap().id() == id
+}
+
+fn point(value: usize) -> String {
+    json!({"measurement": "m", "fields": {"v": value}}).to_string()
+}
+
+fn line(value: usize, after_noon_ms: u64) -> String {
+    format!("m v={value} {}000000\n", NOON_MS + after_noon_ms)
+}
+
+#[test]
+fn h1_no_request_leaves_before_its_commit() {
+    let mut rig = Rig::new(PER_ID);
+    rig.send(&[("a", "lost")]);
+    rig.bench.cut();
+    assert_eq!(rig.requests(), []);
+    rig.bench.restart(1);
+    assert_eq!(bodies(&rig.commit(&[("a", "1")])), ["1"]);
+}
+
+#[test]
+fn h2_a_restart_repeats_a_request_with_its_key_and_body() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1"), ("b", "1")]);
+    assert_ne!(first[0].key, first[1].key);
+    rig.bench.restart(1);
+    assert_eq!(rig.requests(), first);
+    rig.bench.fold();
+    rig.bench.restart(3);
+    assert_eq!(rig.requests(), first);
+}
+
+#[test]
+fn h3_a_taken_record_is_repeated_only_until_its_delete_is_committed() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1")]);
+    rig.end(&first[0], status(200));
+    rig.bench.restart(1);
+    assert_eq!(rig.requests(), first);
+    rig.end(&first[0], status(200));
+    rig.bench.commit();
+    rig.bench.restart(1);
+    let next = rig.commit(&[("a", "1")]);
+    assert_eq!(bodies(&next), ["1"]);
+    assert_ne!(next[0].key, first[0].key, "an equal record after an empty outbox is another record");
+}
+
+#[test]
+fn h4_records_that_finish_out_of_order_leave_the_others_intact() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")]);
+    rig.end(&first[1], status(200));
+    rig.end(&first[3], status(200));
+    rig.bench.commit();
+    rig.bench.restart(1);
+    let again = rig.commit(&[("e", "5")]);
+    assert_eq!(bodies(&again), ["1", "3", "5"]);
+    rig.end(&again[1], status(200));
+    rig.bench.commit();
+    rig.bench.restart(1);
+    assert_eq!(bodies(&rig.requests()), ["1", "5"]);
+}
+
+#[test]
+fn h5_a_refused_record_is_in_the_outbox_or_a_dead_letter_and_never_both() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "bad"), ("a", "good")]);
+    rig.end(&first[0], status(422));
+    rig.bench.restart(1);
+    assert_eq!(rig.requests(), first);
+    assert_eq!(rig.dead_letters(), [""; 0]);
+    assert_eq!(bodies(&rig.end(&first[0], status(422))), ["good"]);
+    rig.bench.commit();
+    rig.bench.restart(1);
+    assert_eq!(bodies(&rig.requests()), ["good"]);
+    assert_eq!(rig.dead_letters(), ["the server answers 422 Unprocessable Entity: why"]);
+}
+
+#[test]
+fn h6_a_retried_dead_letter_has_its_sender_and_a_new_key() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1")]);
+    rig.end(&first[0], status(400));
+    let again = rig.retry_dead_letters();
+    assert_eq!((&again[0].caller, &again[0].body), (&first[0].caller, &first[0].body));
+    assert_ne!(again[0].key, first[0].key);
+}
+
+#[test]
+fn h7_new_settings_change_neither_key_nor_body_of_a_stored_record() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "on")]);
+    rig.restart_with("url: 'https://other/', format: json");
+    assert_eq!(rig.requests(), first);
+    assert_eq!(bodies(&rig.commit(&[("b", "on")])), ["\"on\""]);
+}
+
+#[test]
+fn h8_the_records_of_a_removed_egress_wait_until_it_is_back() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1"), ("b", "2")]);
+    rig.bench.restart_with(1, forwarding());
+    assert_eq!(
+        rig.alarms(),
+        ["egress-removed 2 results wait for an egress that module.yaml no longer names: test/web"]
+    );
+    rig.restart_with(PER_ID);
+    assert_eq!(rig.requests(), first);
+}
+
+#[test]
+fn h9_a_point_keeps_its_time_and_no_later_point_of_its_series_gets_it() {
+    let mut rig = Rig::new(INFLUX);
+    let first = rig.commit(&[("a", &point(1)), ("b", &point(2))]);
+    assert_eq!(bodies(&first), [line(1, 0) + &line(2, 1)]);
+    assert_eq!(first[0].key, None);
+    rig.restart_with(INFLUX);
+    assert_eq!(rig.requests(), first);
+    rig.end(&first[0], status(204));
+    rig.bench.commit();
+    rig.restart_with(INFLUX);
+    assert_eq!(bodies(&rig.commit(&[("a", &point(3))])), [line(3, 2)]);
+}
+
+#[test]
+fn a_sender_has_one_request_at_a_time_and_needs_no_commit_between_them() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1"), ("a", "2"), ("b", "3"), ("a", "4")]);
+    assert_eq!(bodies(&first), ["1", "3"]);
+    let second = rig.end(&first[0], status(200));
+    assert_eq!(bodies(&second), ["2"]);
+    assert_eq!(bodies(&rig.end(&second[0], status(202))), ["4"]);
+}
+
+#[test]
+fn a_record_that_keeps_failing_holds_up_only_its_sender() {
+    let mut rig = Rig::new(PER_ID);
+    let answer = |request: &Request| status(if is_of(request, "a") { 500 } else { 200 });
+    let open = rig.commit(&[("a", "1"), ("a", "2")]);
+    assert_eq!(bodies(&rig.serve(open, 100, answer)), ["1"; 10]);
+    let mut open = rig.commit(&[("b", "3")]);
+    open.extend(rig.wait(1_000));
+    assert_eq!(bodies(&open), ["3"]);
+    let alarm = "http-failing test/web: the results of test/a/a for http://web wait, because the server answers \
+                 500 Internal Server Error: why";
+    assert_eq!(rig.alarms(), [alarm]);
+}
+
+#[test]
+fn many_senders_do_not_flood_a_server_that_is_away() {
+    let mut rig = Rig::new(PER_ID);
+    let ids: Vec<_> = (0..200).map(|id| id.to_string()).collect();
+    let open = rig.commit(&ids.iter().map(|id| (id.as_str(), "x")).collect::<Vec<_>>());
+    assert_eq!(open.len(), REQUESTS_MAX);
+    assert!(rig.serve(open, 60, |_| failed(Cause::Unreachable)).len() < REQUESTS_MAX + 12);
+    assert_eq!(rig.alarms(), ["peer-away test/web cannot reach http://web: no way"]);
+    assert_eq!(rig.serve(Vec::new(), 11, |_| status(200)).len(), 200);
+    assert_eq!(rig.alarms(), [""; 0]);
+}
+
+#[test]
+fn retry_after_pauses_all_senders_despite_a_success() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1"), ("b", "2"), ("b", "3")]);
+    rig.end(&first[0], answer(Response::builder().status(429).header("retry-after", "90"), ""));
+    assert_eq!(rig.end(&first[1], status(200)), []);
+    assert_eq!(rig.wait(89_999), []);
+    assert_eq!(bodies(&rig.wait(1)), ["3", "1"]);
+}
+
+#[test]
+fn a_wrong_login_or_address_holds_all_records_and_the_alarm_quotes_the_answer() {
+    for (code, words) in [(401, "401 Unauthorized"), (403, "403 Forbidden"), (404, "404 Not Found")] {
+        let mut rig = Rig::new(PER_ID);
+        let open = rig.commit(&[("c", "earlier")]);
+        rig.end(&open[0], status(200));
+        let open = rig.commit(&[("a", "1"), ("b", "2"), ("a", "3")]);
+        rig.serve(open, 60, |_| status(code));
+        let alarm = format!(
+            "http-held test/web: results for http://web wait, because the server answers {words}: why"
+        );
+        assert_eq!(rig.alarms(), [alarm]);
+        assert_eq!(rig.serve(Vec::new(), 70, |_| status(200)).len(), 3);
+        assert_eq!(rig.alarms(), [""; 0]);
+    }
+}
+
+#[test]
+fn a_404_for_one_id_makes_dead_letters_unless_all_ids_share_the_url() {
+    for (spec, dead, held) in [(PER_ID, 2, 0), (SHARED, 0, 2)] {
+        let mut rig = Rig::new(spec);
+        let open = rig.commit(&[("a", "1"), ("gone", "2"), ("gone", "3")]);
+        rig.serve(open, 5, |request| status(if is_of(request, "gone") { 404 } else { 200 }));
+        assert_eq!((rig.dead_letters().len(), rig.status().outbox_entries), (dead, held));
+    }
+}
+
+#[test]
+fn a_login_that_is_revoked_amid_requests_makes_no_dead_letter() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1"), ("b", "2"), ("a", "3"), ("b", "4")]);
+    let second = rig.end(&first[0], status(200));
+    rig.end(&second[0], status(403));
+    let open = rig.end(&first[1], status(200));
+    rig.serve(open, 60, |_| status(403));
+    assert_eq!((rig.dead_letters().len(), rig.status().outbox_entries), (0, 2));
+}
+
+#[test]
+fn a_conflict_is_final_unless_an_earlier_attempt_may_still_run() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "1"), ("b", "2")]);
+    rig.end(&first[0], status(409));
+    rig.end(&first[1], failed(Cause::Unanswered));
+    rig.serve(Vec::new(), 20, |_| status(409));
+    assert_eq!(rig.dead_letters().len(), 1);
+    rig.serve(Vec::new(), 120, |_| status(409));
+    assert_eq!(rig.dead_letters().len(), 2);
+}
+
+#[test]
+fn one_bad_point_does_not_lose_its_batch() {
+    let mut rig = Rig::new(INFLUX);
+    let points: Vec<_> = (0..100).map(point).collect();
+    let open = rig.commit(&points.iter().map(|point| ("a", point.as_str())).collect::<Vec<_>>());
+    let is_bad = |request: &Request| bodies(std::slice::from_ref(request))[0].contains("v=37 ");
+    let mut requests = rig.serve(open, 1, |request| status(if is_bad(request) { 400 } else { 204 }));
+    assert!(requests.len() < 30, "{}", requests.len());
+    requests.retain(|request| !is_bad(request));
+    let good = (0..100).filter(|value| *value != 37).map(|value| line(value, value as u64));
+    assert_eq!(bodies(&requests).concat(), good.collect::<String>());
+    assert_eq!(bodies(&rig.retry_dead_letters()), [line(37, 37)], "the dead letter keeps its time");
+}
+
+#[test]
+fn a_400_for_every_batch_holds_the_points() {
+    let mut rig = Rig::new(INFLUX);
+    let open = rig.commit(&[("a", &point(1)), ("a", &point(2))]);
+    rig.serve(open, 20, |_| answer(Response::builder().status(400), "database is required"));
+    assert_eq!(rig.dead_letters(), [""; 0]);
+    assert!(rig.alarms()[0].starts_with("http-held") && rig.alarms()[0].ends_with("database is required"));
+}
+
+#[test]
+fn a_server_that_refuses_empty_batches_still_gets_past_a_bad_point() {
+    let mut rig = Rig::new(INFLUX);
+    let open = rig.commit(&[("a", &point(1))]);
+    let why = |request: &Request| if request.body.is_empty() { "no points" } else { "bad point" };
+    rig.serve(open, 1, |request| answer(Response::builder().status(400), why(request)));
+    assert_eq!(rig.dead_letters(), ["the server answers 400 Bad Request: bad point"]);
+}
+
+#[test]
+fn points_that_wait_on_storage_keep_the_time_at_which_they_were_sent() {
+    let mut rig = Rig::with(WorkerLimits { memory_bytes: 256 * 1024, ..limits() }, INFLUX);
+    let open = rig.commit(&[("a", &point(0))]);
+    rig.end(&open[0], failed(Cause::Unreachable));
+    for value in 1..500 {
+        rig.commit(&[("a", &point(value))]);
+    }
+    rig.bench.fold();
+    assert!(0 < rig.bench.stored(|key| matches!(key, crate::state::key::Key::Mailbox { .. })));
+    rig.show_clock(NOON_MS + 86_400_000);
+    let requests = rig.serve(Vec::new(), 20, |_| status(204));
+    assert_eq!(
+        bodies(&requests).concat(),
+        (0..500).map(|value| line(value, value as u64)).collect::<String>()
+    );
+}
+
+#[test]
+fn a_value_that_is_no_point_is_a_dead_letter_at_once() {
+    let mut rig = Rig::new(INFLUX);
+    assert_eq!(rig.commit(&[("a", "21.5")]), []);
+    assert!(rig.dead_letters()[0].contains("needs a JSON object"));
+}
