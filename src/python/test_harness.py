@@ -1,7 +1,10 @@
 """Tests of the harness itself. tests/functions/programs/agreement.py compares its refusals with a node's."""
 
+import json
+import tempfile
 import unittest
 from datetime import datetime, timedelta, timezone
+from pathlib import Path
 
 import fogfun
 from fogfun._errors import explain
@@ -84,6 +87,37 @@ class Ticks(unittest.TestCase):
             harness.send("a/f", "x", {})
         self.assertIn("the tick of the schedule `night`", explain(of_tick.exception)[0])
         self.assertNotIn("schedule", explain(of_reading.exception)[0])
+
+
+class HttpEgresses(unittest.TestCase):
+    def harness(self, format, topic=None):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        module = Path(folder.name, "module.yaml")
+        module.write_text(
+            "kind: io.statefun.endpoints.v2/http\nspec: {functions: a/*, urlPathTemplate: 'http://functions/'}\n---\n"
+            f"kind: fogfun.http.v1/egress\nspec: {{id: a/out, url: 'http://web/', format: {format}}}\n"
+        )
+        functions = program(lambda c, message: fogfun.send_egress(c, "a/out", fogfun.value(message), topic))
+        return Harness(functions, module=module)
+
+    def test_a_point_is_refused_as_by_the_node(self):
+        harness = self.harness("influx")
+        cases = Path(__file__).parents[2].joinpath("tests/golden/influx.jsonl").read_text(encoding="utf-8")
+        for case in map(json.loads, cases.splitlines()):
+            for value in (case["value"], json.dumps(case["value"])):
+                if "line" in case:
+                    self.assertEqual(harness.send("a/f", "x", value).egress, [("a/out", value)])
+                else:
+                    with self.assertRaisesRegex(ValueError, case["error"]):
+                        harness.send("a/f", "x", value)
+
+    def test_a_value_must_fit_the_format_and_have_no_topic(self):
+        self.assertEqual(self.harness("text").send("a/f", "x", "on").egress, [("a/out", "on")])
+        with self.assertRaisesRegex(ValueError, "not a finite number"):
+            self.harness("number").send("a/f", "x", "on")
+        with self.assertRaisesRegex(ValueError, "an HTTP egress has none"):
+            self.harness("text", topic="t").send("a/f", "x", "on")
 
 
 class NewVersions(unittest.TestCase):

@@ -230,7 +230,7 @@ def send_egress(context: Context, egress: str, value: Any, topic: Optional[str] 
 
     With `topic`, publishes to that topic instead: strings and bytes unchanged, other values as JSON.
     `None` is an empty payload, except with `topic` at an egress with `format: json`, where it is `null`.
-    In Kafka, the key is the sender's id.
+    In Kafka, the key is the sender's id. An HTTP egress sends the value as a body, and has no topics.
     """
     context.send_egress(_egress_message(context, egress, value, topic))
 

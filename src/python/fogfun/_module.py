@@ -34,6 +34,7 @@ class Module:
         self.egresses: list[str] = described["egresses"]
         self.mqtt_egresses = {egress["id"]: egress for egress in described["mqttEgresses"]}
         self.kafka_egresses = {egress["id"]: egress for egress in described.get("kafkaEgresses", [])}
+        self.http_egresses = {egress["id"]: egress for egress in described.get("httpEgresses", [])}
 
     @classmethod
     def beside(cls, functions: StatefulFunctions) -> Module | None:

@@ -1,8 +1,8 @@
 """What the node refuses, for a `Harness`. Each check raises `ValueError`.
 
 The node's rules are in src/limits.rs, src/remote/reply.rs, src/function/context.rs,
-src/mqtt/format/outbound.rs and src/kafka/producer/record.rs. tests/functions/programs/agreement.py holds
-both to the same cases.
+src/mqtt/format/outbound.rs, src/kafka/producer/record.rs and src/http/egress/record.rs.
+tests/functions/programs/agreement.py holds both to the same cases.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ import re
 import unicodedata
 from typing import Any
 
-from statefun import Message
+from statefun import Message, StringType
 from statefun.kafka_egress_pb2 import KafkaProducerRecord
 
 from . import _BUILT_IN, _NOTHING_AT, BYTES, value
 from ._module import Module
+from ._points import check_point
 from ._values import KAFKA_RECORD
 from ._wire import fields
 
@@ -91,10 +92,12 @@ def check_result(result: Any, module: Module | None) -> None:
 
 
 def check_published(sender: tuple[str, str], sent: Any, module: Module | None) -> None:
-    """Checks what makes an egress for MQTT or Kafka turn one record into a dead letter."""
+    """Checks what makes an egress for MQTT, Kafka or HTTP turn one record into a dead letter."""
     name, typed = f"{sent.egress_namespace}/{sent.egress_type}", sent.argument
     if module and name in module.kafka_egresses:
         return _check_produced(module.kafka_egresses[name], typed)
+    if module and name in module.http_egresses:
+        return _check_requested(module.http_egresses[name], typed)
     egress = module.mqtt_egresses.get(name) if module else None
     if (module and not egress) or typed.typename == _MQTT_RECORD:
         return
@@ -130,6 +133,16 @@ def _check_produced(egress: Any, typed: Any) -> None:
     if not re.fullmatch("[A-Za-z0-9._-]{1,249}", topic) or topic in (".", ".."):
         rule = "a name has 1 to 249 letters, digits, `.`, `_` and `-`"
         raise ValueError(f"`{topic[:60]}` is not a Kafka topic: {rule}")
+
+
+def _check_requested(egress: Any, typed: Any) -> None:
+    if typed.typename in (_MQTT_RECORD, _NOTHING_AT, KAFKA_RECORD):
+        raise ValueError("the record names a topic, but an HTTP egress has none: send the plain value")
+    if egress["format"] == "influx":
+        is_string = typed.typename == StringType.typename
+        check_point(value(Message("a/b", "c", typed)) if is_string else typed.value)
+    elif typed.has_value:
+        _check_format(egress["format"], typed)
 
 
 def _check_count(what: str, size: int, bytes_max: int) -> None:
