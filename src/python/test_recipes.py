@@ -1,4 +1,4 @@
-"""Runs the code of docs/guide/recipes.md and docs/guide/timer-recipes.md in the harness."""
+"""Runs the code of the guide's recipes in the harness."""
 
 import os
 import unittest
@@ -13,7 +13,10 @@ import fogfun
 from fogfun.testing import Harness
 
 GUIDE = Path(__file__).parents[2] / "docs/guide"
-PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in ["recipes.md", "timer-recipes.md"])
+NAMES = ["recipes.md", "timer-recipes.md", "http-egress.md"]
+PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in NAMES)
+LEAK = "Sending results over HTTP"
+FORECAST = "An answer from a web service"
 MIDNIGHT = object()
 NO_VALUES = [None, "unavailable", "unknown", [], {}]
 
@@ -24,7 +27,7 @@ def without_a_reading(field):
 
 
 def block(title, language):
-    return PAGES.split(f"## {title}\n")[1].split(f"```{language}\n")[1].split("```")[0]
+    return PAGES.split(f"# {title}\n")[1].split(f"```{language}\n")[1].split("```")[0]
 
 
 def harness_of(title):
@@ -46,12 +49,12 @@ def published(title, function, steps):
 
 
 class Service(BaseHTTPRequestHandler):
-    """Notes each body in the server's `bodies`, and answers with its `status`."""
+    """Answers with the server's `status` and `rain_mm`."""
 
-    def do_POST(self):
-        self.server.bodies.append(self.rfile.read(int(self.headers["content-length"])).decode())
+    def do_GET(self):
         self.send_response(self.server.status)
         self.end_headers()
+        self.wfile.write(b'{"rain_mm": %d}' % self.server.rain_mm)
 
     def log_message(self, *_):
         pass
@@ -84,10 +87,11 @@ class Recipes(unittest.TestCase):
         steps = [{"energy": 10}, *without_a_reading("energy"), {"energy": 10.5}]
         self.assertEqual(published("Energy per day", "home/plug", steps), [[0]] * (len(steps) - 1) + [[0.5]])
 
-    def test_a_record_without_a_reading_is_no_motion_and_no_leak(self):
+    def test_a_record_without_a_reading_is_no_motion_no_leak_and_no_drought(self):
         for title, function, field in [
             ("A motion light", "home/light", "occupancy"),
-            ("A call to a web service", "home/leak", "water_leak"),
+            (LEAK, "home/leak", "water_leak"),
+            (FORECAST, "home/bed", "soil_moisture"),
         ]:
             with self.subTest(title), mock.patch("urllib.request.urlopen") as service:
                 self.assertFalse(any(published(title, function, without_a_reading(field))))
@@ -131,23 +135,29 @@ class Recipes(unittest.TestCase):
         expected = [[], [], [], ["open"], [], [], [], [], [], ["shut"]]
         self.assertEqual(published("A debounce", "home/steady", steps), expected)
 
-    def test_the_service_hears_of_each_leak_once_unless_it_fails(self):
+    def test_each_leak_is_notified_once(self):
+        wet, dry = {"water_leak": True}, {"water_leak": False}
+        found = published(LEAK, "home/leak", [wet, wet, {"battery": 9}, None, wet, dry, wet])
+        self.assertEqual(found, [["Water in the x"], [], [], [], [], [], ["Water in the x"]])
+
+    def test_a_dry_bed_is_watered_unless_rain_is_forecast(self):
         server = HTTPServer(("127.0.0.1", 0), Service)
-        server.bodies, server.status = [], 500
         Thread(target=server.serve_forever, daemon=True).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
-        harness, wet, dry = harness_of("A call to a web service"), {"water_leak": True}, {"water_leak": False}
-        environment = {"NOTIFY_URL": f"http://127.0.0.1:{server.server_port}/", "no_proxy": "*"}
-        with mock.patch.dict(os.environ, environment):
-            with self.assertRaises(HTTPError):
-                harness.send("home/leak", "cellar", wet)
-            server.status, calls = 200, []
-            for record in [wet, wet, {"battery": 9}, None, wet, dry, wet]:
-                harness.send("home/leak", "cellar", record)
-                calls.append(len(server.bodies))
-        self.assertEqual(calls, [2, 2, 2, 2, 2, 2, 3])
-        self.assertEqual(set(server.bodies), {"Water in the cellar"})
+        environment = {"FORECAST_URL": f"http://127.0.0.1:{server.server_port}/", "no_proxy": "*"}
+
+        def valve(moisture, status, rain_mm):
+            server.status, server.rain_mm = status, rain_mm
+            with mock.patch.dict(os.environ, environment):
+                [[command]] = published(FORECAST, "home/bed", [{"soil_moisture": moisture}])
+            return command["state"]
+
+        self.assertEqual(valve(20, 200, rain_mm=0), "ON")
+        self.assertEqual(valve(20, 200, rain_mm=4), "OFF")
+        self.assertEqual(valve(50, 500, rain_mm=0), "OFF")
+        with self.assertRaises(HTTPError):
+            valve(20, 500, rain_mm=0)
 
     def test_the_heater_follows_the_target_that_the_user_sets(self):
         on, off = {"state": "ON"}, {"state": "OFF"}
