@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 
-use super::node::{NodeConfig, NodeMachine, Pacing};
+use super::node::{NodeConfig, NodeInput, NodeMachine, Pacing};
 use crate::compute::Mode;
 use crate::connector::io::SessionStart;
 use crate::connector::moving::is_phase_key;
@@ -20,7 +20,7 @@ use crate::module::Application;
 use crate::state::frame;
 use crate::state::key::group_of;
 use crate::state::migration::is_migration_key;
-use crate::store::{BaseError, BaseRead, LogFill, Recovered};
+use crate::store::{BaseError, BaseRead, LogFill, Recovered, StoreEvent, StoreFailure};
 use crate::value::key_group::{Placement, WorkerIndex};
 use crate::worker::{Notes, Suspect, Worker, WorkerConfig, WorkerLimits, WorkerStart};
 
@@ -88,7 +88,12 @@ impl Blueprint {
             // A command on a stopped node must not trigger a fold.
             log: if self.is_served { recovered.log } else { LogFill::Room },
         };
-        NodeMachine::new(config, now)
+        let mut node = NodeMachine::new(config, now);
+        if let Some(text) = recovered.disk_full.clone() {
+            let failed = StoreEvent::Failed { failure: StoreFailure::DiskFull, text };
+            node.handle_input(now, NodeInput::Store(failed));
+        }
+        node
     }
 
     pub fn workers(self, recovered: &Recovered, replay: Replay) -> impl Iterator<Item = WorkerSeed> {

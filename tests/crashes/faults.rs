@@ -304,8 +304,12 @@ fn the_listener_starts_on_a_full_disk_and_passes_qos_0() {
     for _restart in 0..2 {
         node.kill();
         fill(&filler);
+        let refused =
+            node.command(&["state", "set", "a/f", "id", "n", "1", "--type", "io.statefun.types/long"]);
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("No space left"), "{refused:?}");
         node.start();
         node.wait_ready();
+        wait_until("status says so", PATIENCE, || node.status().0["node"]["store"]["latched"].is_string());
         let mut lamp = connect("lamp");
         wire::subscribe(Version::Mqtt5, "#", Qos::AtMostOnce, &mut lamp.out);
         lamp.wait_packet().unwrap();
@@ -315,7 +319,6 @@ fn the_listener_starts_on_a_full_disk_and_passes_qos_0() {
         wire::publish(Version::Mqtt5, &Publish::new("lamp", Qos::AtMostOnce, "on", None), &mut switch.out);
         switch.write().unwrap();
         assert!(matches!(lamp.wait_packet().unwrap(), Received::Publish(it) if it.payload[..] == *b"on"));
-        wait_until("status says so", PATIENCE, || node.status().0["node"]["store"]["latched"].is_string());
     }
 
     std::fs::remove_file(&filler).unwrap();

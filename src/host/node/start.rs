@@ -387,9 +387,18 @@ fn open_store(
     if matches!(purpose, Purpose::Serve | Purpose::Change) {
         // An offline command does not wait for the lock: if a node runs, that node answers.
         let wait_max = if purpose == Purpose::Serve { LOCK_WAIT_MAX } else { Duration::ZERO };
-        return open_to_write(board, data, wait_max, |disk, base, limits, entropy| {
-            Store::open(disk, base, limits, entropy, replay)
-        });
+        let (store, recovered, reader) =
+            open_to_write(board, data, wait_max, |disk, base, limits, entropy| {
+                Store::open(disk, base, limits, entropy, replay)
+            })?;
+        // A node waits for room, but a command must end.
+        if let Some(error) = recovered.disk_full.as_ref().filter(|_| purpose == Purpose::Change) {
+            return Err(format!(
+                "{}: the log cannot be written: {error}; make room on its disk",
+                data.display()
+            ));
+        }
+        return Ok((store, recovered, reader));
     }
     // The log's lock also protects the base, so it is taken first.
     let disk = FileDisk::open_read_only(&data.join("log")).map_err(|error| error.to_string())?;

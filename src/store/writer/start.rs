@@ -44,6 +44,9 @@ pub struct Recovered {
     /// The number of damaged log entries that caused no loss, because the base holds their changes.
     pub damaged_entries: u64,
     pub log: LogFill,
+    /// The error by which a single board's start has found its disk full. Appends fail until a
+    /// [`StoreCommand::Rewrite`] has succeeded.
+    pub disk_full: Option<String>,
     /// The log is replicated to other boards.
     pub is_shared: bool,
     /// The operator made this board continue without the others.
@@ -135,7 +138,10 @@ impl<D: Disk, B: Base> Store<D, B> {
                 store.synced = synced;
                 store.unfolded_bytes = unfolded_bytes;
             }
-            Err(error) => store.start_without_segment(scan, error)?,
+            Err(error) => {
+                recovered.disk_full = (!recovered.is_shared).then(|| error.to_string());
+                store.start_without_segment(scan, error)?;
+            }
         }
         recovered.entry = store.synced.entry;
         recovered.log = limits.fill(store.unfolded_bytes);
@@ -152,10 +158,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         Ok((store, recovered))
     }
 
-    /// Starts on a full disk without a new segment. Returns the `error` for any other failure.
-    ///
-    /// A single board makes its tail durable where it is, and its first append tries the segment again. For a
-    /// member, that segment stays the pending write.
+    /// Starts on a full disk, with the new segment as the pending write. Returns the `error` for any other
+    /// failure. A single board makes its tail durable where it is, since it takes all entries for committed.
     fn start_without_segment(&mut self, scan: Scan, error: io::Error) -> io::Result<()> {
         let failure = StoreFailure::of(&error);
         if failure != StoreFailure::DiskFull || !self.manifest.ready {
@@ -163,17 +167,18 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
         // A segment that has failed only at its last step may supersede the tail.
         let is_log_unchanged = self.log.segment_count() == scan.segments.len();
-        match self.unfolded {
+        self.kept = match self.unfolded {
             Unfolded::Alone(_) if scan.lost.is_none() && is_log_unchanged => {
-                self.log.rewrite_in_place(&scan.tail_bytes)
+                self.log.rewrite_in_place(&scan.tail_bytes)?;
+                Kept { follows: scan.last.entry, entries: Vec::new(), ballot: scan.ballot }
             }
             Unfolded::Shared(_) if !self.synced.members.is_empty() => {
-                self.kept = Kept { follows: scan.proven, entries: scan.tail.into(), ballot: scan.ballot };
-                self.write_blocked = Some((failure, error.to_string()));
-                Ok(())
+                Kept { follows: scan.proven, entries: scan.tail.into(), ballot: scan.ballot }
             }
-            _ => Err(error),
-        }
+            _ => return Err(error),
+        };
+        self.write_blocked = Some((failure, error.to_string()));
+        Ok(())
     }
 
     /// Like [`open`](Self::open), but the store never writes. It discards appends.
@@ -237,6 +242,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             degraded: self.manifest.degraded.clone(),
             damaged_entries,
             log: self.limits.fill(self.unfolded_bytes),
+            disk_full: None,
             is_shared: matches!(self.unfolded, Unfolded::Shared(_)),
             is_alone: false,
         }
