@@ -208,7 +208,7 @@ impl Client {
         {
             return self.on_publish(publish, turn);
         }
-        let dropped = connection.unblock(allowance.waiting.usual, turn);
+        let dropped = connection.unblock(allowance.waiting, turn);
         if 0 < dropped {
             self.note_unpassed(dropped, "the node accepts no records", turn);
             return Ok(Step::Again);
@@ -229,6 +229,7 @@ impl Client {
                 return Ok(Step::Relay(publish));
             }
             Some(Packet::Publish(publish)) => {
+                connection.uses_qos_0 |= publish.qos == Qos::AtMostOnce;
                 // Some devices repeat a record each second, on the same connection. One PUBACK answers all.
                 if !publish.is_dup || !connection.has_copy_of(&publish) {
                     connection.push_waiting(turn.now, publish);

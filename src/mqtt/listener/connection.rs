@@ -216,9 +216,9 @@ impl Connection {
         }
     }
 
-    /// Drops the oldest records with QoS 0 of a stuck connection, until the socket can be read again. Returns
-    /// how many.
-    pub(super) fn unblock(&mut self, bytes_max: usize, turn: &mut Turn<'_>) -> u64 {
+    /// Drops the oldest records with QoS 0 of a stuck connection, until the socket can be read again. Those
+    /// that wait only for an ingress go first. Returns how many.
+    pub(super) fn unblock(&mut self, bounds: WaitingBounds, turn: &mut Turn<'_>) -> u64 {
         if self.stuck_at().is_some_and(|at| at <= turn.now) {
             self.progress = Progress::Stuck;
         }
@@ -230,14 +230,18 @@ impl Connection {
             self.close_socket(turn);
         }
         // While memory is short, nothing is kept for a client that has left. None of it was acknowledged.
-        if self.is_ended && bytes_max < SMALL_BYTES_MAX {
+        if self.is_ended && bounds.usual < SMALL_BYTES_MAX {
             let dropped = self.waiting_at_most_once();
             self.waiting = WaitingPublishes::default();
             return dropped;
         }
         let mut dropped = 0;
-        while bytes_max < self.waiting.bytes()
-            && self.waiting.take_first(|publish| publish.qos == Qos::AtMostOnce).is_some()
+        while bounds.usual < self.waiting.bytes() && self.waiting.take_first(|it| it.is_relayed).is_some() {
+            dropped += 1;
+        }
+        // These have reached no subscriber yet, and may be the last value of their topic.
+        while self.waiting_bytes_max(bounds) < self.waiting.bytes()
+            && self.waiting.take_first(|it| it.qos == Qos::AtMostOnce).is_some()
         {
             dropped += 1;
         }
@@ -371,9 +375,13 @@ impl Connection {
         self.silence_max.filter(|_| is_stalled).map_or(self.grace_until, |silence_max| now + silence_max)
     }
 
-    fn wanted_reading(&self, bounds: WaitingBounds) -> Reading {
+    fn waiting_bytes_max(&self, bounds: WaitingBounds) -> usize {
         let holds_up_qos_0 = self.uses_qos_0 && self.progress == Progress::Stuck;
-        let bytes_max = if holds_up_qos_0 { bounds.with_qos_0 } else { bounds.usual };
+        if holds_up_qos_0 { bounds.with_qos_0 } else { bounds.usual }
+    }
+
+    fn wanted_reading(&self, bounds: WaitingBounds) -> Reading {
+        let bytes_max = self.waiting_bytes_max(bounds);
         // A DISCONNECT must not overtake the records before it.
         let is_full = bytes_max < self.waiting.bytes()
             || self.has_waiting() && self.reader.peek() == Some(kind::DISCONNECT);

@@ -164,6 +164,22 @@ fn qos_0_passes_up_to_256_kib_of_its_own_clients_waiting_records() {
 }
 
 #[test]
+fn readings_for_an_ingress_push_out_no_value_that_its_subscribers_lack() {
+    let (mut rig, lamp, switch) = house(clean("lamp"));
+    let home = rig.connect(clean("home"));
+    rig.close_intake(true);
+    rig.send(home, publish(QOS_1 | RETAIN, 1, "mode", "old"));
+    rig.send(switch, publish(RETAIN, 0, "mode", "new"));
+    rig.send(switch, publish(0, 0, "in/switch", &"x".repeat(1_000)).repeat(100));
+    rig.wait(1_200);
+    assert_eq!(rig.heard(lamp).len(), 100);
+    rig.close_intake(false);
+    rig.wait(10);
+    let late = rig.subscriber(clean("late"), "mode", 0);
+    assert_eq!(rig.drain(late), ["new"]);
+}
+
+#[test]
 fn a_short_closure_of_the_intake_costs_no_record_of_a_burst() {
     let (mut rig, _, switch) = house(clean("lamp"));
     rig.close_intake(true);
