@@ -28,6 +28,10 @@ const PASSWORD_BYTES_MAX: usize = 1_024;
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
 pub(crate) struct Users(Vec<Line>);
 
+/// The users who have logged in, each with every password hash that has admitted it.
+#[derive(Default, Debug)]
+pub(crate) struct AdmittedUsers(Vec<User>);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Line {
     text: String,
@@ -131,12 +135,6 @@ impl Users {
         self.user(name).is_some_and(User::is_quick)
     }
 
-    /// Returns the users whom `later` has removed, or has given another password.
-    pub(crate) fn revoked_by(&self, later: &Self) -> Vec<String> {
-        let is_revoked = |name: &&String| self.user(name) != later.user(name);
-        self.users().map(|user| &user.name).filter(is_revoked).cloned().collect()
-    }
-
     /// Checks a name and password. An unknown name takes as long as a wrong password.
     pub(crate) fn verified(&self, name: &str, password: impl AsRef<[u8]>) -> bool {
         let password = password.as_ref();
@@ -151,6 +149,21 @@ impl Users {
 
     fn users(&self) -> impl DoubleEndedIterator<Item = &User> {
         self.0.iter().filter_map(|line| line.user.as_ref())
+    }
+}
+
+impl AdmittedUsers {
+    /// Notes that `users` has admitted this name.
+    pub(crate) fn insert(&mut self, users: &Users, name: &str) {
+        if let Some(user) = users.user(name).filter(|user| !self.0.contains(user)) {
+            self.0.push(user.clone());
+        }
+    }
+
+    /// Forgets the users whom `users` lacks or has with another password, and returns their names.
+    pub(crate) fn take_revoked(&mut self, users: &Users) -> Vec<String> {
+        let revoked = self.0.extract_if(.., |user| users.user(&user.name) != Some(user));
+        revoked.map(|user| user.name).collect()
     }
 }
 
@@ -286,8 +299,23 @@ old plug:$6$D7EDRI+z5MFjE032$P0lNqoADlmasvyKVCz8hl0AJ1K5NU67Hx9RYf3Dz6XbMILrYyhB
         let before = Users::read(OF_MOSQUITTO.as_bytes()).unwrap();
         let twice = Users::read(OF_MOSQUITTO.replace("old plug", "lamp").as_bytes()).unwrap();
         assert!(twice.verified("lamp", "a:b") && !twice.verified("lamp", "sésame"));
-        assert_eq!(before.revoked_by(&twice), ["lamp", "old plug"]);
-        assert!(Users::default().revoked_by(&before).is_empty() && before.revoked_by(&before).is_empty());
+        let mut admitted = AdmittedUsers::default();
+        admitted.insert(&before, "lamp");
+        admitted.insert(&before, "old plug");
+        assert!(admitted.take_revoked(&before).is_empty());
+        assert_eq!(admitted.take_revoked(&twice), ["lamp", "old plug"]);
+    }
+
+    #[test]
+    fn a_password_that_was_valid_only_for_a_moment_is_revoked() {
+        let before = Users::read(OF_MOSQUITTO.as_bytes()).unwrap();
+        let mut meanwhile = before.clone();
+        meanwhile.set("lamp", "other", Strength::Random, [1; SALT_BYTES]).unwrap();
+        let mut admitted = AdmittedUsers::default();
+        admitted.insert(&meanwhile, "lamp");
+        admitted.insert(&meanwhile, "old plug");
+        assert_eq!(admitted.take_revoked(&before), ["lamp"]);
+        assert!(admitted.take_revoked(&before).is_empty());
     }
 
     #[test]

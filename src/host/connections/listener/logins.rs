@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use ring::hmac;
@@ -23,13 +23,14 @@ use crate::host::process::inbox::Inbox;
 use crate::host::process::{no_thread, spawn_thread};
 use crate::host::storage::{files, users};
 use crate::mqtt::listener::io::Login;
-use crate::value::users::Users;
+use crate::value::users::{AdmittedUsers, Users};
 use crate::worker::io::ConnectorIndex;
 
 /// Dropping it ends the thread.
 pub(super) struct Logins {
     checks: Arc<Inbox<Check>>,
     key: hmac::Key,
+    admitted: Arc<Mutex<AdmittedUsers>>,
 }
 
 struct Check {
@@ -49,7 +50,8 @@ impl Logins {
         let mut checker = Checker { file, ..Checker::default() };
         checker.refresh()?;
         let key = files::random::<32>().map_err(|error| format!("/dev/urandom: {error}"))?;
-        let logins = Self { checks: Arc::default(), key: hmac::Key::new(hmac::HMAC_SHA256, &key) };
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
+        let logins = Self { checks: Arc::default(), key, admitted: Arc::clone(&checker.admitted) };
         let checks = Arc::clone(&logins.checks);
         let body = move || {
             let mut wait = None;
@@ -69,6 +71,12 @@ impl Logins {
             }
         };
         spawn_thread("logins", body).map(|_| logins).map_err(no_thread)
+    }
+
+    /// Returns a function that names the admitted users whom a later version of the file no longer admits.
+    pub(super) fn revoker(&self) -> impl Fn(&Users) -> Vec<String> + use<> {
+        let admitted = Arc::clone(&self.admitted);
+        move |users| admitted.lock().unwrap_or_else(PoisonError::into_inner).take_revoked(users)
     }
 
     pub(super) fn check(
@@ -96,6 +104,7 @@ struct Checker {
     /// The file as it was last read.
     version: Option<Version>,
     users: Users,
+    admitted: Arc<Mutex<AdmittedUsers>>,
     /// The oldest come first.
     checks: VecDeque<Check>,
     /// The hashes of correct logins: at most one for each user.
@@ -142,17 +151,19 @@ impl Checker {
         if self.correct.contains(&hash) {
             return Some((connection, true));
         }
-        let is_right = self.users.verified(&login.user, &login.password);
-        if !is_right {
+        if !self.users.verified(&login.user, &login.password) {
             self.wrong.push((address, now));
             if REFUSED_MAX <= self.refused.len() {
                 self.refused.pop_front();
             }
             self.refused.push_back(hash);
-        } else if self.correct.len() < CORRECT_MAX {
+            return Some((connection, false));
+        }
+        self.admitted.lock().unwrap_or_else(PoisonError::into_inner).insert(&self.users, &login.user);
+        if self.correct.len() < CORRECT_MAX {
             self.correct.push(hash);
         }
-        Some((connection, is_right))
+        Some((connection, true))
     }
 }
 

@@ -135,10 +135,6 @@ impl ConnectorServer for ListenerSockets {
         let ports = self.ports.take().map_or_else(|| Ports::bind(&self.config), Ok)?;
         let epoll = epoll::create(CreateFlags::CLOEXEC).map_err(io::Error::from).and_then(Async::new);
         self.epoll = Some(Rc::new(epoll.map_err(|error| format!("the listener has no epoll: {error}"))?));
-        let session = self.session;
-        let inbox = Arc::clone(&self.inbox);
-        self.logins =
-            self.config.users_file.clone().map(|file| Logins::start(file, session, inbox)).transpose()?;
         self.watch_users()?;
         self.watch_access_list()?;
         self.watch_certificate()?;
@@ -240,18 +236,19 @@ impl ConnectorServer for ListenerSockets {
 }
 
 impl ListenerSockets {
-    /// Tells the listener whose logins have ended. [`Logins`] reads the file too, and reports its errors. It
-    /// admits a new user at once, whereas a half-written file must not disconnect the users that it lacks.
+    /// Starts the [`Logins`], which admit a new user at once and report the errors of the file. Logins end
+    /// only when the file has settled, because a half-written one must not disconnect the users it lacks.
     fn watch_users(&mut self) -> Result<(), String> {
         let Some(path) = self.config.users_file.clone() else { return Ok(()) };
         let files = WatchedFiles::new(vec![path.clone()]);
-        let known = RefCell::new(users::read(&path)?);
+        let logins = Logins::start(path.clone(), self.session, Arc::clone(&self.inbox))?;
+        let revoked_by = logins.revoker();
+        self.logins = Some(logins);
         let tell = self.teller();
         let read = move || {
             // A missing file would read as one without users.
             version_of(&path)?;
-            let before = known.replace(users::read(&path)?);
-            tell(Input::Revoked(before.revoked_by(&known.borrow())));
+            tell(Input::Revoked(revoked_by(&users::read(&path)?)));
             Ok(())
         };
         self.watches.push(self.executor.spawn(files.watch(read, |_| ())));
