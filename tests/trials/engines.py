@@ -104,12 +104,11 @@ class Engine:
             return self.docker("info", "--format", "{{.ServerVersion}}")
 
     def pull_power(self):
-        self.host.kill()
-
-    def pull_power_silently(self):
         """Unplugs the cable first, because the kernel would close the connections of the killed processes."""
-        run(*self.lan.switch.inside("ip", "link", "delete", self.port))
-        self.pull_power()
+        # A machine that is already off has no port.
+        with contextlib.suppress(subprocess.CalledProcessError):
+            run(*self.lan.switch.inside("ip", "link", "delete", self.port))
+        self.host.kill()
 
     def cable(self, state):
         """`up` or `down`, at the switch: neither end sees that."""

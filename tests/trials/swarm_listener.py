@@ -156,7 +156,7 @@ class ListenerEvents(Events):
 
     def all(self) -> str:
         for engine in self.stack.engines:
-            engine.pull_power_silently()
+            engine.pull_power()
         for engine in self.stack.engines:
             engine.start()
         # The engines start, elect their manager, and wait until the new containers are healthy.
@@ -165,7 +165,7 @@ class ListenerEvents(Events):
 
     def lose_power(self, engine: Engine) -> None:
         """The power returns only when the other boards have answered knocks that came after the cut."""
-        engine.pull_power_silently()
+        engine.pull_power()
         time.sleep(SILENCE_SECONDS_MAX)
         self.guests.wait_for_all()
         engine.start()
