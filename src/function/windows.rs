@@ -11,6 +11,9 @@
 //! the clock on at the speed of real time. So a backlog, or a device with a slow clock, fills windows as live
 //! readings do.
 //!
+//! Two kinds of evidence are weak. Silence may be an outage, so the timer first waits for a grace. A reading
+//! that leaps ahead may be a stray, so the clock follows only the reading after it.
+//!
 //! A closed window travels as a message, so that a failure of its handler holds up no reading and no other
 //! window. This file checks readings and makes the effects. `state` decides what closes, and `calendar` where
 //! windows begin. `src/python/fogfun/_windows.py` follows the same rules.
@@ -32,18 +35,11 @@ use crate::function::value::state_name;
 use crate::function::{Context, FunctionError, PersistedValue};
 use crate::value::{TypedValue, json};
 use calendar::{Calendar, DAY_MS};
-use state::{Open, State, Timer};
+use state::{AHEAD_MS_MAX, GRACE_MS, Open, STEPS_MAX, State, Timer};
 pub use summary::Summary;
 
 /// The type name of the timers and closed windows that an id sends to itself.
 pub(super) const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
-
-/// How many steps the size and the lateness may span together, and how many a reading may be ahead. An id so
-/// has about 600 open windows at most, whose summaries take 160 KB of the 256 KiB that a state may have.
-const STEPS_MAX: i64 = 300;
-
-/// No time zone that a device mistakes for UTC puts its readings further ahead.
-const AHEAD_MS_MAX: i64 = DAY_MS;
 
 /// The longest size, step and lateness. Chosen.
 const DURATION_MS_MAX: i64 = 366 * DAY_MS;
@@ -234,26 +230,32 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         let time_ms = time.map_or(state.call_time_ms(now_ms), Timestamp::as_millisecond);
         self.check_time(time_ms, now_ms, zone)?;
         let spans = self.calendar.spans_at(time_ms, zone);
-        if spans.iter().any(|span| span.end <= state.closed_until_ms()) {
+        if let Some(closed) = spans.iter().find(|span| span.end <= state.closed_until_ms()) {
             return Err(WindowError::Late(format!(
-                "the reading of {} is late: the windows `{}` are closed until {}; raise their lateness, or \
-                 handle `WindowError::Late`",
+                "the reading of {} is late, and no retry can count it: `{}` has closed the window that ends \
+                 at {}; for future readings, raise the lateness or handle `WindowError::Late`",
                 text(time_ms, zone),
                 self.name,
-                text(state.closed_until_ms(), zone)
+                text(closed.end, zone)
             )));
         }
         state = state.with_reading(spans, time_ms, |value| update(value, time_ms))?;
         let waiting = state.timer();
-        let closed = state.advance(time_ms.min(now_ms), self.lateness_ms, now_ms);
+        let clock_ms = state.believed_time_ms(time_ms.min(now_ms), self.calendar.step_ms(), now_ms);
+        // A backlog without times counts in later windows, so waiting for it would gain nothing.
+        let grace_ms = if time.is_some() { GRACE_MS } else { 0 };
+        let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
         Ok(self.apply(context, state, closed, waiting)?)
     }
 
     fn check_time(&self, time_ms: i64, now_ms: i64, zone: &TimeZone) -> Result<(), WindowError> {
+        let steps_ms = STEPS_MAX * self.calendar.step_ms();
         let mistake = if time_ms < TIME_MS_MIN {
             "is before 2001; set the clock that it comes from, or check its unit".to_owned()
-        } else if now_ms + AHEAD_MS_MAX.min(STEPS_MAX * self.calendar.step_ms()) < time_ms {
-            format!("is too far ahead of the node's, {}; correct the wrong clock", text(now_ms, zone))
+        } else if now_ms + AHEAD_MS_MAX.min(steps_ms) < time_ms {
+            let limit = if steps_ms < AHEAD_MS_MAX { format!("{STEPS_MAX} steps") } else { "a day".into() };
+            let now = text(now_ms, zone);
+            format!("is more than {limit} ahead of the node's, {now}; correct the wrong clock")
         } else {
             return Ok(());
         };

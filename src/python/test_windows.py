@@ -1,5 +1,7 @@
 """Tests of `fogfun.Windows` in the harness. The seeded ones compare it with a plain computation."""
 
+import contextlib
+import itertools
 import json
 import random
 import unittest
@@ -120,11 +122,22 @@ class Closing(unittest.TestCase):
         room.add(1)
         room.wait(HOUR + 59)
         room.add(1, NOON)
-        room.wait(1)
-        with self.assertRaisesRegex(fogfun.Late, "12:00:05.* closed until 2027-03-01T13:00:00"):
+        room.wait(31)
+        room.add(1)
+        with self.assertRaisesRegex(fogfun.Late, "12:00:05.* no retry .* ends at 2027-03-01T13:00:00"):
             room.add(1, NOON + 5)
         room.wait(DAY)
-        self.assertEqual(room.counts, [(0, 2)])
+        self.assertEqual(room.counts, [(0, 2), (60, 1)])
+
+    def test_the_windows_of_a_silent_device_with_a_clock_wait_two_minutes_only_once(self):
+        room = Room(2 * HOUR, step=HOUR)
+        room.add(1, NOON)
+        room.wait(HOUR + 119)
+        self.assertEqual(room.counts, [])
+        room.wait(1)
+        self.assertEqual(room.counts, [(-60, 1)])
+        room.wait(HOUR)
+        self.assertEqual(room.counts, [(-60, 1), (0, 1)])
 
     def test_most_readings_set_no_timer(self):
         room = Room()
@@ -192,15 +205,15 @@ class Downtime(unittest.TestCase):
         self.send_backlog(room)
         self.assertEqual(room.counts, [(60 * hour, 60) for hour in range(24)])
 
-    def test_an_overdue_timer_waits_a_minute_for_the_backlog(self):
+    def test_an_overdue_timer_waits_two_minutes_for_the_backlog(self):
         room = self.after_a_day()
-        room.wait(59)
+        room.wait(119)
         self.send_backlog(room)
         self.assertEqual(room.counts, [(60 * hour, 60) for hour in range(24)])
 
-    def test_a_backlog_after_that_minute_is_late_only_for_the_window_that_was_open(self):
+    def test_a_backlog_after_those_minutes_is_late_only_for_the_window_that_was_open(self):
         room = self.after_a_day()
-        room.wait(60)
+        room.wait(120)
         self.assertEqual(room.counts, [(0, 1)])
         with self.assertRaises(fogfun.Late):
             room.add(1, NOON + 59 * MINUTE)
@@ -208,6 +221,15 @@ class Downtime(unittest.TestCase):
             room.add(1, NOON + minute * MINUTE)
         room.wait(HOUR)
         self.assertEqual(room.counts, [(0, 1), (60, 60), (120, 60)])
+
+    def test_a_short_outage_across_the_end_of_a_window_loses_no_reading(self):
+        room = Room(MINUTE, start=NOON + 58)
+        room.add(1, NOON + 58)
+        room.wait(2 * MINUTE)
+        for second in range(59, 179):
+            room.add(1, NOON + second)
+        room.wait(HOUR)
+        self.assertEqual(room.counts, [(0, 2), (1, 60), (2, 59)])
 
     def test_a_timer_that_waited_behind_readings_closes_nothing(self):
         room = Room()
@@ -231,11 +253,45 @@ class Clocks(unittest.TestCase):
             room.wait(DAY)
             self.assertEqual(room.counts, [(error / MINUTE, 6), (error / MINUTE + 60, 6)])
 
+    def test_one_stray_time_costs_a_slow_clock_or_a_backlog_no_reading(self):
+        for pause, stray in itertools.product([10 * MINUTE, 0], [None, NOON + 20 * HOUR]):
+            room = Room()
+            for index in range(18):
+                room.add(1, NOON - 3 * HOUR + index * 10 * MINUTE)
+                if index == 2:
+                    room.add(1, stray)
+                room.wait(pause)
+            room.wait(2 * DAY)
+            self.assertEqual(room.counts, [(-180, 6), (-120, 6), (-60, 6), (20 * 60 if stray else 0, 1)])
+
+    def test_the_reading_after_a_leap_confirms_it(self):
+        room = Room()
+        room.add(1, NOON - 5 * HOUR)
+        room.add(1, NOON)
+        self.assertEqual(room.counts, [])
+        room.add(1, NOON)
+        self.assertEqual(room.counts, [(-300, 1)])
+
+    def test_the_window_of_a_leap_of_years_closes_about_a_day_later(self):
+        room = Room()
+        room.add(1, NOON - 1000 * DAY)
+        room.add(1, NOON)
+        room.wait(DAY + 3 * HOUR)
+        self.assertEqual(len(room.closed), 2)
+
+    def test_strays_cannot_fill_the_state(self):
+        room = Room(100, step=1)
+        for index in range(20):
+            with contextlib.suppress(fogfun.Late):
+                room.add(1, NOON - DAY + index)
+            room.add(1, NOON - HOUR + 100 * index)
+            self.assertLessEqual(len(room.state["open"]), 600)
+
     def test_a_reading_from_the_future_closes_no_window(self):
         room = Room()
         room.add(1, NOON)
         room.add(1, NOON + 20 * HOUR)
-        with self.assertRaisesRegex(fogfun.Reject, "too far ahead.*correct the wrong clock"):
+        with self.assertRaisesRegex(fogfun.Reject, "more than a day ahead.*correct the wrong clock"):
             room.add(1, NOON + DAY + 1)
         room.add(1, NOON)
         room.wait(DAY)
@@ -246,6 +302,7 @@ class Clocks(unittest.TestCase):
         for _ in range(6):
             room.add(1, NOON)
             room.wait(10 * MINUTE)
+        room.wait(2 * MINUTE)
         self.assertEqual(room.counts, [(0, 6)])
 
     def test_a_step_of_the_nodes_clock_closes_no_window_early(self):
@@ -276,7 +333,7 @@ class Clocks(unittest.TestCase):
             datetime(2027, 3, 1, 13),
         ]:
             room.add(1, time)
-        room.wait(HOUR)
+        room.wait(2 * HOUR)
         self.assertEqual(room.counts, [(0, 5)])
 
 
@@ -285,8 +342,9 @@ class Mistakes(unittest.TestCase):
         values = [float("nan"), float("inf"), 10**400, "21.5", None, True, {"celsius": 1}]
         cases = [(value, None, "not a finite number") for value in values]
         cases += [(1, time, "is unusable") for time in ["noon", "", str(NOON), float("nan"), 1e308, True, []]]
-        cases += [(1, time, "before 2001") for time in [0, -5, 86_400, "2000-01-01T00:05:00"]]
-        cases += [(1, NOON * 1000, "milliseconds"), (1, NOON * 10**9, "too far ahead")]
+        cases += [(1, time, f"time {time} is before 2001") for time in [0, -5, 86_400, "2000-01-01T00:05:00"]]
+        cases += [(1, NOON * 1000, "milliseconds"), (1, NOON * 10**9, "a day ahead")]
+        cases += [(1, datetime(2027, 3, 2, 13), "time 2027-03-02 13:00:00 is more than a day ahead")]
         for value, time, reason in cases:
             with self.subTest(value=value, time=time), self.assertRaisesRegex(fogfun.Reject, reason):
                 Room().add(value, time)
@@ -319,6 +377,13 @@ class Mistakes(unittest.TestCase):
             (HOUR, {"lateness": -1}, "between 0"),
             (DAY, {"step": MINUTE}, "at most 300 steps"),
             (HOUR, {"initial": 0}, "needs `reduce`"),
+            ("1h", {}, "`size` is '1h'.*timedelta"),
+            (HOUR, {"lateness": None}, "`lateness` is None"),
+            (HOUR, {"on_close": None}, "`on_close` must be a function"),
+            (HOUR, {"on_close": lambda window: window}, "takes `.context, window.`"),
+            (HOUR, {"reduce": len}, "takes `.result, value.`"),
+            (HOUR, {"reduce": max, "initial": set()}, "`initial` must be JSON"),
+            (HOUR, {"reduce": max, "initial": {1: 2}}, "`initial` must be JSON"),
         ]:
             with self.subTest(reason), self.assertRaisesRegex(ValueError, reason):
                 Room(size, **options)
@@ -341,7 +406,7 @@ class Mistakes(unittest.TestCase):
             room.add(-1.2345678901234567e-300, NOON + seconds)
         self.assertEqual(len(room.state["open"]), 600)
         self.assertLess(len(json.dumps(room.state)), 190_000)
-        with self.assertRaisesRegex(fogfun.Reject, "too far ahead"):
+        with self.assertRaisesRegex(fogfun.Reject, "more than 300 steps ahead"):
             room.add(1, NOON + 301)
         room.stay_down(HOUR)
         room.add(1)
@@ -412,6 +477,15 @@ class Calendar(unittest.TestCase):
                 [(begin, end)] = windows_at(unix(time) * 1000, size * 1000, size * 1000, zone)
                 self.assertEqual(local_time(begin / 1000, zone).isoformat(timespec="minutes"), start)
                 self.assertEqual(end - begin, hours * HOUR * 1000)
+
+    def test_end_minus_start_is_the_time_that_has_passed(self):
+        for size, time, hours in [(HOUR, "2027-10-31T00:30", 1), (DAY, "2027-10-31T12:00", 25)]:
+            room = Room(size, start=unix(time), zone=BERLIN)
+            room.add(1)
+            room.wait(DAY)
+            [window] = room.closed
+            self.assertEqual(window.end - window.start, timedelta(hours=hours))
+            self.assertEqual(window.start.tzname(), "CEST")
 
 
 def plain_boundaries(first, last, step, zone):

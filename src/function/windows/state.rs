@@ -9,14 +9,22 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::function::windows::calendar::DAY_MS;
 use crate::value::payload::Payload;
 use crate::value::{Value, ValueError, json};
+
+/// How many steps the size and the lateness may span together, and how many a reading may be ahead. An id so
+/// has about 600 open windows at most, whose summaries take 160 KB of the 256 KiB that a state may have.
+pub(super) const STEPS_MAX: i64 = 300;
+
+/// No time zone that a device mistakes for UTC puts its readings further ahead.
+pub(super) const AHEAD_MS_MAX: i64 = DAY_MS;
 
 /// A timer that comes this much too late has waited through a downtime. Chosen.
 const OVERDUE_MS: i64 = 10_000;
 
-/// How long such a timer waits again at least, while the devices reconnect and send their backlog. Chosen.
-const GRACE_MS_MIN: i64 = 60_000;
+/// How long a timer waits for a backlog. It covers a broker's restart and the 30 s until the node reconnects.
+pub(super) const GRACE_MS: i64 = 120_000;
 
 /// A timer is kept if it fires at most this much too late. That saves a new timer for most readings.
 const TIMER_SLACK_MS: i64 = 1_000;
@@ -31,6 +39,9 @@ pub(super) struct State<A> {
     clock_ms: i64,
     #[serde(rename = "closed_until")]
     closed_until_ms: i64,
+    /// How far the previous reading was behind the node's time.
+    #[serde(rename = "lag")]
+    lag_ms: i64,
     /// In the order of their ends.
     open: Vec<Open<A>>,
     timer: Option<Timer>,
@@ -96,10 +107,19 @@ impl<A> State<A> {
         Ok(Self { open, ..self })
     }
 
+    /// Notes a reading's lag, and returns its time, or the time that was expected if the reading leaps.
+    pub(super) fn believed_time_ms(&mut self, time_ms: i64, step_ms: i64, now_ms: i64) -> i64 {
+        let expected_ms = now_ms - self.lag_ms;
+        self.lag_ms = now_ms - time_ms;
+        // The windows of strays stay open, so the size of the state bounds the doubt.
+        let has_room = i64::try_from(self.open.len()).is_ok_and(|open| open <= STEPS_MAX);
+        if step_ms < time_ms - expected_ms && has_room { expected_ms } else { time_ms }
+    }
+
     /// Returns the windows that the state's timer closes. An overdue timer first waits for a backlog.
     pub(super) fn on_timer(&mut self, timer: Timer, lateness_ms: i64, now_ms: i64) -> Vec<Open<A>> {
         if OVERDUE_MS < now_ms - timer.due_ms {
-            self.timer = Some(Timer { due_ms: now_ms + lateness_ms.max(GRACE_MS_MIN), ..timer });
+            self.timer = Some(Timer { due_ms: now_ms + lateness_ms.max(GRACE_MS), ..timer });
             return Vec::new();
         }
         self.timer = None;
@@ -107,7 +127,9 @@ impl<A> State<A> {
     }
 
     /// Moves the id's clock, returns the windows that it has passed, and plans the timer for the next one.
-    pub(super) fn advance(&mut self, clock_ms: i64, lateness_ms: i64, now_ms: i64) -> Vec<Open<A>> {
+    ///
+    /// If the id stays silent, its clock runs on from the node's time `runs_from_ms`.
+    pub(super) fn advance(&mut self, clock_ms: i64, lateness_ms: i64, runs_from_ms: i64) -> Vec<Open<A>> {
         let has_moved = self.clock_ms < clock_ms;
         self.clock_ms = self.clock_ms.max(clock_ms);
         self.closed_until_ms = self.closed_until_ms.max(self.clock_ms - lateness_ms);
@@ -115,7 +137,8 @@ impl<A> State<A> {
         let closed = self.open.drain(..passed).collect();
         self.timer = self.open.first().map(|earliest| {
             let clock_ms = earliest.end_ms + lateness_ms;
-            let due_ms = now_ms + clock_ms - self.clock_ms;
+            // After a doubted leap, the clock may be years before the window.
+            let due_ms = runs_from_ms + clock_ms - self.clock_ms.max(earliest.start_ms - AHEAD_MS_MAX);
             let is_on_time = |waiting: &Timer| (0..=TIMER_SLACK_MS).contains(&(waiting.due_ms - due_ms));
             let fits = |waiting: &Timer| waiting.clock_ms == clock_ms && (!has_moved || is_on_time(waiting));
             self.timer.filter(fits).unwrap_or(Timer { clock_ms, due_ms })
@@ -127,7 +150,7 @@ impl<A> State<A> {
 // Deriving this trait would demand it of `A`.
 impl<A> Default for State<A> {
     fn default() -> Self {
-        Self { clock_ms: 0, closed_until_ms: 0, open: Vec::new(), timer: None }
+        Self { clock_ms: 0, closed_until_ms: 0, lag_ms: 0, open: Vec::new(), timer: None }
     }
 }
 

@@ -183,7 +183,7 @@ fn the_state_and_the_messages_keep_their_bytes() {
     let window = format!(r#"{{"start":1803902400000,"end":1803906000000,"value":{value}}}"#);
     let timer = r#"{"clock":1803906000000,"due":1803906000000}"#;
     let state = format!(
-        r#"{{"clock":1803902400000,"closed_until":1803902400000,"open":[{window}],"timer":{timer}}}"#
+        r#"{{"clock":1803902400000,"closed_until":1803902400000,"lag":0,"open":[{window}],"timer":{timer}}}"#
     );
     assert_eq!(room.state(), state);
     let timer = TypedValue::new(MESSAGE_TYPENAME, &br#"{"windows":"hours","due":1803906000000}"#[..]);
@@ -203,8 +203,8 @@ fn most_readings_set_no_timer() {
 }
 
 #[test]
-fn a_backlog_fills_its_windows_if_it_begins_within_a_minute_of_the_overdue_timer() {
-    for pause in [None, Some(59)] {
+fn a_backlog_fills_its_windows_if_it_begins_within_two_minutes_of_the_overdue_timer() {
+    for pause in [None, Some(119)] {
         let mut room = Room::new(HOURS);
         room.add(NOON);
         room.stay_down(DAY);
@@ -222,11 +222,11 @@ fn a_backlog_fills_its_windows_if_it_begins_within_a_minute_of_the_overdue_timer
 }
 
 #[test]
-fn a_backlog_after_that_minute_is_late_only_for_the_window_that_was_open() {
+fn a_backlog_after_those_minutes_is_late_only_for_the_window_that_was_open() {
     let mut room = Room::new(HOURS);
     room.add(NOON);
     room.stay_down(DAY);
-    room.wait(MINUTE);
+    room.wait(2 * MINUTE);
     assert!(room.is_late(NOON + 59 * MINUTE));
     for minute in 60..180 {
         room.add(NOON + minute * MINUTE);
@@ -239,10 +239,94 @@ fn a_backlog_after_that_minute_is_late_only_for_the_window_that_was_open() {
 fn a_timer_that_waited_behind_readings_closes_nothing() {
     let mut room = Room::new(HOURS);
     room.add(NOON);
-    room.stay_down(HOUR);
+    room.stay_down(HOUR + 2 * MINUTE);
     room.add(NOON + MINUTE);
-    let outdated = HOURS.message(None, Some((NOON + HOUR) * 1_000));
+    let outdated = HOURS.message(None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
     assert!(room.harness.invoke(&attic(), outdated).unwrap().is_empty());
+}
+
+#[test]
+fn a_short_outage_across_the_end_of_a_window_loses_no_reading() {
+    let mut room = Room::new(Windows::tumbling("hours", seconds(MINUTE)));
+    room.wait(58);
+    room.add(NOON + 58);
+    room.wait(2 * MINUTE);
+    for second in 59..=178 {
+        room.add(NOON + second);
+    }
+    room.wait(HOUR);
+    assert_eq!(room.counts(), [(0, 2), (1, 60), (2, 59)]);
+}
+
+#[test]
+fn the_windows_of_a_silent_device_with_a_clock_wait_two_minutes_only_once() {
+    let mut room = Room::new(Windows::sliding("hours", seconds(2 * HOUR), seconds(HOUR)));
+    room.add(NOON);
+    room.wait(HOUR + 119);
+    assert_eq!(room.counts(), []);
+    room.wait(1);
+    assert_eq!(room.counts(), [(-60, 1)]);
+    room.wait(HOUR);
+    assert_eq!(room.counts(), [(-60, 1), (0, 1)]);
+}
+
+#[test]
+fn a_late_reading_names_the_end_of_its_window() {
+    let mut room = Room::new(HOURS);
+    room.wait(31);
+    room.add(None);
+    let error = room.try_add(1.0, Some(NOON - 2 * HOUR)).unwrap_err().to_string();
+    assert!(error.contains("no retry") && error.contains("ends at 2027-03-01T11:00:00"), "{error}");
+}
+
+#[test]
+fn one_stray_time_costs_a_slow_clock_or_a_backlog_no_reading() {
+    for pause in [10 * MINUTE, 0] {
+        for stray in [None, Some(NOON + 20 * HOUR)] {
+            let mut room = Room::new(HOURS);
+            for index in 0..18 {
+                room.add(NOON - 3 * HOUR + index * 10 * MINUTE);
+                if index == 2 {
+                    room.add(stray);
+                }
+                room.wait(pause);
+            }
+            room.wait(2 * DAY);
+            let own = if stray.is_some() { 20 * 60 } else { 0 };
+            assert_eq!(room.counts(), [(-180, 6), (-120, 6), (-60, 6), (own, 1)]);
+        }
+    }
+}
+
+#[test]
+fn the_reading_after_a_leap_confirms_it() {
+    let mut room = Room::new(HOURS);
+    room.add(NOON - 5 * HOUR);
+    room.add(NOON);
+    room.wait(0);
+    assert_eq!(room.counts(), []);
+    room.add(NOON);
+    room.wait(0);
+    assert_eq!(room.counts(), [(-300, 1)]);
+}
+
+#[test]
+fn the_window_of_a_leap_of_years_closes_about_a_day_later() {
+    let mut room = Room::new(HOURS);
+    room.add(NOON - 1_000 * DAY);
+    room.add(NOON);
+    room.wait(DAY + 3 * HOUR);
+    assert_eq!(room.counts().len(), 2);
+}
+
+#[test]
+fn strays_cannot_fill_the_state() {
+    let mut room = Room::new(Windows::sliding("hours", seconds(100), seconds(1)));
+    for index in 0..20 {
+        room.is_late(NOON - DAY + index);
+        room.add(NOON - HOUR + 100 * index);
+        assert!(room.state().matches("start").count() <= 600);
+    }
 }
 
 #[test]
@@ -262,6 +346,7 @@ fn a_clock_that_stands_still_keeps_no_window_open() {
         room.add(NOON);
         room.wait(10 * MINUTE);
     }
+    room.wait(2 * MINUTE);
     assert_eq!(room.counts(), [(0, 6)]);
 }
 
@@ -287,8 +372,8 @@ fn an_unusable_reading_is_terminal_and_changes_nothing() {
         (f64::MAX, NOON, "makes the sum of its window infinite"),
         (1.0, 5, "before 2001"),
         (1.0, NOON / 1_000, "check its unit"),
-        (1.0, NOON + DAY + 1, "too far ahead"),
-        (1.0, Timestamp::MAX.as_second(), "too far ahead"),
+        (1.0, NOON + DAY + 1, "more than a day ahead"),
+        (1.0, Timestamp::MAX.as_second(), "more than a day ahead"),
         (1.0, Timestamp::MIN.as_second(), "before 2001"),
     ] {
         let error = FunctionError::from(room.try_add(number, Some(time)).unwrap_err());
@@ -316,7 +401,7 @@ fn the_fullest_state_fits() {
         room.try_add(-1.234_567_890_123_456_7e-300, Some(time)).unwrap();
     }
     assert!(room.state().len() < VALUE_BYTES_MAX * 3 / 4);
-    assert!(matches!(room.try_add(1.0, Some(NOON + 301)), Err(WindowError::Unusable(_))));
+    assert!(room.try_add(1.0, Some(NOON + 301)).unwrap_err().to_string().contains("more than 300 steps"));
     room.stay_down(HOUR);
     room.add(None);
     room.wait(0);

@@ -8,6 +8,9 @@ Each id has a *clock* of its own: the latest time of its readings, but no later 
 closes when that clock reaches its end plus the lateness. While the id is silent, the timer moves the clock on
 at the speed of real time. So a backlog, or a device with a slow clock, fills windows as live readings do.
 
+Two kinds of evidence are weak. Silence may be an outage, so the timer first waits for a grace. A reading that
+leaps ahead may be a stray, so the clock follows only the reading after it.
+
 Invariants:
 - `closed_until` never goes back. Each window that ends by then has been sent or was empty, and never opens.
 - While a window is open, a timer waits for the earliest one. Any other timer is outdated, and does nothing.
@@ -20,11 +23,12 @@ All times here are Unix milliseconds.
 from __future__ import annotations
 
 import copy
+import inspect
 import json
 import math
 import zlib
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Any, Callable
 
 from statefun import Context, Message, ValueSpec, simple_type
@@ -52,8 +56,8 @@ _SIZE_MAX = 366 * DAY
 _TIME_MIN = 978_307_200 * SECOND
 # A timer that comes this much too late has waited through a downtime.
 _OVERDUE = 10 * SECOND
-# How long such a timer waits again at least, while the devices reconnect and send their backlog.
-_GRACE_MIN = 60 * SECOND
+# How long a timer waits for a backlog. It covers a broker's restart and the 30 s until the node reconnects.
+_GRACE = 120 * SECOND
 # A timer is kept if it fires at most this much too late. That saves a new timer for most readings.
 _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
@@ -100,6 +104,8 @@ class _State:
     is_reduced: bool
     clock: int = 0
     closed_until: int = 0
+    lag: int = 0
+    """How far the previous reading was behind the node's time."""
     open: list[dict[str, Any]] = field(default_factory=list)
     """The `start`, `end` and `value` of each open window, in the order of their ends."""
     timer: dict[str, int] | None = None
@@ -134,9 +140,9 @@ class Windows(ValueSpec):
         initial: Any = None,
     ) -> None:
         super().__init__(name, _STATE)
-        self._size = _milliseconds(size)
-        self._step = self._size if step is None else _milliseconds(step)
-        self._lateness = _milliseconds(lateness)
+        self._size = self._milliseconds("size", size)
+        self._step = self._size if step is None else self._milliseconds("step", step)
+        self._lateness = self._milliseconds("lateness", lateness)
         self._on_close = on_close
         self._reduce = reduce
         self._initial = initial
@@ -156,15 +162,28 @@ class Windows(ValueSpec):
         now = _now(context)
         reading = value if self._reduce else _number(value)
         at = _call_time(now, state) if time is None else _device_time(time, context._zone)
-        self._check_time(at, now, context._zone)
+        if mistake := self._time_mistake(at, now, context._zone):
+            raise Reject(f"the time {_text(at, context._zone) if time is None else time} {mistake}")
         windows = windows_at(at, self._size, self._step, context._zone)
         if windows[0][1] <= state.closed_until:
             raise Late(
-                f"the reading of {_text(at, context._zone)} is late: the windows `{self.name}` are closed "
-                f"until {_text(state.closed_until, context._zone)}. Raise `lateness`, or catch `fogfun.Late`"
+                f"the reading of {_text(at, context._zone)} is late, and no retry can count it: "
+                f"`{self.name}` has closed the window that ends at {_text(windows[0][1], context._zone)}. "
+                "For future readings, raise `lateness` or catch `fogfun.Late`"
             )
         self._count(state, windows, reading, at)
-        self._advance(context, state, min(at, now))
+        clock = self._believed_time(state, min(at, now), now)
+        # A backlog without times counts in later windows, so waiting for it would gain nothing.
+        self._advance(context, state, clock, grace=0 if time is None else _GRACE)
+
+    def _milliseconds(self, argument: str, duration: timedelta | float) -> int:
+        seconds = duration.total_seconds() if isinstance(duration, timedelta) else _finite(duration)
+        if seconds is None:
+            raise ValueError(
+                f"the windows `{self.name}`: `{argument}` is {duration!r}. "
+                "Give a number of seconds, or a timedelta such as `timedelta(hours=1)`"
+            )
+        return round(SECOND * seconds)
 
     def _mistake(self) -> str | None:
         if not is_step(self._step):
@@ -178,20 +197,28 @@ class Windows(ValueSpec):
             return "`lateness` must be between 0 and 366 days"
         if self._size + self._lateness > _STEPS_MAX * self._step:
             return f"`size` and `lateness` together may span at most {_STEPS_MAX} steps: take a longer step"
-        if self._initial is not None and not self._reduce:
-            return "`initial` needs `reduce`"
+        if not _takes_two_arguments(self._on_close):
+            return "`on_close` must be a function that takes `(context, window)`"
+        if self._reduce is None:
+            return None if self._initial is None else "`initial` needs `reduce`"
+        if not _takes_two_arguments(self._reduce):
+            return "`reduce` must be a function that takes `(result, value)`"
+        try:
+            check_keys(self.name, self._initial)
+            state_json(self._initial)
+        except (TypeError, ValueError) as error:
+            return f"`initial` must be JSON: {error}"
         return None
 
-    def _check_time(self, time: int, now: int, zone: Zone | None) -> None:
+    def _time_mistake(self, time: int, now: int, zone: Zone | None) -> str | None:
         if time < _TIME_MIN:
-            raise Reject(f"the Unix time {time / SECOND} is before 2001: set the clock that it comes from")
+            return "is before 2001: set the clock that it comes from"
         if time <= now + min(_AHEAD_MAX, _STEPS_MAX * self._step):
-            return
+            return None
+        limit = f"{_STEPS_MAX} steps" if _STEPS_MAX * self._step < _AHEAD_MAX else "a day"
         is_finer = time // 1000 >= _TIME_MIN
         remedy = "if it is in milliseconds, divide it by 1000" if is_finer else "correct the wrong clock"
-        raise Reject(
-            f"the Unix time {time // SECOND} is too far ahead of the node's, {_text(now, zone)}: {remedy}"
-        )
+        return f"is more than {limit} ahead of the node's, {_text(now, zone)}: {remedy}"
 
     def _count(self, state: _State, windows: list[tuple[int, int]], reading: Any, time: int) -> None:
         known = {(window["start"], window["end"]) for window in state.open}
@@ -209,6 +236,14 @@ class Windows(ValueSpec):
             else:
                 window["value"] = _summary_with(window["value"], reading, time)
 
+    def _believed_time(self, state: _State, time: int, now: int) -> int:
+        """Notes a reading's lag, and returns its time, or the time that was expected if the reading leaps."""
+        expected = now - state.lag
+        state.lag = now - time
+        # The windows of strays stay open, so the size of the state bounds the doubt.
+        is_doubted = time - expected > self._step and len(state.open) <= _STEPS_MAX
+        return expected if is_doubted else time
+
     def _handle(self, context: CallContext, said: dict[str, Any]) -> Any:
         if "closed" in said:
             return self._on_close(context, self._result(said["closed"], context._zone))
@@ -217,15 +252,15 @@ class Windows(ValueSpec):
             return None
         clock = state.timer["clock"]
         if _now(context) - said["due"] > _OVERDUE:
-            state.timer = {"clock": clock, "due": _now(context) + max(self._lateness, _GRACE_MIN)}
+            state.timer = {"clock": clock, "due": _now(context) + max(self._lateness, _GRACE)}
             self._store(context, state)
             self._send_timer(context, state.timer)
         else:
             state.timer = None
-            self._advance(context, state, clock)
+            self._advance(context, state, clock, grace=0)
         return None
 
-    def _advance(self, context: CallContext, state: _State, clock: int) -> None:
+    def _advance(self, context: CallContext, state: _State, clock: int, *, grace: int) -> None:
         """Moves the id's clock, closes the windows that it has passed, and sets the timer for the next."""
         has_moved = clock > state.clock
         state.clock = max(state.clock, clock)
@@ -233,7 +268,7 @@ class Windows(ValueSpec):
         closed = [window for window in state.open if window["end"] <= state.closed_until]
         del state.open[: len(closed)]
         waiting = state.timer
-        state.timer = self._next_timer(state, _now(context), has_moved=has_moved)
+        state.timer = self._next_timer(state, _now(context) + grace, has_moved=has_moved)
         # Only this step can still fail, so it comes before the other effects.
         self._store(context, state)
         for window in closed:
@@ -241,11 +276,13 @@ class Windows(ValueSpec):
         if state.timer and state.timer != waiting:
             self._send_timer(context, state.timer)
 
-    def _next_timer(self, state: _State, now: int, *, has_moved: bool) -> dict[str, int] | None:
+    def _next_timer(self, state: _State, runs_from: int, *, has_moved: bool) -> dict[str, int] | None:
+        """Plans the timer for a clock that runs on from the node's time `runs_from`."""
         if not state.open:
             return None
         clock = state.open[0]["end"] + self._lateness
-        due = now + clock - state.clock
+        # After a doubted leap, the clock may be years before the window.
+        due = runs_from + clock - max(state.clock, state.open[0]["start"] - _AHEAD_MAX)
         waiting = state.timer
         if (
             waiting
@@ -267,8 +304,8 @@ class Windows(ValueSpec):
         return LazyMessage(context.address.typename, context.address.id, said)
 
     def _result(self, window: dict[str, Any], zone: Zone | None) -> Window | ReducedWindow:
-        start = local_time(window["start"] / SECOND, zone)
-        end = local_time(window["end"] / SECOND, zone)
+        start = _with_fixed_offset(window["start"], zone)
+        end = _with_fixed_offset(window["end"], zone)
         value = window["value"]
         if self._reduce:
             return ReducedWindow(start, end, value)
@@ -302,6 +339,23 @@ def handle_windows_message(specs: list[Any], context: CallContext, message: Mess
     raise Reject(
         f"the windows `{said['windows']}` are no longer in the `specs` of {context.address.typename}"
     )
+
+
+def _takes_two_arguments(function: Any) -> bool:
+    try:
+        inspect.signature(function).bind(None, None)
+    except TypeError:
+        return False
+    except ValueError:
+        # Some built-in functions, such as `max`, have no signature.
+        return True
+    return True
+
+
+def _with_fixed_offset(time: int, zone: Zone | None) -> datetime:
+    """Python subtracts two times of one zone by the wall clock, which is wrong at a change of summer time."""
+    local = local_time(time / SECOND, zone)
+    return local.astimezone(timezone(local.utcoffset() or timedelta(), local.tzname() or ""))
 
 
 def _summary_with(summary: dict[str, Any] | None, number: float, time: int) -> dict[str, Any]:
@@ -360,10 +414,6 @@ def _now(context: CallContext) -> int:
 def _floor_to_milliseconds(seconds: float) -> int:
     """Rounds to microseconds first, because a float may be just below the millisecond that it stands for."""
     return round(seconds * 1_000_000) // 1000
-
-
-def _milliseconds(duration: timedelta | float) -> int:
-    return round(SECOND * (duration.total_seconds() if isinstance(duration, timedelta) else duration))
 
 
 def _text(time: int, zone: Zone | None) -> str:
