@@ -129,6 +129,8 @@ pub struct Topic {
     pub targets: Vec<TypeName>,
     /// The ids whose unused offsets in this topic do not stop the start.
     pub ignored: Vec<TypeName>,
+    /// Partitions, each with the offset at which it continues if a batch below that offset cannot be read.
+    pub skip_to: Vec<(i32, i64)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -235,7 +235,7 @@ impl Consumer {
             for (index, _) in (0..).zip(&metadata.leaders) {
                 let partition = self.partitions.entry(of(index)).or_insert_with(|| match is_new {
                     Some(is_new) => Partition { is_new, ..Partition::at(EARLIEST) },
-                    None => Partition { is_new: true, ..start_of(&self.config, &of(index)) },
+                    None => Partition { is_new: true, ..start_of(&self.config, &of(index), port) },
                 });
                 if partition.topic_id == 0 {
                     partition.topic_id = half(metadata.id);
@@ -295,7 +295,10 @@ impl Consumer {
             (Action::OffsetFetch(_), error, seek) => {
                 self.brokers.note_group(now, error);
                 match (error, seek) {
-                    (0, Some(Seek::Group)) if part.offset < 0 => partition.seek = reset,
+                    (0, Some(Seek::Group)) if part.offset < 0 => {
+                        partition.seek = reset;
+                        warn_if_left_out(&self.config, &part.of, port);
+                    }
                     (0, Some(Seek::Group)) => self.move_to(&part.of, part.offset, port),
                     _ => {}
                 }
@@ -358,7 +361,8 @@ impl Consumer {
                 partition.is_suspect = true
             }
             (Action::Fetch { .. }, code::MESSAGE_TOO_LARGE, _) => {
-                self.stop_partition(&part.of, &BatchError::TooLarge(self.brokers.sockets.answer_bytes_max));
+                let error = BatchError::TooLarge(self.brokers.sockets.answer_bytes_max);
+                self.on_unreadable_batch(&part.of, &error, port);
             }
             _ => self.brokers.retry(now, &part),
         }
@@ -406,14 +410,27 @@ impl Consumer {
         }
     }
 
-    fn stop_partition(&mut self, of: &TopicPartition, error: &BatchError) {
+    /// Stops the partition, unless the module names an offset behind the batch.
+    fn on_unreadable_batch(&mut self, of: &TopicPartition, error: &BatchError, port: &mut dyn Port) {
         let Some(partition) = self.partitions.get_mut(of) else { return };
-        partition.stopped_until = Some(self.now + STOPPED_TIME);
         let text = format!(
             "the batch at offset {} in partition {} of `{}` {error}",
             partition.next, of.partition, of.topic
         );
-        self.brokers.report(self.now, of, "kafka-batch", text);
+        let topic = self.config.topics.iter().rfind(|topic| topic.name == of.topic);
+        let skip = topic.and_then(|topic| topic.skip_to.iter().find(|(number, _)| *number == of.partition));
+        match skip {
+            Some(&(_, offset)) if partition.next < offset => {
+                port.event("kafka-skipped", &format!("{text}; reading continues at {offset}, by `skipTo`"));
+                partition.next = offset;
+                partition.last_epoch = None;
+                partition.is_dirty = true;
+            }
+            _ => {
+                partition.stopped_until = Some(self.now + STOPPED_TIME);
+                self.brokers.report(self.now, of, "kafka-batch", text);
+            }
+        }
     }
 
     /// Passes a slice of the queue to the worker, which then decides whether the intake stays open.
@@ -450,7 +467,7 @@ impl Consumer {
             match end {
                 None => self.queue.push_front((of, fetched, index)),
                 Some(Ok(_)) => self.brokers.mend(&of),
-                Some(Err(error)) => self.stop_partition(&of, &error),
+                Some(Err(error)) => self.on_unreadable_batch(&of, &error, port),
             }
         }
     }
@@ -580,16 +597,31 @@ fn half(id: u128) -> u64 {
 }
 
 /// A partition of a topic that the ingress sees for the first time.
-fn start_of(config: &Ingress, of: &TopicPartition) -> Partition {
+fn start_of(config: &Ingress, of: &TopicPartition, port: &mut dyn Port) -> Partition {
     let seek = match &config.start {
         Start::Time(time) => Seek::Time(*time),
         Start::Offsets(all) => match all.iter().rfind(|it| (&it.0, it.1) == (&of.topic, of.partition)) {
             Some((.., offset)) => return Partition::at(*offset),
             None if config.group.is_some() => Seek::Group,
-            None => Seek::Time(config.reset),
+            None => {
+                warn_if_left_out(config, of, port);
+                Seek::Time(config.reset)
+            }
         },
     };
     Partition { seek: Some(seek), ..Partition::at(EARLIEST) }
+}
+
+/// Reports a partition that has an offset neither in `specific-offsets` nor in the group.
+fn warn_if_left_out(config: &Ingress, of: &TopicPartition, port: &mut dyn Port) {
+    if matches!(&config.start, Start::Offsets(all) if !all.is_empty()) {
+        let place = if config.reset == LATEST { "end, and skips its records so far" } else { "beginning" };
+        let text = format!(
+            "`specific-offsets` leaves out partition {} of `{}`, so the ingress starts at its {place}",
+            of.partition, of.topic
+        );
+        port.event("kafka-left-out", &text);
+    }
 }
 
 impl Connector for Consumer {

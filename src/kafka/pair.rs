@@ -63,6 +63,7 @@ impl Pair {
                 value_type: None,
                 targets: Vec::new(),
                 ignored: Vec::new(),
+                skip_to: Vec::new(),
             }],
             group: None,
             stored_as: None,

@@ -95,7 +95,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 ),
                 AlarmKind::KafkaBatch => (
                     AlarmKind::KafkaBatch,
-                    "The partition waits. Give the node more memory, or start behind the batch (docs/reference/kafka.md).",
+                    "The partition waits. Give the node more memory, or skip the batch with `skipTo` (docs/reference/kafka.md).",
                 ),
                 AlarmKind::ResultsHeld => (
                     AlarmKind::ResultsHeld,

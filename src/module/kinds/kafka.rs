@@ -147,6 +147,7 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     let targets = mqtt_ingress::targets(fields.optional("targets"), report);
     let ignored = fields.optional("ignoreOffsetsOf").and_then(|node| fields::items(node, report));
     let ignored = ignored.into_iter().flatten().filter_map(|node| fields::type_name(node, report)).collect();
+    let skip_to = fields.optional("skipTo").map(|node| skip_to(node, report)).unwrap_or_default();
     // StateFun requires `targets`. Without them an unknown key may be their misspelling, and the error that
     // the records go nowhere would hide a warning.
     if targets.is_empty() {
@@ -154,7 +155,22 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     } else {
         fields.finish_leniently(&HOMES, report);
     }
-    Some(Topic { name: name?, format: format?, value_type, targets, ignored })
+    Some(Topic { name: name?, format: format?, value_type, targets, ignored, skip_to })
+}
+
+fn skip_to(node: &Yaml, report: &mut Report) -> Vec<(i32, i64)> {
+    let mut offsets = Vec::new();
+    for entry in properties::pairs(node, report) {
+        let partition = entry.key.strip_prefix("partition-").and_then(|number| number.parse::<u16>().ok());
+        let Some(partition) = partition else {
+            report.add(entry.key_place, "expected a partition, like `partition-0`", None);
+            continue;
+        };
+        if let Some(offset) = fields::number(&entry.value, 0, i64::MAX.cast_unsigned(), report) {
+            offsets.push((partition.into(), offset.cast_signed()));
+        }
+    }
+    offsets
 }
 
 fn topic_name(node: &Yaml, report: &mut Report) -> Option<SmolStr> {
@@ -244,7 +260,10 @@ const HOMES: [(&[&str], &str); 7] = [
     (&["transactionTimeout", "transactionTimeoutMillis"], "under `deliverySemantic` of an egress"),
     (&["deliverySemantic"], "directly under `spec` of an egress"),
     (&["offsets", "date"], "under `startupPosition`, with the `type` that uses it"),
-    (&["topic", "valueType", "targets", "format", "ignoreOffsetsOf"], "in an entry of an ingress's `topics`"),
+    (
+        &["topic", "valueType", "targets", "format", "ignoreOffsetsOf", "skipTo"],
+        "in an entry of an ingress's `topics`",
+    ),
     (
         &["consumerGroupId", "startupPosition", "autoOffsetResetPosition", "storedAs", "topics"],
         "directly under `spec` of an ingress",

@@ -148,3 +148,11 @@ fn only_ingresses_with_different_topics_share_a_stored_id() {
     let ignoring = parse(&second.replace("topic: t", "topic: t, ignoreOffsetsOf: [a/in]")).unwrap();
     assert!(warnings(&ignoring).contains("has no effect: `a/second` uses those offsets of `t`"));
 }
+
+#[test]
+fn skip_to_takes_an_offset_for_each_partition() {
+    let with = |value: &str| parse(&ingress("").replace("topic: t", &format!("topic: t, skipTo: {value}")));
+    let module = with("{partition-0: 2, partition-3: 91}").unwrap();
+    assert_eq!(settings(&module).topics[0].skip_to, [(0, 2), (3, 91)]);
+    assert!(with("{t/0: 2}").unwrap_err().contains("like `partition-0`"));
+}

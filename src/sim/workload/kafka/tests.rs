@@ -285,3 +285,34 @@ fn a_gap_stays_in_the_status_when_its_topic_or_its_ingress_is_removed() {
         assert!(gaps.len() == 1 && gaps[0].starts_with("sim/in: up to 2 records"), "{gaps:?}");
     }
 }
+
+#[test]
+fn skip_to_passes_an_unreadable_batch_and_leaves_the_other_partitions_alone() {
+    // A batch with an even number of records is compressed.
+    for records in [1, 2] {
+        let mut books = calm(&[]);
+        books.await_start().unwrap();
+        books.simulation.kafka().topic("in")[1]
+            .write(&vec![("huge".to_owned(), "x".repeat(200_000)); records], None);
+        books.pass(Duration::from_secs(5));
+        books.simulation.stop_kafka(Duration::from_secs(10));
+        books.count(0, "a", 3);
+        books.count(1, "b", 3);
+        let keys = format!("topic: in, skipTo: {{partition-0: 2, partition-1: {records}}},");
+        books.simulation.restart_with(application(&MODULE.replace("topic: in,", &keys)));
+        books.assert_balanced();
+        assert!(books.problems().is_empty());
+        assert_eq!(books.simulation.logged["kafka-skipped"].len(), 1);
+    }
+}
+
+#[test]
+fn a_partition_that_specific_offsets_leaves_out_is_reported() {
+    for group in ["consumerGroupId: sim", ""] {
+        let start = "specific-offsets, offsets: [in/0: 0, brief/0: 0, brief/1: 0]";
+        let mut books = calm(&[("latest", start), ("consumerGroupId: sim", group)]);
+        books.await_start().unwrap();
+        let logged = format!("{:?}", books.simulation.logged["kafka-left-out"]);
+        assert!(logged.contains("partition 1 of `in`, so the ingress starts at its end"), "{logged}");
+    }
+}
