@@ -276,7 +276,7 @@ impl Producer {
                 self.is_time_refused = true;
                 lane.refuse(part.error);
             }
-            (Action::Produce, error) if code::UNFIT.contains(&error) => {
+            (Action::Produce, error) if lane.is_unfit(error) => {
                 if let Some(record) = lane.split() {
                     let mut text =
                         format!("Kafka refuses the record for `{}`: {}", of.topic, describe(error));

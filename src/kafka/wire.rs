@@ -398,27 +398,32 @@ fn text(text: &str) -> StrBytes {
 /// Kafka's error codes that the connectors tell apart.
 pub(super) mod code {
     pub(in crate::kafka) const OFFSET_OUT_OF_RANGE: i16 = 1;
+    /// A batch was damaged on its way. Before Kafka 2.4 also: a record for a compacted topic has no key.
+    pub(in crate::kafka) const CORRUPT: i16 = 2;
     pub(in crate::kafka) const UNKNOWN_TOPIC: i16 = 3;
     pub(in crate::kafka) const LEADER_NOT_AVAILABLE: i16 = 5;
     /// Also stands for an answer that exceeds this node's bound.
     pub(in crate::kafka) const MESSAGE_TOO_LARGE: i16 = 10;
     /// Also stands for a request without an answer.
     pub(in crate::kafka) const NETWORK: i16 = 13;
+    pub(in crate::kafka) const NOT_ENOUGH_REPLICAS: i16 = 19;
     pub(in crate::kafka) const TOPIC_FORBIDDEN: i16 = 29;
     pub(in crate::kafka) const INVALID_TIMESTAMP: i16 = 32;
     pub(in crate::kafka) const DUPLICATE_SEQUENCE: i16 = 46;
-    /// Also stands for a fetch that is over its quota.
-    pub(in crate::kafka) const THROTTLED: i16 = 89;
-    /// The batch is corrupt, too large (twice), for an invalid topic, or has an invalid record.
-    pub(in crate::kafka) const UNFIT: [i16; 5] = [2, MESSAGE_TOO_LARGE, 18, 17, 87];
-    /// The sequence number, the producer's epoch or its id is refused.
-    pub(in crate::kafka) const STAMP_REFUSED: [i16; 3] = [45, 47, 59];
+    /// Stands for the empty answer to a fetch that is over its quota. Kafka has no such code.
+    pub(in crate::kafka) const THROTTLED: i16 = i16::MIN;
+    /// The batch is too large (twice), for an invalid topic, or has an invalid record.
+    pub(in crate::kafka) const UNFIT: [i16; 4] = [MESSAGE_TOO_LARGE, 18, 17, 87];
+    /// The sequence number, the producer's epoch (twice) or its id (twice) is refused.
+    pub(in crate::kafka) const STAMP_REFUSED: [i16; 5] = [45, 47, 90, 49, 59];
 }
 
 pub(super) fn describe(error: i16) -> String {
     match error {
         code::UNKNOWN_TOPIC | 100 => "it does not exist".to_owned(),
-        25 => "another consumer uses it; give this ingress a `consumerGroupId` of its own".to_owned(),
+        22 | 25 | 27 => {
+            "another consumer uses it; give this ingress a `consumerGroupId` of its own".to_owned()
+        }
         code::TOPIC_FORBIDDEN | 30 | 31 => "the broker's access list (ACL) forbids it".to_owned(),
         _ => match ResponseError::try_from_code(error) {
             Some(name) => format!("the broker says {name} ({error})"),

@@ -22,7 +22,10 @@ pub struct Kafka {
     pub batch_bytes_max: Option<usize>,
     /// The topic that connectors may write to, but not read.
     pub unreadable: Option<&'static str>,
-    producers: i64,
+    /// The error with which the brokers refuse all batches of the producer ids up to this one.
+    pub refusal: Option<(i16, i64)>,
+    /// The last producer id that was given out.
+    pub producers: i64,
 }
 
 /// The planted mistakes, one for each rule of docs/internals/protocols/kafka.md. Those on the wire are
@@ -163,12 +166,15 @@ impl Kafka {
         request.advance(4);
         let mistake = self.mistake;
         let bytes_max = self.batch_bytes_max.unwrap_or(usize::MAX);
+        let refusal = self.refusal;
         each_partition(request, out, &mut |topic, index, request, out| {
             let length = request.get_u32() as usize;
             let batch = request.split_to(length);
+            let producer = (&batch[log::PRODUCER_AT..]).get_i64();
+            let refusal = refusal.filter(|(_, last)| producer <= *last).map(|(error, _)| error);
             let written = self.led(caller, topic, index).and_then(|log| match batch.len() {
                 bytes if bytes_max < bytes => Err(10),
-                _ => log.produce(&batch, caller, mistake),
+                _ => refusal.map_or_else(|| log.produce(&batch, caller, mistake), Err),
             });
             out.put_i16(written.err().unwrap_or(0));
             out.put_i64(written.unwrap_or(-1));

@@ -69,6 +69,8 @@ struct Batch {
     may_be_compacted: bool,
     /// Whether a doubt about the batch was reported.
     is_doubted: bool,
+    /// How often the broker has called the batch corrupt.
+    corrupt_answers: u8,
 }
 
 #[derive(Clone, Copy)]
@@ -99,6 +101,7 @@ impl Batch {
             read_to: None,
             may_be_compacted: false,
             is_doubted: false,
+            corrupt_answers: 0,
         }
     }
 }
@@ -282,10 +285,23 @@ impl Lane {
 
     /// The broker has answered the last attempt with an error. After most errors it may still have written.
     pub(super) fn refuse(&mut self, error: i16) {
-        if [code::UNKNOWN_TOPIC, code::TOPIC_FORBIDDEN, code::INVALID_TIMESTAMP].contains(&error)
-            && let Some(batch) = &mut self.batch
-        {
+        let Some(batch) = &mut self.batch else { return };
+        if NOT_WRITTEN.contains(&error) {
             batch.attempts = batch.attempts.saturating_sub(1);
+        }
+        if error == code::CORRUPT {
+            batch.corrupt_answers = batch.corrupt_answers.saturating_add(1);
+        }
+    }
+
+    /// Whether this error means that the broker will never take the batch as it is.
+    pub(super) fn is_unfit(&self, error: i16) -> bool {
+        let Some(batch) = &self.batch else { return false };
+        match error {
+            code::CORRUPT => {
+                CORRUPT_REPEATS_MAX <= batch.corrupt_answers && !batch.records.iter().all(Record::has_key)
+            }
+            _ => code::UNFIT.contains(&error),
         }
     }
 
@@ -308,6 +324,16 @@ impl Lane {
     }
 }
 
+/// The errors with which a broker answers before it writes.
+const NOT_WRITTEN: [i16; 5] = [
+    code::CORRUPT,
+    code::UNKNOWN_TOPIC,
+    code::NOT_ENOUGH_REPLICAS,
+    code::TOPIC_FORBIDDEN,
+    code::INVALID_TIMESTAMP,
+];
+/// The repeats after which a missing key, and not damage, is why a batch is called corrupt (chosen).
+const CORRUPT_REPEATS_MAX: u8 = 3;
 /// How long knowledge of a partition's end holds. An older floor would make a read back longer. A broker
 /// keeps a producer for a day, or, if its batches have no time, until a check that runs every ten minutes.
 const FRESH: Duration = Duration::from_secs(10);
@@ -342,6 +368,16 @@ mod tests {
             [&offset.to_be_bytes(), &writer.finish(stamp(producer), -1, 0)[8..]].concat()
         };
         batches.iter().flat_map(encode).collect()
+    }
+
+    #[test]
+    fn a_batch_without_keys_is_unfit_only_if_it_stays_corrupt() {
+        let mut lane = unsure();
+        for _ in 0..CORRUPT_REPEATS_MAX {
+            assert!(!lane.is_unfit(code::CORRUPT));
+            lane.refuse(code::CORRUPT);
+        }
+        assert!(lane.is_unfit(code::CORRUPT));
     }
 
     #[test]

@@ -109,6 +109,10 @@ impl Record {
         number.checked_rem(count as u64)?.try_into().ok()
     }
 
+    pub(super) fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
     /// At least the bytes that it takes in a batch.
     pub(super) fn wire_bytes(&self) -> usize {
         self.payloads().map(|payload| payload.len()).sum::<usize>() + 80

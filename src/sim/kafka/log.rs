@@ -163,6 +163,7 @@ impl Log {
 
 const OTHER_PRODUCER: i64 = 1 << 30;
 const HOUR_MS: u64 = 3_600_000;
-/// Where a batch has its first time and its number of records.
+/// Where a batch has its first time, its producer id and its number of records.
 const TIME_AT: usize = 27;
+pub(super) const PRODUCER_AT: usize = 43;
 const COUNT_AT: usize = 57;

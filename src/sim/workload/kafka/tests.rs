@@ -316,3 +316,32 @@ fn a_partition_that_specific_offsets_leaves_out_is_reported() {
         assert!(logged.contains("partition 1 of `in`, so the ingress starts at its end"), "{logged}");
     }
 }
+
+#[test]
+fn a_producer_id_that_kafka_refuses_is_replaced() {
+    for error in [45, 47, 49, 59, 90] {
+        let mut books = calm(&[]);
+        books.await_start().unwrap();
+        books.count(0, "a", 3);
+        books.pass(Duration::from_secs(5));
+        let kafka = books.simulation.kafka();
+        kafka.refusal = Some((error, kafka.producers));
+        books.count(0, "a", 3);
+        books.assert_balanced();
+    }
+}
+
+#[test]
+fn only_the_errors_that_java_gives_up_at_make_dead_letters() {
+    let mut books = calm(&[]);
+    books.await_start().unwrap();
+    // 46 acknowledges the batch. The others refuse its size, its topic or a record.
+    for error in (-1..=140).filter(|error| ![0, 46, 10, 18, 17, 87].contains(error)) {
+        books.simulation.kafka().refusal = Some((error, i64::MAX));
+        books.count(0, "a", 1);
+        books.pass(Duration::from_secs(if error == 2 { 60 } else { 6 }));
+    }
+    books.simulation.kafka().refusal = None;
+    books.assert_balanced();
+    assert!(books.letters().is_empty());
+}
