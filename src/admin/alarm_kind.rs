@@ -47,6 +47,7 @@ keywords! {
         Joins = "joins",
         KafkaBatch = "kafka-batch",
         KafkaGap = KAFKA_GAP,
+        KafkaQuota = "kafka-quota",
         KafkaShrunk = "kafka-shrunk",
         KafkaTransaction = "kafka-transaction",
         KafkaWaits = "kafka-waits",

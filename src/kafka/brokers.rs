@@ -12,6 +12,7 @@ use smol_str::SmolStr;
 
 use super::channel::{BrokerChannel, Outcome, Sockets};
 use super::config::{BrokerAddress, KafkaConfig, Role};
+use super::quota::{QUOTA, Quota};
 use super::wire::{Action, Part, Request, Response, TopicMetadata, TopicPartition, code, describe};
 use crate::admin::wording::without_error_number;
 use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
@@ -35,6 +36,8 @@ pub(super) struct Brokers {
     coordinator: Option<i32>,
     /// The end of the pause after a request for a producer id or the coordinator was refused.
     paused_until: Option<Instant>,
+    /// Present while a broker throttles the connector.
+    pub(super) quota: Option<Quota>,
     /// Why the last connection has failed, until metadata arrives.
     failure: Option<String>,
     /// What the shell was last told: whether there is no [`failure`](Self::failure).
@@ -74,6 +77,7 @@ impl Brokers {
             refreshed: (now, 0),
             coordinator: None,
             paused_until: None,
+            quota: None,
             failure: Some(String::new()),
             is_reached: false,
             problems: SmallMap::new(),
@@ -108,7 +112,10 @@ impl Brokers {
                     .get_mut(&id)
                     .map(|channel| channel.receive(now, &bytes, &mut self.sockets))
                 {
-                    Some(Ok(Some(outcome))) => self.on_outcome(now, outcome),
+                    Some(Ok(Some(outcome))) => {
+                        self.note_throttle(now, id);
+                        self.on_outcome(now, outcome);
+                    }
                     Some(Err(cause)) => self.fail(now, id, &cause),
                     _ => {}
                 }
@@ -133,16 +140,17 @@ impl Brokers {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         // A request that fails as it is sent leaves an answer for the next flush.
         let answer = (!self.answers.is_empty()).then_some(self.refreshed.0);
-        let own = [answer, self.refresh_at, self.paused_until];
+        let own = [answer, self.refresh_at, self.paused_until, self.quota.as_ref().map(|quota| quota.until)];
         self.channels.values().map(BrokerChannel::poll_timeout).chain(own).flatten().min()
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         self.refresh_at.take_if(|at| *at <= now);
         self.paused_until.take_if(|until| *until <= now);
+        self.quota.take_if(|quota| quota.until <= now);
         let is_due = |channel: &BrokerChannel| channel.poll_timeout().is_some_and(|at| at <= now);
         while let Some((&id, channel)) = self.channels.iter_mut().find(|(_, channel)| is_due(channel)) {
-            if let Err(cause) = channel.handle_timeout(&mut self.sockets) {
+            if let Err(cause) = channel.handle_timeout(now, &mut self.sockets) {
                 self.fail(now, id, &cause);
             }
         }
@@ -196,7 +204,7 @@ impl Brokers {
 
     /// The leader of a partition if it can take a request now. Connects to it if necessary.
     pub(super) fn idle_leader(&mut self, of: &TopicPartition) -> Option<i32> {
-        self.leader(of).map(|(id, _)| id).filter(|id| self.is_idle(*id))
+        self.leader(of).map(|(id, _)| id).filter(|id| self.is_free(*id))
     }
 
     /// The coordinator of a group if it can take a request now. Looks for it if necessary.
@@ -204,7 +212,7 @@ impl Brokers {
         if self.coordinator.is_none() && self.paused_until.is_none() {
             self.ask_any(now, Request::FindCoordinator(group.to_owned()));
         }
-        self.coordinator.filter(|id| self.is_idle(*id))
+        self.coordinator.filter(|id| self.is_free(*id))
     }
 
     pub(super) fn ask_for_producer_id(&mut self, now: Instant) {
@@ -227,7 +235,7 @@ impl Brokers {
     /// Reports the error of a partition, which then has no leader until the next metadata.
     pub(super) fn retry(&mut self, now: Instant, part: &Part) {
         let Part { of, error, .. } = part;
-        // The broker holds the next request back until the quota allows it.
+        // The channel waits until the quota allows the next request.
         if *error == code::THROTTLED {
             return;
         }
@@ -304,6 +312,7 @@ impl Brokers {
     pub(super) fn status(&self, general: ConnectorStatus) -> ConnectorStatus {
         let failure = self.failure();
         let silent_since = self.channels.range(0..).filter_map(|(_, channel)| channel.silent_since()).min();
+        let quota = self.quota.as_ref().filter(|quota| quota.is_tight()).map(Quota::problem);
         ConnectorStatus {
             silent_since_ms: silent_since.filter(|_| failure.is_none()).map(|since| since.as_millis()),
             connection: if failure.is_some() {
@@ -313,7 +322,7 @@ impl Brokers {
             },
             away_since_ms: general.away_since_ms.filter(|_| failure.is_some()),
             last_error: failure.filter(|cause| !cause.is_empty()).cloned(),
-            problems: self.problems().take(PROBLEMS_SHOWN_MAX).cloned().collect(),
+            problems: self.problems().take(PROBLEMS_SHOWN_MAX).cloned().chain(quota).collect(),
             ..general
         }
     }
@@ -326,14 +335,25 @@ impl Brokers {
         self.channels.iter().find(|(_, channel)| channel.number() == Some(connection)).map(|(id, _)| *id)
     }
 
-    fn is_idle(&mut self, id: i32) -> bool {
+    fn is_free(&mut self, id: i32) -> bool {
         self.channels.get_mut(&id).is_some_and(|channel| {
             channel.open(&mut self.sockets);
-            channel.is_idle()
+            channel.is_free()
         })
     }
 
-    /// Sends a request that any broker can answer, unless its kind is in flight. If no channel is idle,
+    /// Logs the first of a series of throttles.
+    fn note_throttle(&mut self, now: Instant, id: i32) {
+        let Some(end) = self.channels.get(&id).and_then(|channel| channel.throttled_until) else { return };
+        let is_first = self.quota.is_none();
+        let quota = self.quota.get_or_insert_with(|| Quota::new(now));
+        quota.extend(now, end);
+        if is_first {
+            self.events.push((QUOTA, quota.problem().text));
+        }
+    }
+
+    /// Sends a request that any broker can answer, unless its kind is in flight. If no channel is free,
     /// the caller tries again after the next input.
     fn ask_any(&mut self, now: Instant, request: Request) {
         if self
@@ -344,7 +364,7 @@ impl Brokers {
         {
             return;
         }
-        if let Some((&id, _)) = self.channels.iter().rfind(|(_, channel)| channel.is_idle()) {
+        if let Some((&id, _)) = self.channels.iter().rfind(|(_, channel)| channel.is_free()) {
             return self.ask(now, id, request);
         }
         // A channel that keeps failing may be opening all the time, and must not keep the others from trying.

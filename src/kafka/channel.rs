@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 
 use super::config::{BrokerAddress, KafkaConfig};
 use super::sasl::Sasl;
-use super::wire::{Action, Request, Response, code, describe};
+use super::wire::{Action, Reply, Request, Response, code, describe};
 use crate::backoff::Backoff;
 use crate::connector::io::{ConnectionNumber, Peer, SocketRequest};
 use crate::value::credentials::Secret;
@@ -19,6 +19,8 @@ pub(super) struct BrokerChannel {
     pub(super) failure: Option<String>,
     /// The connections that have failed since the last answer.
     pub(super) failures: u32,
+    /// The broker reads no request before this time, because the client is over a quota.
+    pub(super) throttled_until: Option<Instant>,
     state: State,
 }
 
@@ -66,10 +68,15 @@ pub(super) type Outcome = (Request, i16, Option<Response>);
 
 impl BrokerChannel {
     pub(super) fn new(address: BrokerAddress) -> Self {
-        Self { address, failure: None, failures: 0, state: State::Closed }
+        Self { address, failure: None, failures: 0, throttled_until: None, state: State::Closed }
     }
 
     /// Whether the channel can take a request now.
+    pub(super) fn is_free(&self) -> bool {
+        self.is_idle() && self.throttled_until.is_none()
+    }
+
+    /// Whether the channel is logged in, and has no request in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.connection().is_some_and(|connection| connection.is_ready && connection.asked.is_none())
     }
@@ -96,17 +103,21 @@ impl BrokerChannel {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        match &self.state {
+        let of_state = match &self.state {
             State::Closed => None,
             State::Waiting(until) => Some(*until),
             State::Open(connection) => {
                 connection.asked.as_ref().map(|asked| asked.deadline).or(connection.renew_at)
             }
-        }
+        };
+        of_state.into_iter().chain(self.throttled_until).min()
     }
 
     /// Handles the timeout that is due. An error ends the connection, here and in the other methods.
-    pub(super) fn handle_timeout(&mut self, sockets: &mut Sockets) -> Result<(), String> {
+    pub(super) fn handle_timeout(&mut self, now: Instant, sockets: &mut Sockets) -> Result<(), String> {
+        if self.throttled_until.take_if(|until| *until <= now).is_some() {
+            return Ok(());
+        }
         if self.asked().is_some() {
             return Err(self.explain("the broker does not answer"));
         }
@@ -233,10 +244,14 @@ impl BrokerChannel {
         }
         let frame = std::mem::take(&mut connection.received).freeze().slice(4..);
         let decoded = (frame.len() == length).then(|| asked.request.decode(asked.version, frame));
-        let (error, response) = decoded.flatten().ok_or(NOT_KAFKA)?;
+        let Reply { error, throttle_ms, response } = decoded.flatten().ok_or(NOT_KAFKA)?;
         let asked = connection.asked.take();
         if connection.is_ready {
             self.failures = 0;
+            if 0 < throttle_ms {
+                let throttle = Duration::from_millis(throttle_ms.into());
+                self.throttled_until = Some(now + throttle.min(THROTTLE_TIME_MAX));
+            }
             if connection.renew_at.is_some_and(|at| at <= now) {
                 self.close(sockets);
             }
@@ -308,6 +323,8 @@ const RECONNECT: Backoff = Backoff::millis(100, 10_000);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long a broker may take for a step of the handshake, or pause within an answer (chosen).
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+/// The longest throttle time that is believed (chosen: a full request at a quota of 150 bytes a second).
+const THROTTLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// The slowest uplink over which a request still arrives in time: 32 kbit/s (chosen).
 const UPLOAD_BYTES_PER_MS: u64 = 4;
 
@@ -333,7 +350,7 @@ mod tests {
         channel.open(&mut sockets);
         channel.ask(Instant::MIN, Request::ApiVersions, &mut sockets).unwrap();
         // The versions of SaslHandshake, InitProducerId and SaslAuthenticate; no mechanisms; the lifetime.
-        let versions = [0, 0, 3, 17, 1, 1, 22, 0, 0, 36, 1, 1];
+        let versions = [0, 0, 3, 17, 1, 1, 22, 0, 1, 36, 1, 1];
         for words in [&versions[..], &[0; 3], &[0, 0, 0, 0, 0, 0, 0, 4_000]] {
             answer(&mut channel, 0, words, &mut sockets);
         }
@@ -354,10 +371,20 @@ mod tests {
     }
 
     #[test]
+    fn a_throttled_channel_takes_no_request_until_the_time_has_passed() {
+        let (mut channel, mut sockets) = logged_in();
+        channel.ask(Instant::MIN, Request::InitProducerId, &mut sockets).unwrap();
+        assert!(answer(&mut channel, 0, &[0, 2_000, 0, 0, 0, 0, 0, 0], &mut sockets).is_some());
+        let until = Instant::from_secs(2);
+        assert_eq!((channel.is_free(), channel.poll_timeout()), (false, Some(until)));
+        assert!(channel.handle_timeout(until, &mut sockets).is_ok() && channel.is_free());
+    }
+
+    #[test]
     fn a_connection_is_replaced_before_its_login_expires() {
         let (mut idle, mut sockets) = logged_in();
         assert_eq!((idle.is_idle(), idle.poll_timeout()), (true, Some(Instant::from_secs(3))));
-        assert!(idle.handle_timeout(&mut sockets).is_ok() && idle.is_closed());
+        assert!(idle.handle_timeout(Instant::from_secs(3), &mut sockets).is_ok() && idle.is_closed());
 
         let (mut busy, mut sockets) = logged_in();
         for at_secs in [2, 3] {

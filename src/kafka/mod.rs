@@ -21,6 +21,7 @@ pub(crate) mod offsets;
 pub(crate) mod pair;
 mod probe;
 mod producer;
+mod quota;
 mod sasl;
 mod values;
 mod wire;

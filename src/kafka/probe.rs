@@ -29,6 +29,7 @@ impl Probe {
     /// The probe has ended when it has no requests, and awaits no answer.
     pub fn take_requests(&mut self) -> Vec<SocketRequest> {
         let brokers = &mut self.0;
+        brokers.channels.values_mut().for_each(|channel| channel.throttled_until = None);
         brokers.advance(NOW);
         brokers.channels.range_mut(0..).for_each(|(_, channel)| channel.open(&mut brokers.sockets));
         std::mem::take(&mut brokers.sockets.requests)

@@ -17,6 +17,7 @@ use smol_str::SmolStr;
 use super::batch::Stamp;
 use super::brokers::{Answer, Brokers, WAITS};
 use super::config::{Egress, LATEST};
+use super::quota::Quota;
 use super::values::{OUTBOX, StoredBatch, partition_key};
 use super::wire::{Action, Part, TopicPartition, code, describe};
 use crate::admin::{ConnectorProblem, ConnectorStatus};
@@ -329,8 +330,15 @@ impl Producer {
         let clock_ms = self.clock_ms.filter(|_| !self.is_time_refused);
         let time_ms = clock_ms.map_or(-1, |clock_ms| clock_ms + now.as_millis().cast_signed());
         let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(REQUEST_BYTES_MAX);
-        for (id, lanes) in led {
-            let Some(urgent) = lanes.iter().map(|(need, ..)| *need).min() else { continue };
+        for (id, mut lanes) in led {
+            let urgent = if self.brokers.quota.is_some() {
+                // During each throttle the first lane gets a new batch, and would starve the others.
+                lanes.sort_by_key(|(_, _, lane)| lane.oldest());
+                lanes.first().map(|(need, ..)| *need)
+            } else {
+                lanes.iter().map(|(need, ..)| *need).min()
+            };
+            let Some(urgent) = urgent else { continue };
             let mut parts = Vec::new();
             let mut bytes = 0;
             for (_, of, lane) in lanes.into_iter().filter(|(need, ..)| *need == urgent) {
@@ -347,6 +355,7 @@ impl Producer {
                     break;
                 }
             }
+            parts.sort_by(|one, other| one.of.cmp(&other.of));
             let action = match urgent {
                 Need::Floor => Action::ListOffsets { is_read_committed: false },
                 Need::Send => Action::Produce,
@@ -448,8 +457,10 @@ impl Connector for Producer {
 
     fn condition(&self) -> Condition {
         let held = self.brokers.memory_bytes();
-        // Results for a missing topic must move to storage, as those for an absent broker do.
-        let is_away = self.brokers.failure().is_some() || self.brokers.problems().next().is_some();
+        // Results that a missing topic or a quota holds up move to storage, like those for an absent broker.
+        let is_away = self.brokers.failure().is_some()
+            || self.brokers.problems().next().is_some()
+            || self.brokers.quota.as_ref().is_some_and(Quota::is_tight);
         Condition {
             bytes: MemoryUse { all: self.bytes + held, held, outbox: self.bytes },
             is_dirty: self.cut < self.next || self.has_lane_changes,

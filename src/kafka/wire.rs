@@ -97,6 +97,14 @@ pub(super) enum Response {
     Parts(Vec<Part>),
 }
 
+/// A decoded answer.
+pub(super) struct Reply {
+    pub(super) error: i16,
+    /// How long the client must send nothing to this broker, because it is over a quota.
+    pub(super) throttle_ms: u32,
+    pub(super) response: Response,
+}
+
 #[derive(Default)]
 pub(super) struct TopicMetadata {
     pub(super) error: i16,
@@ -181,11 +189,26 @@ impl Request {
         .ok()
     }
 
-    /// Decodes the answer after its length. Returns its error code too.
-    pub(super) fn decode(&self, version: i16, mut frame: Bytes) -> Option<(i16, Response)> {
+    /// The first version in which the client waits out a throttle time (KIP-219). In older versions the
+    /// broker has held the answer back for that time.
+    fn first_version_that_waits(&self) -> i16 {
+        match self {
+            Self::Partitions(Action::Produce, _) | Self::Metadata { .. } => 6,
+            Self::Partitions(Action::Fetch { .. }, _) => 8,
+            Self::Partitions(Action::ListOffsets { .. }, _) => 3,
+            Self::Partitions(Action::OffsetCommit(_) | Action::OffsetFetch(_), _) => 4,
+            Self::FindCoordinator(_) => 2,
+            Self::InitProducerId => 1,
+            Self::ApiVersions | Self::SaslHandshake(_) | Self::SaslAuthenticate(_) => i16::MAX,
+        }
+    }
+
+    /// Decodes the answer after its length.
+    pub(super) fn decode(&self, version: i16, mut frame: Bytes) -> Option<Reply> {
         let bytes = &mut frame;
+        let mut throttle_ms = 0;
         kafka::ResponseHeader::decode(bytes, i16::from(self.api().flexible <= version)).ok()?;
-        Some(match self {
+        let (error, response) = match self {
             Self::ApiVersions => {
                 let answer = kafka::ApiVersionsResponse::decode(bytes, version).ok()?;
                 let all = answer.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version));
@@ -203,21 +226,28 @@ impl Request {
                 (answer.error_code, Response::Login(message, answer.session_lifetime_ms))
             }
             Self::Metadata { .. } => {
-                (0, metadata(kafka::MetadataResponse::decode(bytes, version).ok()?, version)?)
+                let answer = kafka::MetadataResponse::decode(bytes, version).ok()?;
+                throttle_ms = answer.throttle_time_ms;
+                (0, metadata(answer, version)?)
             }
             Self::InitProducerId => {
                 let answer = kafka::InitProducerIdResponse::decode(bytes, version).ok()?;
+                throttle_ms = answer.throttle_time_ms;
                 (answer.error_code, Response::ProducerId(answer.producer_id.0, answer.producer_epoch))
             }
             Self::FindCoordinator(_) => {
                 let answer = kafka::FindCoordinatorResponse::decode(bytes, version).ok()?;
+                throttle_ms = answer.throttle_time_ms;
                 (answer.error_code, Response::Coordinator(answer.node_id.0))
             }
             Self::Partitions(action, _) => {
                 let mut parts = Vec::new();
-                (action.decode(version, bytes, &mut parts)?, Response::Parts(parts))
+                (action.decode(version, bytes, &mut parts, &mut throttle_ms)?, Response::Parts(parts))
             }
-        })
+        };
+        let must_wait = self.first_version_that_waits() <= version;
+        let throttle_ms = if must_wait { throttle_ms.try_into().unwrap_or(0) } else { 0 };
+        Some(Reply { error, throttle_ms, response })
     }
 }
 
@@ -306,15 +336,23 @@ impl Action {
         .ok()
     }
 
-    /// Appends the answer's partitions to `parts`, and returns the error code of the whole answer.
-    fn decode(&self, version: i16, bytes: &mut Bytes, parts: &mut Vec<Part>) -> Option<i16> {
+    /// Fills in the answer's partitions and throttle time, and returns the error code of the whole answer.
+    fn decode(
+        &self,
+        version: i16,
+        bytes: &mut Bytes,
+        parts: &mut Vec<Part>,
+        throttle_ms: &mut i32,
+    ) -> Option<i16> {
         let part = |topic: &TopicName, partition, error, offset| {
             let of = TopicPartition { topic: topic.as_str().into(), partition };
             Part { of, error, offset, ..Part::default() }
         };
         match self {
             Self::Produce => {
-                for topic in &kafka::ProduceResponse::decode(bytes, version).ok()?.responses {
+                let answer = kafka::ProduceResponse::decode(bytes, version).ok()?;
+                *throttle_ms = answer.throttle_time_ms;
+                for topic in &answer.responses {
                     for it in &topic.partition_responses {
                         parts.push(part(&topic.name, it.index, it.error_code, it.base_offset));
                     }
@@ -322,6 +360,7 @@ impl Action {
             }
             Self::Fetch { is_read_committed, .. } => {
                 let answer = kafka::FetchResponse::decode(bytes, version).ok()?;
+                *throttle_ms = answer.throttle_time_ms;
                 for topic in &answer.responses {
                     for it in &topic.partitions {
                         let end = if *is_read_committed { it.last_stable_offset } else { it.high_watermark };
@@ -343,14 +382,18 @@ impl Action {
                 return Some(if is_throttled { code::THROTTLED } else { answer.error_code });
             }
             Self::ListOffsets { .. } => {
-                for topic in &kafka::ListOffsetsResponse::decode(bytes, version).ok()?.topics {
+                let answer = kafka::ListOffsetsResponse::decode(bytes, version).ok()?;
+                *throttle_ms = answer.throttle_time_ms;
+                for topic in &answer.topics {
                     for it in &topic.partitions {
                         parts.push(part(&topic.name, it.partition_index, it.error_code, it.offset));
                     }
                 }
             }
             Self::OffsetCommit(_) => {
-                for topic in &kafka::OffsetCommitResponse::decode(bytes, version).ok()?.topics {
+                let answer = kafka::OffsetCommitResponse::decode(bytes, version).ok()?;
+                *throttle_ms = answer.throttle_time_ms;
+                for topic in &answer.topics {
                     for it in &topic.partitions {
                         parts.push(part(&topic.name, it.partition_index, it.error_code, 0));
                     }
@@ -358,6 +401,7 @@ impl Action {
             }
             Self::OffsetFetch(_) => {
                 let answer = kafka::OffsetFetchResponse::decode(bytes, version).ok()?;
+                *throttle_ms = answer.throttle_time_ms;
                 for topic in &answer.topics {
                     for it in &topic.partitions {
                         parts.push(part(&topic.name, it.partition_index, it.error_code, it.committed_offset));
@@ -476,7 +520,16 @@ mod tests {
     fn an_empty_answer_to_a_fetch_is_told_from_a_throttled_one() {
         for (throttle_ms, expected) in [(0, 0), (9, code::THROTTLED)] {
             let frame = vec![0, 0, 0, 1, 0, 0, 0, throttle_ms, 0, 0, 0, 0];
-            assert_eq!(fetch(0).decode(4, frame.into()).unwrap().0, expected);
+            assert_eq!(fetch(0).decode(4, frame.into()).unwrap().error, expected);
+        }
+    }
+
+    #[test]
+    fn a_throttle_time_counts_unless_the_broker_has_waited_itself() {
+        let request = Request::Partitions(Action::Produce, Vec::new());
+        for (version, expected) in [(5, 0), (6, 9)] {
+            let frame = vec![0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9];
+            assert_eq!(request.decode(version, frame.into()).unwrap().throttle_ms, expected);
         }
     }
 }

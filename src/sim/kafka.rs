@@ -1,8 +1,9 @@
 //! A Kafka cluster of three brokers, as far as FogFun's connectors can tell.
 //!
-//! It speaks the oldest version of each request that the connectors know, with an encoder of its own. Like
-//! Kafka it sends whole batches, sends aborted records along with their list, knows a producer's last five
-//! batches until it forgets the producer, and refuses a time that is more than an hour ahead.
+//! It has an encoder of its own, and speaks the oldest version of each request that the connectors know,
+//! except that it takes batches in the first version in which a client waits out a quota. Like Kafka it sends
+//! whole batches, sends aborted records along with their list, knows a producer's last five batches until it
+//! forgets the producer, and refuses a time that is more than an hour ahead.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -24,6 +25,10 @@ pub struct Kafka {
     pub unreadable: Option<&'static str>,
     /// The error with which the brokers refuse all batches of the producer ids up to this one.
     pub refusal: Option<(i16, i64)>,
+    /// The throttle time in the answer to each batch.
+    pub throttle_ms: u32,
+    /// When each request has arrived that was answered with a throttle time.
+    pub produced_at_ms: Vec<u64>,
     /// The last producer id that was given out.
     pub producers: i64,
 }
@@ -81,7 +86,7 @@ pub const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
 /// The key and the only version of each request.
 const VERSIONS: [(i16, i16); 9] =
-    [(PRODUCE, 3), (FETCH, 4), (2, 2), (3, 4), (8, 2), (9, 2), (10, 0), (18, 0), (22, 0)];
+    [(PRODUCE, 6), (FETCH, 4), (2, 2), (3, 4), (8, 2), (9, 2), (10, 0), (18, 0), (22, 0)];
 
 impl Kafka {
     /// Creates the topic with two partitions, if it is missing.
@@ -179,8 +184,12 @@ impl Kafka {
             out.put_i16(written.err().unwrap_or(0));
             out.put_i64(written.unwrap_or(-1));
             out.put_i64(-1);
+            out.put_i64(0);
         });
-        out.put_i32(0);
+        out.put_u32(self.throttle_ms);
+        if 0 < self.throttle_ms {
+            self.produced_at_ms.push(caller.wall_ms);
+        }
     }
 
     fn fetch(&mut self, caller: Caller, request: &mut Bytes, out: &mut Vec<u8>) -> u32 {

@@ -93,6 +93,10 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                     AlarmKind::KafkaTransaction,
                     "Later records wait until its writer ends it, or it times out. `kafka-transactions.sh find-hanging` finds lost ones.",
                 ),
+                AlarmKind::KafkaQuota => (
+                    AlarmKind::KafkaQuota,
+                    "Raise the quota of this user or `client.id` at Kafka. The node goes on at that pace, and nothing is lost.",
+                ),
                 AlarmKind::KafkaBatch => (
                     AlarmKind::KafkaBatch,
                     "The partition waits. Give the node more memory, or skip the batch with `skipTo` (docs/reference/kafka.md).",

@@ -131,6 +131,12 @@ impl Lane {
         self.batch.as_ref().map_or(0, |batch| batch.records.len())
     }
 
+    /// The number of the record that has waited longest.
+    pub(super) fn oldest(&self) -> Option<u64> {
+        let in_batch = self.batch.as_ref().and_then(|batch| batch.records.first());
+        in_batch.or(self.queue.front()).map(|record| record.number)
+    }
+
     pub(super) fn need(&mut self, now: Instant) -> Option<Need> {
         if self.is_asked {
             return None;

@@ -345,3 +345,27 @@ fn only_the_errors_that_java_gives_up_at_make_dead_letters() {
     books.assert_balanced();
     assert!(books.letters().is_empty());
 }
+
+#[test]
+fn a_quota_is_waited_out_and_named_and_starves_no_partition() {
+    let mut books = calm(&[]);
+    books.await_start().unwrap();
+    let kafka = books.simulation.kafka();
+    kafka.throttle_ms = 40_000;
+    kafka.topic("out")[1].leader = 0;
+    for _ in 0..6 {
+        (0..8).for_each(|key| books.count(0, &key.to_string(), 1));
+        books.pass(Duration::from_secs(30));
+    }
+    assert_eq!(
+        books.problems(),
+        ["the node is over its quota at Kafka, which has it wait up to 40000 ms at a time"]
+    );
+    let kafka = books.simulation.kafka();
+    assert!(kafka.produced_at_ms.is_sorted_by(|one, next| one + 40_000 <= *next));
+    assert!(kafka.topic("out").iter().all(|log| 8 <= log.end));
+    kafka.throttle_ms = 0;
+    books.pass(Duration::from_secs(40));
+    books.assert_balanced();
+    assert!(books.problems().is_empty() && !books.simulation.logged.contains_key("kafka-away"));
+}
