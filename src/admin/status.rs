@@ -97,7 +97,9 @@ impl Status {
     /// start.
     pub fn records_out(&self) -> u64 {
         let served = &self.node.http.served;
-        let unconfirmed: u64 = self.sessions().map(|session| session.outbox_in_flight).sum();
+        // Only a session at an MQTT broker counts a record as published before it is confirmed.
+        let at_brokers = self.sessions().filter(|session| session.peer.is_none());
+        let unconfirmed: u64 = at_brokers.map(|session| session.outbox_in_flight).sum();
         let relayed = self.listener().map_or(0, |listener| listener.relayed);
         self.published().saturating_sub(unconfirmed) + served.replied + served.fetched + relayed
     }

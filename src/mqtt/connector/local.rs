@@ -229,11 +229,12 @@ impl Connector for ConnectorAtListener {
             let text = format!("its results wait for a subscriber of `{}`", first.topic.escape_debug());
             problems.push(ConnectorProblem { kind: "results-held".to_owned(), text, since_ms: 0 });
         }
+        let outbox_in_flight: u64 = self.uncommitted.iter().map(|(_, count)| count).sum();
         Some(ConnectorStatus {
             connection: ConnectionStatus::Connected,
             away_since_ms: None,
-            published: general.published.saturating_sub(self.births),
-            outbox_in_flight: self.uncommitted.iter().map(|(_, count)| count).sum(),
+            published: general.published.saturating_sub(self.births + outbox_in_flight),
+            outbox_in_flight,
             problems,
             ..general
         })

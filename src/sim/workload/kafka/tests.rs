@@ -1,7 +1,7 @@
 //! Scenes without random faults: what a connector does when Kafka or a record is not as it should be.
 
 use super::*;
-use crate::admin::{AdminRequest, DeadLetterFilter};
+use crate::admin::{AdminRequest, DeadLetterFilter, Status};
 use crate::sim::swarm;
 
 /// A board with a worker of 1 MiB, whose module has these replacements.
@@ -368,4 +368,17 @@ fn a_quota_is_waited_out_and_named_and_starves_no_partition() {
     books.pass(Duration::from_secs(40));
     books.assert_balanced();
     assert!(books.problems().is_empty() && !books.simulation.logged.contains_key("kafka-away"));
+}
+
+#[test]
+fn a_batch_in_flight_does_not_lower_the_count_of_results_that_went_out() {
+    let mut books = calm(&[]);
+    books.await_start().unwrap();
+    books.count(0, "a", 50);
+    books.assert_balanced();
+    books.simulation.kafka().refusal = Some((19, i64::MAX));
+    books.count(0, "a", 30);
+    books.pass(Duration::from_secs(5));
+    let status = Status::from(serde_json::json!({ "workers": [{ "sessions": books.sessions() }] }));
+    assert_eq!(status.records_out(), 50);
 }
