@@ -57,6 +57,9 @@ pub(super) struct Consumer {
     now: Instant,
     /// The earliest time at which the group gets offsets again; `None` once it has passed.
     report_at: Option<Instant>,
+    /// When the group gets the offsets again although they have not changed. An operator may have reset them,
+    /// and Kafka drops them after a week.
+    repeat_at: Option<Instant>,
     /// The earliest time at which a closed intake asks for the partitions' ends again.
     measure_at: Option<Instant>,
     /// Draws the partition with which a fetch begins.
@@ -160,6 +163,7 @@ impl Consumer {
             pace: Pace::default(),
             now,
             report_at: None,
+            repeat_at: None,
             measure_at: None,
             random,
             stop_deadline: None,
@@ -501,6 +505,7 @@ impl Consumer {
         let action = if is_seeking { Action::OffsetFetch } else { Action::OffsetCommit };
         self.brokers.ask_about(self.now, id, action(group.clone()), parts);
         if !is_seeking {
+            self.repeat_at = Some(self.now + REPEAT_EVERY);
             self.report_at =
                 Some(self.now + if self.stop_deadline.is_some() { LAST_REPORT_EVERY } else { REPORT_EVERY });
         }
@@ -653,11 +658,14 @@ impl Connector for Consumer {
         let slice = (self.intake == Intake::Open && !self.queue.is_empty())
             .then(|| self.pace.held_until().unwrap_or(self.now));
         let stop = self.stop_deadline.filter(|deadline| self.now < *deadline);
-        let own = [slice, stop, self.report_at, self.measure_at, self.brokers.poll_timeout()];
+        let own = [slice, stop, self.report_at, self.repeat_at, self.measure_at, self.brokers.poll_timeout()];
         self.partitions.values().map(|partition| partition.stopped_until).chain(own).flatten().min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
+        if self.repeat_at.take_if(|at| *at <= now).is_some() {
+            self.partitions.values_mut().for_each(|partition| partition.reported = None);
+        }
         let stopped = self.partitions.values_mut().map(|partition| &mut partition.stopped_until);
         stopped
             .chain([&mut self.report_at, &mut self.measure_at])
@@ -734,6 +742,8 @@ const FETCH_WAIT_MS: i32 = 500;
 const PARTIAL_FETCH_WAIT_MS: i32 = 100;
 /// How often the group's offsets, and the lag behind a closed intake, are brought up to date.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// How often the group gets offsets that have not changed (chosen).
+const REPEAT_EVERY: Duration = Duration::from_secs(30);
 const LAST_REPORT_EVERY: Duration = Duration::from_millis(100);
 /// The time after which a batch that cannot be read is fetched again.
 const STOPPED_TIME: Duration = Duration::from_secs(60);

@@ -382,3 +382,15 @@ fn a_batch_in_flight_does_not_lower_the_count_of_results_that_went_out() {
     let status = Status::from(serde_json::json!({ "workers": [{ "sessions": books.sessions() }] }));
     assert_eq!(status.records_out(), 50);
 }
+
+#[test]
+fn the_group_gets_its_offsets_back_after_a_reset() {
+    let mut books = calm(&[]);
+    books.await_start().unwrap();
+    books.count(0, "a", 3);
+    books.assert_balanced();
+    let partition = ("in".to_owned(), 0);
+    books.simulation.kafka().group.insert(partition.clone(), 0);
+    books.assert_balanced();
+    assert_eq!(books.simulation.kafka().group.get(&partition), Some(&3));
+}
