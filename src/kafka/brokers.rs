@@ -13,7 +13,7 @@ use smol_str::SmolStr;
 use super::channel::{BrokerChannel, Outcome, Sockets};
 use super::config::{BrokerAddress, KafkaConfig, Role};
 use super::quota::{QUOTA, Quota};
-use super::wire::{Action, Part, Request, Response, TopicMetadata, TopicPartition, code, describe};
+use super::wire::{Action, Part, Request, Response, Rights, TopicMetadata, TopicPartition, code, describe};
 use crate::admin::wording::without_error_number;
 use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use crate::backoff::Backoff;
@@ -29,6 +29,12 @@ pub(super) struct Brokers {
     pub(super) topics: SmallMap<SmolStr, TopicMetadata>,
     /// Whether a broker that is set up to create missing topics may do so.
     pub(super) may_create: bool,
+    /// Whether the metadata has the user's rights on each topic.
+    pub(super) with_rights: bool,
+    /// The user's rights on the consumer group, once they were [asked for](Self::ask_for_group_rights).
+    pub(super) group_rights: Option<Rights>,
+    /// The error code with which a producer id or the consumer group was last refused.
+    pub(super) refusal: i16,
     /// When to ask for metadata. `None` from then until it arrives.
     refresh_at: Option<Instant>,
     /// When metadata last arrived, and how often in a row it did so soon after the one before.
@@ -73,6 +79,9 @@ impl Brokers {
             channels: BTreeMap::new(),
             topics: SmallMap::new(),
             may_create: matches!(config.role, Role::Egress(_)),
+            with_rights: false,
+            group_rights: None,
+            refusal: 0,
             refresh_at: None,
             refreshed: (now, 0),
             coordinator: None,
@@ -164,8 +173,9 @@ impl Brokers {
     pub(super) fn advance(&mut self, now: Instant) {
         if self.refresh_at.is_none() {
             let topics = self.topics.keys().cloned().collect();
-            let may_create = self.may_create;
-            self.ask_any(now, Request::Metadata { topics, may_create });
+            let request =
+                Request::Metadata { topics, may_create: self.may_create, with_rights: self.with_rights };
+            self.ask_any(now, request);
         }
         for (id, channel) in self.channels.iter_mut().filter(|(_, channel)| channel.failure.is_some()) {
             if leads(&self.topics, *id) {
@@ -221,6 +231,17 @@ impl Brokers {
         }
     }
 
+    /// Does nothing once the rights are known, or if the coordinator is too old to name them.
+    pub(super) fn ask_for_group_rights(&mut self, now: Instant, group: &str) {
+        let request = Request::DescribeGroup(group.to_owned());
+        if self.group_rights.is_none()
+            && let Some(id) = self.idle_coordinator(now, group)
+            && self.channels.get(&id).is_some_and(|channel| channel.offers(&request))
+        {
+            self.ask(now, id, request);
+        }
+    }
+
     /// Sends a request about partitions to an idle broker, unless `parts` is empty.
     pub(super) fn ask_about(&mut self, now: Instant, id: i32, action: Action, mut parts: Vec<Part>) {
         for part in &mut parts {
@@ -262,7 +283,7 @@ impl Brokers {
             return self.mend(&TopicPartition::default());
         }
         self.coordinator = None;
-        self.pause(now, "the consumer group", error);
+        self.pause_group(now, error);
     }
 
     /// Shows a problem in `status` until [`mend`](Self::mend), and logs it once. One that [waits](WAITS) is
@@ -364,7 +385,11 @@ impl Brokers {
         {
             return;
         }
-        if let Some((&id, _)) = self.channels.iter().rfind(|(_, channel)| channel.is_free()) {
+        if let Some((&id, channel)) = self.channels.iter().rfind(|(_, channel)| channel.is_free()) {
+            // The connection is sound, so it stays open, and the problem stays in `status`.
+            if matches!(request, Request::InitProducerId) && !channel.offers(&request) {
+                return self.on_outcome(now, (request, code::UNSUPPORTED_VERSION, None));
+            }
             return self.ask(now, id, request);
         }
         // A channel that keeps failing may be opening all the time, and must not keep the others from trying.
@@ -407,10 +432,15 @@ impl Brokers {
         self.refresh_at = self.refresh_at.map(|due| due.min(at + REFRESH.nth(count)));
     }
 
-    fn pause(&mut self, now: Instant, what: &str, error: i16) {
+    fn pause_group(&mut self, now: Instant, error: i16) {
+        self.pause(now, error, format!("the consumer group: {}", describe(error)));
+    }
+
+    fn pause(&mut self, now: Instant, error: i16, text: String) {
         self.paused_until = Some(now + PAUSE);
+        self.refusal = error;
         if error != code::NETWORK {
-            self.report(now, &TopicPartition::default(), WAITS, format!("{what}: {}", describe(error)));
+            self.report(now, &TopicPartition::default(), WAITS, text);
         }
     }
 
@@ -436,10 +466,18 @@ impl Brokers {
             {
                 self.coordinator = Some(id);
             }
-            (Request::InitProducerId, _) => self.pause(now, "a producer id", error),
+            (_, Some(Response::GroupRights(rights))) => self.group_rights = Some(rights),
+            (Request::InitProducerId, _) if error == code::UNSUPPORTED_VERSION => {
+                let text =
+                    "the broker offers no producer ids (InitProducerId), so the egress cannot write to it";
+                self.pause(now, error, text.to_owned());
+            }
+            (Request::InitProducerId, _) => {
+                self.pause(now, error, format!("a producer id: {}", describe(error)));
+            }
             (Request::FindCoordinator(_), _) => {
                 self.refresh();
-                self.pause(now, "the consumer group", error);
+                self.pause_group(now, error);
             }
             _ => {}
         }

@@ -86,6 +86,13 @@ impl BrokerChannel {
         matches!(self.state, State::Closed)
     }
 
+    /// Whether the connected broker knows a version of the request that this client knows too.
+    pub(super) fn offers(&self, request: &Request) -> bool {
+        let api = request.api();
+        let mut versions = self.connection().into_iter().flat_map(|connection| &connection.versions);
+        versions.any(|&(key, oldest, newest)| key == api.key && oldest <= api.newest && api.oldest <= newest)
+    }
+
     pub(super) fn number(&self) -> Option<ConnectionNumber> {
         self.connection().map(|connection| connection.number)
     }

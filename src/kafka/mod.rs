@@ -37,7 +37,7 @@ use crate::value::TypeName;
 use brokers::Brokers;
 use config::{KafkaConfig, Role};
 
-pub use probe::Probe;
+pub use probe::{Probe, Usable};
 pub(crate) use producer::producer_record;
 
 impl ConnectorConfig for KafkaConfig {

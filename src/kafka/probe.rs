@@ -1,17 +1,29 @@
 //! Tries the settings of a Kafka ingress or egress once, for `fogfun doctor` and for the boards of a cluster.
-//! It changes nothing at Kafka.
+//! It changes no topic and no offset at Kafka.
 
 use std::sync::Arc;
 
 use embassy_time::Instant;
 
 use super::BATCH_BYTES_MOST;
-use super::brokers::Brokers;
-use super::config::KafkaConfig;
+use super::brokers::{Answer, Brokers};
+use super::config::{KafkaConfig, Role};
+use super::wire::{Operation, TopicPartition, is_retriable};
 use crate::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 
 /// Asks for the metadata, and logs in at each broker. Time stands still, so nothing is tried twice.
-pub struct Probe(Brokers);
+pub struct Probe {
+    brokers: Brokers,
+    has_producer_id: bool,
+}
+
+/// What a probe has found at a Kafka that the connector can work with.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Usable {
+    pub brokers: usize,
+    /// The missing rights without which the connector still moves records.
+    pub warnings: Vec<String>,
+}
 
 const NOW: Instant = Instant::MIN;
 
@@ -19,40 +31,160 @@ impl Probe {
     pub fn new(config: Arc<KafkaConfig>, seed: u64) -> Self {
         let mut brokers = Brokers::new(NOW, config, BATCH_BYTES_MOST, seed);
         brokers.may_create = false;
-        Self(brokers)
+        Self { brokers, has_producer_id: false }
+    }
+
+    /// Also asks for the user's rights, and for an egress's producer id.
+    #[must_use]
+    pub fn with_rights(mut self) -> Self {
+        self.brokers.with_rights = true;
+        self
     }
 
     pub fn handle_input(&mut self, input: ConnectorInput) {
-        self.0.handle_input(NOW, input);
+        self.brokers.handle_input(NOW, input);
+        while let Some(answer) = self.brokers.poll_answer() {
+            self.has_producer_id |= matches!(answer, Answer::ProducerId(..));
+        }
     }
 
     /// The probe has ended when it has no requests, and awaits no answer.
     pub fn take_requests(&mut self) -> Vec<SocketRequest> {
-        let brokers = &mut self.0;
+        let brokers = &mut self.brokers;
         brokers.channels.values_mut().for_each(|channel| channel.throttled_until = None);
         brokers.advance(NOW);
         brokers.channels.range_mut(0..).for_each(|(_, channel)| channel.open(&mut brokers.sockets));
+        if brokers.with_rights && brokers.failure().is_none() {
+            let config = Arc::clone(&brokers.sockets.config);
+            match &config.role {
+                Role::Egress(_) if self.has_producer_id => {}
+                Role::Egress(_) => brokers.ask_for_producer_id(NOW),
+                Role::Ingress(ingress) => {
+                    if let Some(group) = &ingress.group {
+                        brokers.ask_for_group_rights(NOW, group);
+                    }
+                }
+            }
+        }
         std::mem::take(&mut brokers.sockets.requests)
     }
 
     pub fn awaits(&self, connection: ConnectionNumber) -> bool {
-        self.0
-            .channels
-            .values()
-            .any(|channel| channel.number() == Some(connection) && channel.asked().is_some())
+        let mut channels = self.brokers.channels.values();
+        channels.any(|channel| channel.number() == Some(connection) && channel.asked().is_some())
     }
 
     /// Why a broker does not answer, or refuses the login. A missing topic is no failure.
     pub fn failure(&self) -> Option<&String> {
-        self.0.failure()
+        self.brokers.failure()
     }
 
-    /// Returns the number of brokers, or all that is wrong.
-    pub fn finish(self) -> Result<usize, String> {
-        let brokers = self.0.channels.range(0..).map(|(_, channel)| channel.failure.as_ref());
-        let failure = self.0.failure().or_else(|| brokers.clone().flatten().next());
-        let problems = self.0.problems().map(|problem| &problem.text);
-        let all: Vec<&str> = failure.into_iter().chain(problems).map(String::as_str).collect();
-        if all.is_empty() { Ok(brokers.count()) } else { Err(all.join("; ")) }
+    /// An error names all that is wrong.
+    pub fn finish(mut self) -> Result<Usable, String> {
+        // A new cluster refuses the first request for a producer id or a coordinator.
+        if is_retriable(self.brokers.refusal) {
+            self.brokers.mend(&TopicPartition::default());
+        }
+        let brokers = self.brokers.channels.range(0..).map(|(_, channel)| channel.failure.as_ref());
+        let failure = self.failure().or_else(|| brokers.clone().flatten().next());
+        let problems = self.brokers.problems().map(|problem| &problem.text);
+        let mut errors: Vec<String> = failure.into_iter().chain(problems).cloned().collect();
+        let mut warnings = Vec::new();
+        match &self.brokers.sockets.config.role {
+            Role::Ingress(ingress) => {
+                errors.extend(self.lacks(Operation::Read));
+                if let (Some(group), Some(rights)) = (&ingress.group, self.brokers.group_rights)
+                    && rights.lack(Operation::Read)
+                {
+                    errors.push(format!("the user lacks the right Read on the group `{group}`"));
+                }
+            }
+            Role::Egress(_) => {
+                errors.extend(self.lacks(Operation::Write));
+                let lacks = self.lacks(Operation::Read);
+                warnings.extend(lacks.map(|text| text + ", so results may arrive twice after a crash"));
+            }
+        }
+        if errors.is_empty() {
+            Ok(Usable { brokers: brokers.count(), warnings })
+        } else {
+            Err(errors.join("; "))
+        }
+    }
+
+    /// Describes each topic on which the user lacks this right.
+    fn lacks(&self, operation: Operation) -> impl Iterator<Item = String> {
+        let topics = self.brokers.topics.iter().filter(move |(_, topic)| topic.rights.lack(operation));
+        topics.map(move |(name, _)| format!("the user lacks the right {operation:?} on the topic `{name}`"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::wire::{Rights, TopicMetadata};
+    use crate::module::Specification;
+    use crate::sim::kafka::{Caller, Kafka};
+
+    const INGRESS: &str = "kind: io.statefun.kafka.v1/ingress\n\
+        spec: {id: a/in, address: 'k:1', consumerGroupId: g, topics: [{topic: t, format: text}]}";
+    const EGRESS: &str = "kind: io.statefun.kafka.v1/egress\nspec: {id: a/out, address: 'k:1', topic: t}";
+    const DESCRIBE: i32 = 1 << 8;
+    const READ: i32 = DESCRIBE | 1 << 3;
+    const WRITE: i32 = DESCRIBE | 1 << 4;
+
+    fn probed(yaml: &str, mut kafka: Kafka) -> Probe {
+        let config = Arc::clone(&Specification::parse("m", yaml, &|_| None).unwrap().kafka[0].config);
+        let mut probe = Probe::new(config, 0).with_rights();
+        let mut requests = probe.take_requests();
+        while let Some(request) = requests.pop() {
+            match request {
+                SocketRequest::Open { connection, .. } => {
+                    probe.handle_input(ConnectorInput::Connected { connection });
+                }
+                SocketRequest::Transmit { connection, bytes } => {
+                    let bytes = kafka.answer(Caller { broker: 0, link: 0, wall_ms: 0 }, bytes).frame;
+                    probe.handle_input(ConnectorInput::Received { connection, bytes });
+                }
+                _ => {}
+            }
+            requests.extend(probe.take_requests());
+        }
+        probe
+    }
+
+    /// The simulated Kafka is too old to name rights, so they are put in afterwards.
+    fn with(yaml: &str, on_topic: i32, on_group: i32) -> Result<Vec<String>, String> {
+        let mut probe = probed(yaml, Kafka::default());
+        let topic = TopicMetadata { rights: Rights(on_topic), ..TopicMetadata::default() };
+        probe.brokers.topics.insert("t".into(), topic);
+        probe.brokers.group_rights = Some(Rights(on_group));
+        probe.finish().map(|usable| usable.warnings)
+    }
+
+    #[test]
+    fn a_broker_that_names_no_rights_is_usable() {
+        for yaml in [INGRESS, EGRESS] {
+            let usable = Usable { brokers: 3, warnings: Vec::new() };
+            assert_eq!(probed(yaml, Kafka::default()).finish(), Ok(usable));
+            assert_eq!(with(yaml, i32::MIN, 0), Ok(Vec::new()));
+        }
+    }
+
+    #[test]
+    fn each_missing_right_is_named() {
+        assert_eq!(with(INGRESS, READ, READ), Ok(Vec::new()));
+        assert_eq!(with(EGRESS, READ | WRITE, 0), Ok(Vec::new()));
+        assert!(with(INGRESS, WRITE, READ).unwrap_err().ends_with("Read on the topic `t`"));
+        assert!(with(INGRESS, READ, DESCRIBE).unwrap_err().ends_with("Read on the group `g`"));
+        assert!(with(EGRESS, READ, 0).unwrap_err().ends_with("Write on the topic `t`"));
+        assert!(with(EGRESS, WRITE, 0).unwrap()[0].contains("may arrive twice"));
+    }
+
+    #[test]
+    fn a_broker_without_producer_ids_is_reached_but_useless_for_an_egress() {
+        let probe = probed(EGRESS, Kafka { lacks_producer_ids: true, ..Kafka::default() });
+        assert_eq!(probe.failure(), None);
+        assert!(probe.finish().unwrap_err().contains("InitProducerId"));
     }
 }

@@ -1,4 +1,4 @@
-//! The eleven requests that the connectors use, and their answers, on top of the crate `kafka-protocol`.
+//! The twelve requests that the connectors use, and their answers, on top of the crate `kafka-protocol`.
 //!
 //! The five requests about partitions have one form of answer here, a list of [`Part`]s.
 
@@ -28,9 +28,15 @@ pub(super) enum Request {
     ApiVersions,
     SaslHandshake(&'static str),
     SaslAuthenticate(String),
-    Metadata { topics: Vec<SmolStr>, may_create: bool },
+    Metadata {
+        topics: Vec<SmolStr>,
+        may_create: bool,
+        with_rights: bool,
+    },
     InitProducerId,
     FindCoordinator(String),
+    /// Asks a group's coordinator for the rights that the user has on it.
+    DescribeGroup(String),
     Partitions(Action, Vec<Part>),
 }
 
@@ -94,6 +100,7 @@ pub(super) enum Response {
     },
     ProducerId(i64, i16),
     Coordinator(i32),
+    GroupRights(Rights),
     Parts(Vec<Part>),
 }
 
@@ -112,6 +119,27 @@ pub(super) struct TopicMetadata {
     pub(super) id: u128,
     /// The leader of each partition, -1 if there is none, and its epoch.
     pub(super) leaders: Vec<(i32, i32)>,
+    pub(super) rights: Rights,
+}
+
+/// What the user may do with a topic or a group: one bit for each of Kafka's operations.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Rights(pub(super) i32);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Operation {
+    Read = 3,
+    Write = 4,
+    Describe = 8,
+}
+
+impl Rights {
+    /// Whether the broker has named the rights, and this one is not among them. It answers only about what
+    /// the user may describe, so rights without that one are none that it has named.
+    pub(super) fn lack(self, operation: Operation) -> bool {
+        let has = |operation: Operation| self.0 & (1 << (operation as u8)) != 0;
+        has(Operation::Describe) && !has(operation)
+    }
 }
 
 /// A request's key, and the versions in which its fields mean what this file assumes.
@@ -136,6 +164,8 @@ impl Request {
             Self::Partitions(Action::OffsetCommit(_), _) => ("OffsetCommit", 8, 2, 8, 8),
             Self::Partitions(Action::OffsetFetch(_), _) => ("OffsetFetch", 9, 2, 7, 6),
             Self::FindCoordinator(_) => ("FindCoordinator", 10, 0, 3, 3),
+            // From version 6 on, a group that does not exist yet is an error.
+            Self::DescribeGroup(_) => ("DescribeGroups", 15, 3, 5, 5),
             Self::SaslHandshake(_) => ("SaslHandshake", 17, 1, 1, 2),
             Self::ApiVersions => ("ApiVersions", 18, 0, 0, 3),
             Self::InitProducerId => ("InitProducerId", 22, 0, 4, 2),
@@ -170,12 +200,13 @@ impl Request {
             Self::SaslAuthenticate(message) => kafka::SaslAuthenticateRequest::default()
                 .with_auth_bytes(message.clone().into())
                 .encode(out, version),
-            Self::Metadata { topics, may_create } => {
+            Self::Metadata { topics, may_create, with_rights } => {
                 let topic =
                     |name: &SmolStr| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
                 kafka::MetadataRequest::default()
                     .with_topics(Some(topics.iter().map(topic).collect()))
                     .with_allow_auto_topic_creation(*may_create)
+                    .with_include_topic_authorized_operations(*with_rights && 8 <= version)
                     .encode(out, version)
             }
             Self::InitProducerId => {
@@ -184,6 +215,10 @@ impl Request {
             Self::FindCoordinator(group) => {
                 kafka::FindCoordinatorRequest::default().with_key(text(group)).encode(out, version)
             }
+            Self::DescribeGroup(group) => kafka::DescribeGroupsRequest::default()
+                .with_groups(vec![GroupId(text(group))])
+                .with_include_authorized_operations(true)
+                .encode(out, version),
             Self::Partitions(action, parts) => return action.encode(parts, version, out),
         }
         .ok()
@@ -197,7 +232,7 @@ impl Request {
             Self::Partitions(Action::Fetch { .. }, _) => 8,
             Self::Partitions(Action::ListOffsets { .. }, _) => 3,
             Self::Partitions(Action::OffsetCommit(_) | Action::OffsetFetch(_), _) => 4,
-            Self::FindCoordinator(_) => 2,
+            Self::FindCoordinator(_) | Self::DescribeGroup(_) => 2,
             Self::InitProducerId => 1,
             Self::ApiVersions | Self::SaslHandshake(_) | Self::SaslAuthenticate(_) => i16::MAX,
         }
@@ -239,6 +274,12 @@ impl Request {
                 let answer = kafka::FindCoordinatorResponse::decode(bytes, version).ok()?;
                 throttle_ms = answer.throttle_time_ms;
                 (answer.error_code, Response::Coordinator(answer.node_id.0))
+            }
+            Self::DescribeGroup(_) => {
+                let answer = kafka::DescribeGroupsResponse::decode(bytes, version).ok()?;
+                throttle_ms = answer.throttle_time_ms;
+                let group = answer.groups.first()?;
+                (group.error_code, Response::GroupRights(Rights(group.authorized_operations)))
             }
             Self::Partitions(action, _) => {
                 let mut parts = Vec::new();
@@ -429,7 +470,12 @@ fn metadata(answer: kafka::MetadataResponse, version: i16) -> Option<Response> {
             let epoch = if 9 <= version { it.leader_epoch } else { -1 };
             *leaders.get_mut(usize::try_from(it.partition_index).ok()?)? = (it.leader_id.0, epoch);
         }
-        let metadata = TopicMetadata { error: topic.error_code, id: topic.topic_id.as_u128(), leaders };
+        let metadata = TopicMetadata {
+            error: topic.error_code,
+            id: topic.topic_id.as_u128(),
+            leaders,
+            rights: Rights(topic.topic_authorized_operations),
+        };
         topics.push((topic.name.as_ref()?.as_str().into(), metadata));
     }
     Some(Response::Metadata { brokers, topics })
@@ -453,6 +499,8 @@ pub(super) mod code {
     pub(in crate::kafka) const NOT_ENOUGH_REPLICAS: i16 = 19;
     pub(in crate::kafka) const TOPIC_FORBIDDEN: i16 = 29;
     pub(in crate::kafka) const INVALID_TIMESTAMP: i16 = 32;
+    /// Also stands for a request that the broker does not offer.
+    pub(in crate::kafka) const UNSUPPORTED_VERSION: i16 = 35;
     pub(in crate::kafka) const DUPLICATE_SEQUENCE: i16 = 46;
     /// Stands for the empty answer to a fetch that is over its quota. Kafka has no such code.
     pub(in crate::kafka) const THROTTLED: i16 = i16::MIN;
@@ -460,6 +508,11 @@ pub(super) mod code {
     pub(in crate::kafka) const UNFIT: [i16; 4] = [MESSAGE_TOO_LARGE, 18, 17, 87];
     /// The sequence number, the producer's epoch (twice) or its id (twice) is refused.
     pub(in crate::kafka) const STAMP_REFUSED: [i16; 5] = [45, 47, 90, 49, 59];
+}
+
+/// Whether Kafka's protocol marks the error as one that passes by itself.
+pub(super) fn is_retriable(error: i16) -> bool {
+    ResponseError::try_from_code(error).is_some_and(|error| error.is_retriable())
 }
 
 pub(super) fn describe(error: i16) -> String {

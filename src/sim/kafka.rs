@@ -29,6 +29,8 @@ pub struct Kafka {
     pub throttle_ms: u32,
     /// When each request has arrived that was answered with a throttle time.
     pub produced_at_ms: Vec<u64>,
+    /// Whether the brokers do not offer the request for a producer id.
+    pub lacks_producer_ids: bool,
     /// The last producer id that was given out.
     pub producers: i64,
 }
@@ -84,7 +86,7 @@ pub const BROKERS: i32 = 3;
 pub const PORT: u16 = 9092;
 pub const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
-/// The key and the only version of each request.
+/// The key and the only version of each request. The one for a producer id comes last.
 const VERSIONS: [(i16, i16); 9] =
     [(PRODUCE, 6), (FETCH, 4), (2, 2), (3, 4), (8, 2), (9, 2), (10, 0), (18, 0), (22, 0)];
 
@@ -121,8 +123,9 @@ impl Kafka {
             }
             18 => {
                 out.put_i16(0);
-                put_count(VERSIONS.len(), &mut out);
-                VERSIONS
+                let offered = &VERSIONS[..VERSIONS.len() - usize::from(self.lacks_producer_ids)];
+                put_count(offered.len(), &mut out);
+                offered
                     .iter()
                     .flat_map(|&(key, version)| [key, version, version])
                     .for_each(|it| out.put_i16(it));

@@ -12,6 +12,7 @@ use crate::connector::moving::GATEWAY;
 use crate::host::commands::examine::{Broker, Storage};
 use crate::host::connections::mqtt_client::ClientError;
 use crate::http::egress::{BodyFormat, Cause, EgressConfig, Outcome};
+use crate::kafka::Usable;
 use crate::kafka::config::KafkaConfig;
 use crate::module::BoardProfile;
 use crate::mqtt::client::reason::describe_connack;
@@ -204,11 +205,17 @@ pub(super) fn descriptors(
 }
 
 /// `probed` is the number of brokers, or what is wrong.
-pub(super) fn kafka(config: &KafkaConfig, probed: Result<usize, String>) -> Finding {
+pub(super) fn kafka(config: &KafkaConfig, probed: Result<Usable, String>) -> Finding {
     let name = format!("kafka {}", config.name);
     let place = config.place();
     match probed {
-        Ok(brokers) => Finding::ok(&name, format!("{place}: reached all brokers ({brokers}) and topics")),
+        Ok(Usable { brokers, warnings }) if warnings.is_empty() => {
+            Finding::ok(&name, format!("{place}: reached all brokers ({brokers}) and topics"))
+        }
+        Ok(Usable { warnings, .. }) => {
+            let advice = "grant that right at Kafka (docs/reference/kafka.md)";
+            Finding::warn(&name, format!("{place}: {}", warnings.join("; ")), advice)
+        }
         Err(error) => {
             let advice = match config.name == GATEWAY {
                 true => {

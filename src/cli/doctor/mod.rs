@@ -167,7 +167,7 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Findin
     let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
     let gateway = specification.flink.iter().flat_map(|flink| flink.probes(kept));
     for kafka in specification.kafka.iter().map(|kafka| kafka.config.clone()).chain(gateway) {
-        findings.push(judge::kafka(&kafka, kafka_probe::run(&kafka).finish()));
+        findings.push(judge::kafka(&kafka, kafka_probe::examine(&kafka)));
     }
     for (_, config) in specification.of_kind::<EgressConfig>() {
         findings.push(judge::http_egress(&config, egress::probe(&config)));

@@ -11,13 +11,21 @@ use crate::connector::io::{ConnectorInput, SocketRequest};
 use crate::host::connections::network::{open_peer, read_password};
 use crate::host::connections::stream::Stream;
 use crate::host::connections::timeout::timeout;
-use crate::kafka::Probe;
 use crate::kafka::config::KafkaConfig;
+use crate::kafka::{Probe, Usable};
 use crate::small_map::SmallMap;
 
-/// Returns the probe once it has ended.
+/// Logs in at the brokers, and returns the probe once it has ended.
 pub fn run(config: &Arc<KafkaConfig>) -> Probe {
-    let mut probe = Probe::new(Arc::clone(config), fastrand::u64(..));
+    drive(Probe::new(Arc::clone(config), fastrand::u64(..)))
+}
+
+/// Logs in at the brokers, and checks the topics and the user's rights.
+pub fn examine(config: &Arc<KafkaConfig>) -> Result<Usable, String> {
+    drive(Probe::new(Arc::clone(config), fastrand::u64(..)).with_rights()).finish()
+}
+
+fn drive(mut probe: Probe) -> Probe {
     let mut streams = SmallMap::new();
     let mut requests = VecDeque::from(probe.take_requests());
     while let Some(request) = requests.pop_front() {

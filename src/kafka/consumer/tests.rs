@@ -31,7 +31,10 @@ fn a_topic_that_is_created_again_loses_its_offsets_and_alarms() {
         .extend([0, 1].map(|index| (of(index), Partition { topic_id: 7, ..Partition::at(20) })));
     consumer.brokers.retry(now, &Part { error: code::UNKNOWN_TOPIC, ..Part::at(&of(1), 0) });
     for (id, expected) in [(7, (0, 1)), (0, (0, 1)), (8, (1, 0))] {
-        consumer.brokers.topics.insert("in".into(), TopicMetadata { error: 0, id, leaders: vec![(0, 0)] });
+        consumer.brokers.topics.insert(
+            "in".into(),
+            TopicMetadata { error: 0, id, leaders: vec![(0, 0)], ..TopicMetadata::default() },
+        );
         assert_eq!((consumer.forget_replaced_topics().len(), consumer.brokers.problems().count()), expected);
     }
     assert_eq!(consumer.partitions.values().map(|it| it.next).collect::<Vec<_>>(), [EARLIEST]);

@@ -394,3 +394,17 @@ fn the_group_gets_its_offsets_back_after_a_reset() {
     books.assert_balanced();
     assert_eq!(books.simulation.kafka().group.get(&partition), Some(&3));
 }
+
+#[test]
+fn a_broker_without_producer_ids_is_a_steady_problem() {
+    let mut books = calm(&[]);
+    books.simulation.kafka().lacks_producer_ids = true;
+    books.await_start().unwrap();
+    books.count(0, "a", 1);
+    books.pass(Duration::from_secs(5));
+    for _ in 0..20 {
+        books.pass(Duration::from_millis(700));
+        assert!(books.problems().concat().contains("InitProducerId"));
+    }
+    assert!(!books.simulation.logged.contains_key("kafka-away"));
+}
