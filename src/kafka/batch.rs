@@ -4,7 +4,7 @@
 //! |---|---|
 //! | 8, 4 | offset of the first record; length of the rest |
 //! | 4, 1, 4 | leader epoch; format; CRC-32C of the rest |
-//! | 2 | attributes: codec (bits 0 to 2), transactional (4), control (5) |
+//! | 2 | attributes: codec (bits 0 to 2), time set by the broker (3), transactional (4), control (5) |
 //! | 4, 8, 8 | offset of the last record less the first; first and latest time |
 //! | 8, 2, 4 | producer id and epoch; sequence number of the first record |
 //! | 4 | number of records, which follow, compressed together |
@@ -34,6 +34,8 @@ pub struct Fetched {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Record {
     pub offset: i64,
+    /// The Unix time that the writer or the broker has given the record, if any.
+    pub time_ms: Option<i64>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     /// The encoded headers, after their number.
@@ -116,6 +118,8 @@ pub struct Batch {
     pub stamp: Stamp,
     leader_epoch: i32,
     attributes: u16,
+    first_time_ms: i64,
+    latest_time_ms: i64,
     records: Bytes,
 }
 
@@ -149,21 +153,34 @@ impl Batch {
         let is_sound = format == FORMAT && checksum == crc32c::crc32c(&body) && 0 <= first;
         let attributes = body.get_u16();
         let last = body.get_u32();
-        let _times = body.get_u128();
+        let first_time_ms = body.get_i64();
+        let latest_time_ms = body.get_i64();
         let stamp = Stamp { producer: body.get_i64(), epoch: body.get_i16(), sequence: body.get_i32() };
         let end = first.checked_add(i64::from(last) + 1).filter(|_| is_sound).ok_or(BatchError::Malformed)?;
-        Ok(Some(Self { first, end, stamp, leader_epoch, attributes, records: body.slice(4..) }))
+        Ok(Some(Self {
+            first,
+            end,
+            stamp,
+            leader_epoch,
+            attributes,
+            first_time_ms,
+            latest_time_ms,
+            records: body.slice(4..),
+        }))
     }
 
     fn take_record(&mut self) -> Option<Record> {
         let mut record = take_bytes(&mut self.records)??;
         let _attributes = record.try_get_u8().ok()?;
-        let _time = take_number(&mut record)?;
+        let own_time_ms = self.first_time_ms.checked_add(take_number(&mut record)?);
+        // A broker that sets the time writes it only into the head of the batch.
+        let time_ms =
+            if self.attributes & APPEND_TIME == 0 { own_time_ms } else { Some(self.latest_time_ms) };
         let offset = self.first.checked_add(take_number(&mut record)?).filter(|offset| *offset < self.end)?;
         let key = take_bytes(&mut record)?;
         let value = take_bytes(&mut record)?;
         take_number(&mut record)?;
-        Some(Record { offset, key, value, headers: record })
+        Some(Record { offset, time_ms: time_ms.filter(|ms| 0 <= *ms), key, value, headers: record })
     }
 }
 
@@ -264,6 +281,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 const HEAD_BYTES: usize = 61;
 const FORMAT: u8 = 2;
 const CODEC: u16 = 7;
+const APPEND_TIME: u16 = 1 << 3;
 pub const TRANSACTIONAL: u16 = 1 << 4;
 pub const CONTROL: u16 = 1 << 5;
 

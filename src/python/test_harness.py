@@ -54,6 +54,19 @@ class Records(unittest.TestCase):
         expected = [("t/hall", {"room": "hall"}, False, [("unit", "")], 4.5), ("", {}, False, [], b"\xff")]
         self.assertEqual(seen, [fogfun.Record(*it) for it in [*expected, ("t", {}, True, [], b"\xff")]])
 
+    def test_a_kafka_record_has_its_timestamp_and_binary_headers(self):
+        seen, noon = [], datetime(2026, 3, 1, 12, tzinfo=timezone.utc)
+        harness = Harness(program(lambda _, message: seen.append(fogfun.record(message))), start=noon)
+        written = noon - timedelta(hours=1, milliseconds=1)
+        harness.send("a/f", "x", 1, properties=[("id", b"\xff\x00"), ("id", "")], timestamp=written)
+        harness.send("a/f", "x", 1, topic="t")
+        self.assertEqual([(it.time, it.timestamp) for it in seen], [(noon, written), (noon, None)])
+        self.assertEqual(seen[0].headers, [("id", b"\xff\x00"), ("id", b"")])
+        self.assertEqual(seen[0].properties, [("id", "\ufffd\x00"), ("id", "")])
+
+    def test_a_timestamp_beyond_the_calendar_is_none(self):
+        self.assertIsNone(fogfun._timestamp(str(2**63 - 1), None))
+
     def test_a_pattern_captures_as_an_ingress_does(self):
         for pattern, topic, captures in [
             ("a/{b}/+", "a/1/2", {"b": "1"}),

@@ -33,7 +33,9 @@ pub struct Message {
 /// string beside a body that is no form. Of the other headers these few come through:
 /// `header.idempotency-key`, `header.traceparent`, `header.tracestate`, `header.x-request-id`.
 /// A message for a function in a `program` also has `time`: when the node took the record, in Unix
-/// milliseconds. The tick of a schedule has `schedule`, with the schedule's name.
+/// milliseconds. The tick of a schedule has `schedule`, with the schedule's name. A Kafka record has
+/// `partition`, `offset` and, if Kafka has a time for it, `timestamp` in Unix milliseconds. Its header `p` is
+/// `property.p`, with the bytes unchanged.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Headers(Vec<(SmolStr, Payload)>);
 

@@ -93,3 +93,20 @@ fn batches_of_other_clients_are_read() {
         }
     }
 }
+
+#[test]
+fn a_record_has_its_own_time_or_the_brokers_or_none() {
+    for (first_ms, attributes, expected) in
+        [(1_000, 0, Some(1_003)), (1_000, APPEND_TIME, Some(2_000)), (-4, 0, None)]
+    {
+        let mut writer = Writer::default();
+        writer.push(None, None, ("", b""));
+        // After its length and attributes, the record has its distance from the first time, as a zigzag.
+        writer.records[2] = 2 * 3;
+        let mut bytes = writer.finish(Stamp { producer: 1, epoch: 0, sequence: 0 }, first_ms, attributes);
+        bytes[35..43].copy_from_slice(&2_000_i64.to_be_bytes());
+        seal(&mut bytes);
+        let record = Fetched::new(bytes.into(), Vec::new()).read(&mut 0, 0).unwrap().unwrap();
+        assert_eq!(record.time_ms, expected);
+    }
+}

@@ -21,6 +21,9 @@ pub(super) fn accept(topic: &Topic, partition: i32, record: &Record, port: &mut 
     headers.push("topic", topic.name.as_bytes());
     headers.push("partition", Buffer::new().format(partition).as_bytes());
     headers.push("offset", Buffer::new().format(record.offset).as_bytes());
+    if let Some(time_ms) = record.time_ms {
+        headers.push("timestamp", Buffer::new().format(time_ms).as_bytes());
+    }
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let metadata_bytes = length(&record.key) + record.headers.len();
     let bytes = length(&record.value) + metadata_bytes;

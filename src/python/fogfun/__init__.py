@@ -39,7 +39,7 @@ from statefun.request_reply_pb2 import TypedValue
 
 from ._context import CallContext
 from ._errors import Reject
-from ._headers import read_headers, schedule_of, with_prefix
+from ._headers import as_text, read_raw_headers, schedule_of, with_prefix
 from ._opened import report_under_dev
 from ._plain import message_json, state_json, to_plain
 from ._server import RequestReplyHandler, serve
@@ -104,6 +104,10 @@ class Record:
     """The payload, decoded by the ingress's `format`: a number, a string, a JSON value or bytes."""
     time: datetime = field(default_factory=lambda: datetime.now().astimezone(), compare=False)
     """When the node took the record, in the application's time zone; of a tick, `Tick.time`. Retries keep it."""
+    timestamp: Optional[datetime] = field(default=None, compare=False, repr=False)
+    """The time that a Kafka record has from its writer or its broker. `None` for any other record."""
+    headers: List[Tuple[str, bytes]] = field(default_factory=list, compare=False, repr=False)
+    """The `properties` with their values as unchanged bytes, for Kafka's headers that are not text."""
 
 
 @dataclass(frozen=True)
@@ -140,7 +144,8 @@ def tick(message: Message) -> Optional[Tick]:
 
 def record(message: Message) -> Record:
     """Returns the record that a message came from, with its topic, captures and time."""
-    headers = read_headers(getattr(message, "_headers", b""))
+    raw = read_raw_headers(getattr(message, "_headers", b""))
+    headers = as_text(raw)
     named = dict(headers)
     # Records that an earlier version has stored have no time.
     zone = getattr(message, "_zone", None)
@@ -156,7 +161,24 @@ def record(message: Message) -> Record:
         )
     captures, properties = dict(with_prefix(headers, "capture.")), with_prefix(headers, "property.")
     is_retained = named.get("retained") == "true"
-    return Record(named.get("topic", ""), captures, is_retained, properties, _value_or_bytes(message), time)
+    return Record(
+        named.get("topic", ""),
+        captures,
+        is_retained,
+        properties,
+        _value_or_bytes(message),
+        time,
+        timestamp=_timestamp(named["timestamp"], zone) if "timestamp" in named else None,
+        headers=with_prefix(raw, "property."),
+    )
+
+
+def _timestamp(unix_ms: str, zone: Any) -> Optional[datetime]:
+    try:
+        return local_time(int(unix_ms) / 1000, zone)
+    except (ValueError, OverflowError, OSError):
+        # Kafka takes any number, such as nanoseconds, but a datetime ends with the year 9999.
+        return None
 
 
 def _described(message: Message, time: datetime) -> Record:
@@ -167,7 +189,8 @@ def _described(message: Message, time: datetime) -> Record:
 
         payload = base64.b64decode(payload)
     properties = [(name, text) for name, text in fields["properties"]]
-    return Record(fields["topic"], fields["captures"], fields["retained"], properties, payload, time)
+    headers = [(name, text.encode()) for name, text in properties]
+    return Record(fields["topic"], fields["captures"], fields["retained"], properties, payload, time, headers=headers)
 
 
 def _value_or_bytes(message: Message) -> Any:

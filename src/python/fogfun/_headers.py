@@ -3,17 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import AnyStr
 
 from ._wire import field, fields, text_field
 
 
 def read_headers(encoded: bytes) -> list[tuple[str, str]]:
+    return as_text(read_raw_headers(encoded))
+
+
+def read_raw_headers(encoded: bytes) -> list[tuple[str, bytes]]:
     headers = (dict(fields(header)) for _, header in fields(encoded))
-    return [(header[1].decode(), header.get(2, b"").decode(errors="replace")) for header in headers]
+    return [(header[1].decode(), header.get(2, b"")) for header in headers]
 
 
-def encode_headers(headers: Iterable[tuple[str, str]]) -> bytes:
-    encoded = (text_field(b"\x0a", name) + text_field(b"\x12", text) for name, text in headers)
+def as_text(headers: list[tuple[str, bytes]]) -> list[tuple[str, str]]:
+    return [(name, content.decode(errors="replace")) for name, content in headers]
+
+
+def encode_headers(headers: Iterable[tuple[str, str | bytes]]) -> bytes:
+    raw = ((name, content.encode() if isinstance(content, str) else content) for name, content in headers)
+    encoded = (text_field(b"\x0a", name) + field(b"\x12", content) for name, content in raw)
     return b"".join(field(b"\x0a", header) for header in encoded)
 
 
@@ -22,6 +32,6 @@ def schedule_of(encoded: bytes) -> str | None:
     return dict(read_headers(encoded)).get("schedule") if b"schedule" in encoded else None
 
 
-def with_prefix(headers: list[tuple[str, str]], prefix: str) -> list[tuple[str, str]]:
+def with_prefix(headers: list[tuple[str, AnyStr]], prefix: str) -> list[tuple[str, AnyStr]]:
     """Returns the headers whose names have this prefix, without it."""
     return [(name[len(prefix) :], text) for name, text in headers if name.startswith(prefix)]

@@ -121,7 +121,8 @@ class Harness:
         captures: Optional[Dict[str, str]] = None,
         time: Optional[datetime] = None,
         retained: bool = False,
-        properties: Sequence[Tuple[str, str]] = (),
+        properties: Sequence[Tuple[str, Union[str, bytes]]] = (),
+        timestamp: Optional[datetime] = None,
     ) -> Effects:
         """Calls a function with bytes or any JSON-compatible value. `caller` is the sender's type and id.
 
@@ -129,9 +130,11 @@ class Harness:
         default those that module.yaml finds in the topic, and the time is that of the harness's clock.
         """
         headers = b""
-        if topic is not None or captures is not None or time or retained or properties:
+        if topic is not None or captures is not None or time or retained or properties or timestamp:
             found = self._module.captures(function, topic) if self._module and topic else {}
             headers = self._headers(topic or "", found if captures is None else captures, time, retained, properties)
+        if timestamp:
+            headers += encode_headers([("timestamp", str(self._milliseconds(timestamp)))])
         return self._call(_message(function, id, value), caller, headers)
 
     def send_record(
@@ -266,12 +269,12 @@ class Harness:
         captures: Dict[str, str],
         time: Optional[datetime],
         retained: bool,
-        properties: Sequence[Tuple[str, str]],
+        properties: Sequence[Tuple[str, Union[str, bytes]]],
     ) -> bytes:
         time_ms = self._milliseconds(time) if time else self._unix_ms()
         headers = [("topic", topic), ("retained", json.dumps(bool(retained))), ("time", str(time_ms))]
         headers += [(f"capture.{name}", text) for name, text in captures.items()]
-        return encode_headers(headers + [(f"property.{name}", text) for name, text in properties])
+        return encode_headers([*headers, *((f"property.{name}", content) for name, content in properties)])
 
     def _reached_by(self, schedule: Any) -> List[Address]:
         """Leaves out the targets that another program serves."""
