@@ -538,6 +538,9 @@ pub struct ConnectorStatus {
     /// and while Kafka is away.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
+    /// The records without a value that a Kafka ingress has passed over since the start, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tombstones_ignored: Option<u64>,
     /// Only the gateway to Flink has this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flink: Option<FlinkStatus>,

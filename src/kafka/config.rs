@@ -131,6 +131,8 @@ pub struct Topic {
     pub ignored: Vec<TypeName>,
     /// Partitions, each with the offset at which it continues if a batch below that offset cannot be read.
     pub skip_to: Vec<(i32, i64)>,
+    /// Whether a record without a value is passed over, instead of becoming a dead letter.
+    pub ignores_tombstones: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

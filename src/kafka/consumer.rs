@@ -69,6 +69,7 @@ pub(super) struct Consumer {
     gap: Option<ConnectorProblem>,
     /// The last report of a partition that has lost records which the ingress had read.
     shrinkage: Option<ConnectorProblem>,
+    tombstones_ignored: u64,
 }
 
 #[derive(Default)]
@@ -169,6 +170,7 @@ impl Consumer {
             stop_deadline: None,
             gap,
             shrinkage: None,
+            tombstones_ignored: 0,
         }
     }
 
@@ -453,6 +455,9 @@ impl Consumer {
             let before = partition.next;
             let end = loop {
                 match fetched.read(&mut partition.next, bytes_max) {
+                    Ok(Some(record)) if record.value.is_none() && topic.ignores_tombstones => {
+                        self.tombstones_ignored += 1;
+                    }
                     Ok(Some(record)) => {
                         let bytes = take(topic, of.partition, &record, fetched.is_transactional(), port);
                         room = room.saturating_sub(bytes);
@@ -724,6 +729,7 @@ impl Connector for Consumer {
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let mut status = self.brokers.status(ConnectorStatus { lag: self.lag(), ..general });
+        status.tombstones_ignored = (0 < self.tombstones_ignored).then_some(self.tombstones_ignored);
         status.problems.extend(self.gap.iter().chain(&self.shrinkage).cloned());
         Some(status)
     }

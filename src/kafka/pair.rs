@@ -64,6 +64,7 @@ impl Pair {
                 targets: Vec::new(),
                 ignored: Vec::new(),
                 skip_to: Vec::new(),
+                ignores_tombstones: false,
             }],
             group: None,
             stored_as: None,

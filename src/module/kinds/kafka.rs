@@ -148,6 +148,8 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     let ignored = fields.optional("ignoreOffsetsOf").and_then(|node| fields::items(node, report));
     let ignored = ignored.into_iter().flatten().filter_map(|node| fields::type_name(node, report)).collect();
     let skip_to = fields.optional("skipTo").map(|node| skip_to(node, report)).unwrap_or_default();
+    let ignores_tombstones =
+        fields.optional("ignoreTombstones").and_then(|node| fields::boolean(node, report)).unwrap_or(false);
     // StateFun requires `targets`. Without them an unknown key may be their misspelling, and the error that
     // the records go nowhere would hide a warning.
     if targets.is_empty() {
@@ -155,7 +157,7 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     } else {
         fields.finish_leniently(&HOMES, report);
     }
-    Some(Topic { name: name?, format: format?, value_type, targets, ignored, skip_to })
+    Some(Topic { name: name?, format: format?, value_type, targets, ignored, skip_to, ignores_tombstones })
 }
 
 fn skip_to(node: &Yaml, report: &mut Report) -> Vec<(i32, i64)> {
@@ -261,7 +263,7 @@ const HOMES: [(&[&str], &str); 7] = [
     (&["deliverySemantic"], "directly under `spec` of an egress"),
     (&["offsets", "date"], "under `startupPosition`, with the `type` that uses it"),
     (
-        &["topic", "valueType", "targets", "format", "ignoreOffsetsOf", "skipTo"],
+        &["topic", "valueType", "targets", "format", "ignoreOffsetsOf", "skipTo", "ignoreTombstones"],
         "in an entry of an ingress's `topics`",
     ),
     (

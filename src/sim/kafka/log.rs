@@ -73,6 +73,13 @@ impl Log {
         }
     }
 
+    /// Appends a record without a value.
+    pub fn write_tombstone(&mut self, key: &str) {
+        let mut writer = Writer::default();
+        writer.push(Some(key.as_bytes()), None, ("from", b"sim"));
+        self.append(writer.finish(Stamp { producer: OTHER_PRODUCER, epoch: 0, sequence: 0 }, -1, 0));
+    }
+
     /// Returns all records, as a reader without isolation sees them.
     pub fn records(&self) -> Vec<Record> {
         let mut all = Fetched::new(self.batches.values().flatten().copied().collect(), Vec::new());

@@ -408,3 +408,15 @@ fn a_broker_without_producer_ids_is_a_steady_problem() {
     }
     assert!(!books.simulation.logged.contains_key("kafka-away"));
 }
+
+#[test]
+fn a_tombstone_is_a_dead_letter_unless_its_topic_ignores_them() {
+    let mut books = calm(&[("topic: in,", "topic: in, ignoreTombstones: true,")]);
+    books.await_start().unwrap();
+    for topic in ["in", "in", "brief"] {
+        books.simulation.kafka().topic(topic)[0].write_tombstone("a");
+    }
+    books.count(0, "a", 1);
+    books.assert_balanced();
+    assert_eq!((books.letters().len(), books.sessions()[0].tombstones_ignored), (1, Some(2)));
+}
