@@ -17,7 +17,7 @@ use super::batch::{BatchError, Fetched, Record};
 use super::brokers::{Answer, Brokers};
 use super::config::{EARLIEST, Ingress, LATEST, Start, Topic};
 use super::offsets::describe_gap;
-use super::values::{Position, partition_key, position_of, topic_number};
+use super::values::{Position, Witness, partition_key, position_of, topic_number};
 use super::wire::{Action, Part, TopicPartition, code};
 use crate::admin::{ConnectorProblem, ConnectorStatus, KAFKA_GAP};
 use crate::connector::io::{ConnectorInput, Intake, Notice};
@@ -84,6 +84,10 @@ struct Partition {
     last_epoch: Option<i32>,
     /// The offsets that were skipped because Kafka no longer had them, until the operator accepts that.
     missed: Option<i64>,
+    /// The last record that was read, if the topic has no id.
+    witness: Option<Witness>,
+    /// Whether the witness was looked up since the start and since the last error.
+    is_recognised: bool,
     /// The offset at which an open transaction holds up reading, and since when.
     held_up: Option<(i64, Instant)>,
     /// I2: the first offsets of a topic are stored together, and none of its partitions is read before.
@@ -121,6 +125,11 @@ impl Partition {
         self.stopped_until.is_some() || self.end_at_start.is_some_and(|end| end <= self.next)
     }
 
+    /// The record to look up before reading goes on, since the topic may have been created again.
+    fn unchecked(&self) -> Option<Witness> {
+        self.witness.filter(|_| !self.is_recognised)
+    }
+
     fn is_readable(&self) -> bool {
         self.seek.is_none() && !self.is_new && self.stopped_until.is_none()
     }
@@ -136,14 +145,16 @@ impl Consumer {
     ) -> Self {
         let mut partitions = SmallMap::new();
         for (key, value) in stored {
-            if let Some((number, partition, Position { next, topic_id, last_epoch, missed })) =
+            if let Some((number, partition, Position { next, topic_id, last_epoch, missed, witness })) =
                 position_of(&key, &value)
                 && let Some(topic) = config.topics.iter().find(|topic| topic_number(&topic.name) == number)
             {
                 let committed = (0 <= next).then_some(next);
                 let of = TopicPartition { topic: topic.name.clone(), partition };
-                partitions
-                    .insert(of, Partition { topic_id, last_epoch, missed, committed, ..Partition::at(next) });
+                partitions.insert(
+                    of,
+                    Partition { topic_id, last_epoch, missed, witness, committed, ..Partition::at(next) },
+                );
             }
         }
         let gap = missed(&partitions).map(describe_gap);
@@ -329,6 +340,9 @@ impl Consumer {
             }
             // The answer is to a question about a topic that has been replaced.
             (Action::ListOffsets { .. }, 0, _) => {}
+            (Action::Fetch { .. }, _, None) if partition.unchecked().is_some_and(|it| it.offset == asked) => {
+                self.check_witness(part, port);
+            }
             (Action::Fetch { .. }, _, seek) if seek.is_some() || asked != partition.next => {}
             (Action::Fetch { .. }, 0, _) if part.last_epoch.is_some() => {
                 partition.last_epoch = part.last_epoch;
@@ -370,8 +384,44 @@ impl Consumer {
                 let error = BatchError::TooLarge(self.brokers.sockets.answer_bytes_max);
                 self.on_unreadable_batch(&part.of, &error, port);
             }
-            _ => self.brokers.retry(now, &part),
+            _ => {
+                partition.is_recognised &= part.error == code::THROTTLED;
+                self.brokers.retry(now, &part);
+            }
         }
+    }
+
+    /// Reports a partition that has another record in the place of its witness. A witness that is gone proves
+    /// nothing, because retention and compaction remove records.
+    fn check_witness(&mut self, part: Part, port: &mut dyn Port) {
+        if ![0, code::OFFSET_OUT_OF_RANGE, code::MESSAGE_TOO_LARGE].contains(&part.error) {
+            return self.brokers.retry(self.now, &part);
+        }
+        let Some(partition) = self.partitions.get_mut(&part.of) else { return };
+        let Some(witness) = partition.witness else { return };
+        partition.is_recognised = true;
+        let mut from = witness.offset;
+        let mut fetched = Fetched::new(part.records, Vec::new());
+        if let Ok(Some(found)) = fetched.read(&mut from, self.brokers.sockets.answer_bytes_max)
+            && found.offset == witness.offset
+            && Witness::of(&found) != witness
+        {
+            partition.witness = None;
+            partition.is_dirty = true;
+            let text = format!(
+                "partition {} of `{}` has another record at offset {} than the node has read there: the topic \
+                 was created again, or has lost records. Reading continues at {}, and skips the new records \
+                 before that",
+                part.of.partition, part.of.topic, witness.offset, partition.next
+            );
+            self.report_shrinkage(text, port);
+        }
+    }
+
+    fn report_shrinkage(&mut self, text: String, port: &mut dyn Port) {
+        port.event(SHRUNK, &text);
+        self.shrinkage =
+            Some(ConnectorProblem { kind: SHRUNK.to_owned(), text, since_ms: self.now.as_millis() });
     }
 
     /// Ends a seek. I5: if Kafka no longer has the offset that the partition had, that is reported.
@@ -380,6 +430,7 @@ impl Consumer {
         let from = std::mem::replace(&mut partition.next, offset);
         let is_new = partition.is_new;
         partition.seek = None;
+        partition.witness = None;
         partition.is_dirty = !is_new;
         let has_skipped = self.config.skips_after_gap && 0 <= from;
         // I2: a partition that was created later had to be read whole.
@@ -389,9 +440,7 @@ impl Consumer {
                 "partition {} of `{}` has shrunk: the node was at offset {from}, and continues at {offset}",
                 of.partition, of.topic
             );
-            port.event(SHRUNK, &text);
-            self.shrinkage =
-                Some(ConnectorProblem { kind: SHRUNK.to_owned(), text, since_ms: self.now.as_millis() });
+            self.report_shrinkage(text, port);
         } else if 0 <= from && from < offset {
             partition.missed = Some(partition.missed.unwrap_or(0).saturating_add(offset - from));
             let place = if has_skipped {
@@ -453,14 +502,17 @@ impl Consumer {
             && let Some(topic) = self.config.topics.get(index)
         {
             let before = partition.next;
+            let mut last = None;
             let end = loop {
                 match fetched.read(&mut partition.next, bytes_max) {
                     Ok(Some(record)) if record.value.is_none() && topic.ignores_tombstones => {
                         self.tombstones_ignored += 1;
+                        last = Some(record);
                     }
                     Ok(Some(record)) => {
                         let bytes = take(topic, of.partition, &record, fetched.is_transactional(), port);
                         room = room.saturating_sub(bytes);
+                        last = Some(record);
                     }
                     end => break Some(end),
                 }
@@ -470,6 +522,10 @@ impl Consumer {
             };
             if before != partition.next {
                 partition.last_epoch = fetched.leader_epoch;
+            }
+            if let Some(last) = last {
+                partition.witness = (partition.topic_id == 0).then(|| Witness::of(&last));
+                partition.is_recognised = true;
             }
             partition.is_busy = end.is_none();
             partition.is_dirty |= before != partition.next;
@@ -551,7 +607,8 @@ impl Consumer {
                 && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
             {
                 partitions.retain(|(_, partition)| partition.is_readable());
-                let suspect = partitions.iter().position(|(_, partition)| partition.is_suspect);
+                // A witness is fetched alone too, so that the answer has its whole batch.
+                let suspect = partitions.iter().position(|(_, it)| it.is_suspect || it.unchecked().is_some());
                 // Only the first partition with records may exceed the size, so each must come first in turn.
                 let turn = self.random.u32(..) as usize % partitions.len().max(1);
                 partitions.rotate_left(suspect.unwrap_or(turn));
@@ -569,9 +626,13 @@ impl Consumer {
                 continue;
             };
             let part = |(of, partition): (&TopicPartition, &mut Partition)| {
-                let part = Part::at(of, time_of(partition).unwrap_or(partition.next));
+                let part = match (time_of(partition), partition.unchecked()) {
+                    (Some(time), _) => Part::at(of, time),
+                    (None, Some(witness)) => Part::at(of, witness.offset),
+                    (None, None) => Part { last_epoch: partition.last_epoch, ..Part::at(of, partition.next) },
+                };
                 partition.is_busy = true;
-                Part { last_epoch: partition.last_epoch, ..part }
+                part
             };
             self.brokers.ask_about(self.now, id, action, partitions.into_iter().map(part).collect());
         }
@@ -698,6 +759,7 @@ impl Connector for Consumer {
                 topic_id: partition.topic_id,
                 last_epoch: partition.last_epoch,
                 missed: partition.missed,
+                witness: partition.witness,
             };
             frame.put(&partition_key(self.name.as_str(), of), |out| encode(&position, out));
             self.cuts.extend((0 <= position.next).then(|| (epoch, of.clone(), position.next)));

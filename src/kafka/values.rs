@@ -5,8 +5,9 @@
 
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::batch::Record;
 use super::wire::TopicPartition;
 use crate::state::key::{HASHED_INCARNATIONS, Key};
 
@@ -42,6 +43,28 @@ pub(super) struct Position {
     /// The offsets that Kafka deleted before they were read, until the operator accepts that.
     #[n(3)]
     pub(super) missed: Option<i64>,
+    /// The last record that was read, if the brokers have no topic ids.
+    #[n(4)]
+    pub(super) witness: Option<Witness>,
+}
+
+/// A record by which an ingress recognises its partition. Kafka never changes the record at an offset.
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Witness {
+    #[n(0)]
+    pub(super) offset: i64,
+    #[n(1)]
+    hash: u64,
+}
+
+impl Witness {
+    pub(super) fn of(record: &Record) -> Self {
+        let mut hash = record.time_ms.unwrap_or(-1).cast_unsigned();
+        for bytes in [&record.key, &record.value] {
+            hash = xxh3_64_with_seed(bytes.as_deref().unwrap_or_default(), hash);
+        }
+        Self { offset: record.offset, hash }
+    }
 }
 
 #[derive(Encode, Decode)]
@@ -87,10 +110,27 @@ mod tests {
     }
 
     #[test]
+    fn an_offset_with_a_witness_is_read_by_the_position_of_638647f() {
+        #[derive(Debug, PartialEq, Decode)]
+        struct Released(#[n(0)] i64, #[n(1)] u64, #[n(2)] Option<i32>, #[n(3)] Option<i64>);
+        let witness = Some(Witness { offset: 8, hash: 7 });
+        let position = Position { next: 9, topic_id: 0, last_epoch: None, missed: None, witness };
+        let bytes = minicbor::to_vec(position).unwrap();
+        assert_eq!(bytes, b"\x85\x09\x00\xf6\xf6\x82\x08\x07");
+        assert_eq!(minicbor::decode::<Released>(&bytes).unwrap(), Released(9, 0, None, None));
+    }
+
+    #[test]
     fn offsets_are_told_from_batches() {
         let key = partition_key("a/b", &TopicPartition::default()).to_vec();
-        let position =
-            minicbor::to_vec(Position { next: 1, topic_id: 0, last_epoch: None, missed: None }).unwrap();
+        let position = minicbor::to_vec(Position {
+            next: 1,
+            topic_id: 0,
+            last_epoch: None,
+            missed: None,
+            witness: None,
+        })
+        .unwrap();
         assert!(position_of(&key, &position).is_some());
         assert!(position_of(&key, b"\x86\x61t\x01\x02\x03\x04\x82\x05\x06").is_none());
     }
@@ -98,11 +138,12 @@ mod tests {
     #[test]
     fn stored_values_have_golden_bytes() {
         let position = |last_epoch| {
-            minicbor::to_vec(Position { next: 300, topic_id: 7, last_epoch, missed: None }).unwrap()
+            minicbor::to_vec(Position { next: 300, topic_id: 7, last_epoch, missed: None, witness: None })
+                .unwrap()
         };
         assert_eq!(position(None), b"\x82\x19\x01\x2c\x07");
         assert_eq!(position(Some(2)), b"\x83\x19\x01\x2c\x07\x02");
-        let missed = Position { next: 1, topic_id: 7, last_epoch: None, missed: Some(9) };
+        let missed = Position { next: 1, topic_id: 7, last_epoch: None, missed: Some(9), witness: None };
         assert_eq!(minicbor::to_vec(missed).unwrap(), b"\x84\x01\x07\xf6\x09");
         let record = StoredRecord { topic: "t", key: None, value: Some(b"v"[..].into()), message_id: "m" };
         assert_eq!(minicbor::to_vec(record).unwrap(), b"\x84\x61t\xf6\x41v\x61m");

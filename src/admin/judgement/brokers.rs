@@ -87,7 +87,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 AlarmKind::KafkaGap => (AlarmKind::KafkaGap, GAP_ADVICE),
                 AlarmKind::KafkaShrunk => (
                     AlarmKind::KafkaShrunk,
-                    "Kafka has lost records that this node has counted. Give the topic replicas. A restart ends this alarm.",
+                    "Kafka has lost records that this node has counted. Give the topic replicas. If you have created it again, read it under a new id (docs/reference/kafka.md). A restart ends this alarm.",
                 ),
                 AlarmKind::KafkaTransaction => (
                     AlarmKind::KafkaTransaction,

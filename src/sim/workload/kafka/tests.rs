@@ -420,3 +420,26 @@ fn a_tombstone_is_a_dead_letter_unless_its_topic_ignores_them() {
     books.assert_balanced();
     assert_eq!((books.letters().len(), books.sessions()[0].tombstones_ignored), (1, Some(2)));
 }
+
+#[test]
+fn a_topic_without_an_id_that_is_created_again_and_refilled_is_reported() {
+    for is_stopped in [false, true] {
+        let mut books = calm(&[]);
+        books.await_start().unwrap();
+        books.count(0, "old", 3);
+        books.assert_balanced();
+        books.simulation.crash_now();
+        books.assert_balanced();
+        assert!(books.problems().is_empty());
+        books.simulation.stop_kafka(Duration::from_secs(10));
+        if is_stopped {
+            books.simulation.crash_now();
+        }
+        books.simulation.kafka().topic("in")[0] = Log::led_by(0);
+        books.count(0, "skipped", 3);
+        books.written.remove("skipped");
+        books.count(0, "new", 2);
+        books.assert_balanced();
+        assert!(books.problems().concat().starts_with("partition 0 of `in` has another record at offset 2"));
+    }
+}
