@@ -65,7 +65,7 @@ fn suggests_outage(reason: &str) -> bool {
 }
 
 /// Reads the `last_error` of a session with the peer `host:port`, and leaves out the peer's address.
-pub(super) fn connection_cause<'a>(last_error: &'a str, peer: &str) -> &'a str {
+pub(crate) fn connection_cause<'a>(last_error: &'a str, peer: &str) -> &'a str {
     let port = peer.rsplit(':').next().unwrap_or_default();
     last_error.split_once(&format!(":{port}: ")).map_or(last_error, |(_, cause)| cause)
 }

@@ -74,9 +74,16 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
     })
 }
 
-/// Has no URL and no header, because those may contain secrets.
+/// Has only the shapes of the path and the headers, because their texts may contain secrets.
 fn describe_http(config: &HttpEgressConfig) -> Value {
-    json!({"id": config.name.as_str(), "format": config.format.name()})
+    let headers: Vec<_> =
+        config.headers.iter().map(|(name, value)| json!([name.as_str(), value.shape()])).collect();
+    json!({
+        "id": config.name.as_str(),
+        "format": config.format.name(),
+        "path": config.url.path().shape(),
+        "headers": headers,
+    })
 }
 
 fn describe_schedules(config: &SchedulesConfig, span: Option<&Range<u64>>) -> Vec<Value> {

@@ -9,6 +9,7 @@ use super::arguments::{DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
 use super::{Exit, Failure, ask, decode, print};
 use crate::admin::sentences::cause_first;
 use crate::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
+use crate::state::key::SESSION_TYPE;
 
 pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
     match command {
@@ -126,11 +127,13 @@ fn listed(reply: AdminReply) -> Result<(Vec<DeadLetterEntry>, Option<String>), F
 }
 
 fn row(letter: &DeadLetterEntry) -> Vec<String> {
+    // The id of a result is that of its egress, so only the sender tells such dead letters apart.
+    let sender = letter.caller.as_ref().filter(|_| letter.function_type == SESSION_TYPE.as_str());
     vec![
         letter.key.clone(),
         letter.function_type.clone(),
         letter.id.clone(),
-        letter.topic.clone().unwrap_or_default(),
+        letter.topic.clone().or_else(|| sender.map(|sender| format!("(from {sender})"))).unwrap_or_default(),
         letter.attempts.to_string(),
         cause_first(&letter.reason),
     ]

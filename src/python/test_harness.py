@@ -103,13 +103,13 @@ class Ticks(unittest.TestCase):
 
 
 class HttpEgresses(unittest.TestCase):
-    def harness(self, format, topic=None):
+    def harness(self, format, topic=None, keys="url: 'http://web/'"):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         module = Path(folder.name, "module.yaml")
         module.write_text(
             "kind: io.statefun.endpoints.v2/http\nspec: {functions: a/*, urlPathTemplate: 'http://functions/'}\n---\n"
-            f"kind: fogfun.http.v1/egress\nspec: {{id: a/out, url: 'http://web/', format: {format}}}\n"
+            f"kind: fogfun.http.v1/egress\nspec: {{id: a/out, {keys}, format: {format}}}\n"
         )
         functions = program(lambda c, message: fogfun.send_egress(c, "a/out", fogfun.value(message), topic))
         return Harness(functions, module=module)
@@ -131,6 +131,17 @@ class HttpEgresses(unittest.TestCase):
             self.harness("number").send("a/f", "x", "on")
         with self.assertRaisesRegex(ValueError, "an HTTP egress has none"):
             self.harness("text", topic="t").send("a/f", "x", "on")
+
+    def test_an_id_or_value_must_fit_the_url_and_the_headers(self):
+        harness = self.harness("text", keys="url: 'http://web/{caller.id}', headers: {Title: 'Is {value}'}")
+        self.assertEqual(harness.send("a/f", "../a\nb", "für").egress, [("a/out", "für")])
+        for id, value, words in [
+            ("..", 1, "a segment"),
+            ("x", "a\nb", "line break"),
+            ("x", "a" * 4094, "limit"),
+        ]:
+            with self.assertRaisesRegex(ValueError, words):
+                harness.send("a/f", id, value)
 
 
 class NewVersions(unittest.TestCase):

@@ -112,7 +112,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 _ if clock.age_ms(problem.since_ms) < GRACE_MS => continue,
                 AlarmKind::HttpHeld => (
                     AlarmKind::HttpHeld,
-                    "Correct the egress's `url` or login and restart the node, or correct the server. The node tries again by itself, and nothing is lost.",
+                    "Correct the egress's `url`, its login or the server; a change in module.yaml needs a restart. The node tries again by itself, and nothing is lost.",
                 ),
                 AlarmKind::HttpFailing => (
                     AlarmKind::HttpFailing,

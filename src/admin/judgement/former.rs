@@ -21,7 +21,7 @@ pub(super) fn of_removed_egresses(status: &Status) -> Option<Need> {
     let advice = if is_listener {
         "They are queued for clients of the listener. Put it back until these have fetched them. With `sessionExpiry: 1 s` it discards them."
     } else {
-        "Put the egress back, with any `address` that works, and restart. Remove it again once they are sent."
+        "Put the egress back, with an `address` or `url` that works, and restart. Remove it again once they are sent."
     };
     (0 < results).then(|| {
         Need::new(AlarmKind::EgressRemoved, because(text, &Vec::from_iter(names).join(", ")), advice)

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::admin::judgement::AlarmKind;
 use crate::admin::metrics::{HostSensors, THROTTLED_FLAGS};
+use crate::admin::sentences::connection_cause;
 use crate::admin::wording::with_data;
 use crate::admin::{Status, judgement};
 use crate::cli::finding::Finding;
@@ -243,7 +244,11 @@ pub(super) fn http_egress(config: &EgressConfig, probed: Outcome) -> Finding {
         Outcome::Failed(failure) => {
             let advice =
                 "check that the server is running, and the egress's `url` and login. Results wait for it";
-            Finding::fail(&name, format!("{place}: {}", failure.text), advice)
+            let cause = match failure.cause {
+                Cause::Unreachable => connection_cause(&failure.text, &place),
+                _ => &failure.text,
+            };
+            Finding::fail(&name, format!("{place}: {cause}"), advice)
         }
     }
 }

@@ -14,10 +14,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hyper::Response;
+use hyper::{Method, Response};
 use smol::LocalExecutor;
 
 use super::client::{HttpClient, Route};
+use crate::connector::format::Format;
 use crate::connector::io::{ConnectorIndex, Parcel};
 use crate::host::connections::server::{ConnectorServer, ServerStart};
 use crate::host::connections::{dial, tls};
@@ -186,21 +187,16 @@ impl Egress {
         send(moved.as_ref().unwrap_or(&filled.url)).await
     }
 
-    /// Returns the secrets, after reading their files if that is due. A file that has become unreadable keeps
-    /// its earlier content.
+    /// Returns the secrets, after reading their files if that is due.
     async fn secrets(&self) -> Result<Rc<Secrets>, String> {
         let known = self.secrets.borrow().clone();
-        let is_current =
-            |known: &&Rc<Secrets>| known.files.is_empty() || Instant::now() < self.secrets_due.get();
-        if let Some(known) = known.as_ref().filter(is_current) {
-            return Ok(Rc::clone(known));
+        if let Some(known) = known.filter(|it| it.files.is_empty() || Instant::now() < self.secrets_due.get())
+        {
+            return Ok(known);
         }
-        self.secrets_due.set(Instant::now() + SECRETS_AGE_MAX);
         let paths = self.config.secret_files.clone();
-        let files = match smol::unblock(move || read_secrets(&paths)).await {
-            Ok(files) => files,
-            Err(text) => return known.ok_or(text),
-        };
+        let files = smol::unblock(move || read_secrets(&paths)).await?;
+        self.secrets_due.set(Instant::now() + SECRETS_AGE_MAX);
         let secrets = Rc::new(Secrets { mask: Mask::new(self.config.secrets.iter().chain(&files)), files });
         *self.secrets.borrow_mut() = Some(Rc::clone(&secrets));
         Ok(secrets)
@@ -209,7 +205,11 @@ impl Egress {
     /// Prints a request as `dev` prints a record: a label, the place, and the payload.
     fn show(&self, request: &Request, url: &Url, response: Option<&Response<Bytes>>, mask: &Mask) {
         let EgressConfig { method, url: template, .. } = &*self.config;
-        let body = String::from_utf8_lossy(&request.body);
+        let body = match request.format {
+            _ if method == Method::GET => String::new(),
+            BodyFormat::Single(Format::Raw) => request.body.escape_ascii().to_string(),
+            _ => String::from_utf8_lossy(&request.body).into_owned(),
+        };
         let status = response.map_or("no answer".to_owned(), |response| response.status().to_string());
         let place = format!("{}{}", template.origin(), mask.quote(&url.path));
         let line = format!("http {method} {place} {} -> {status}", mask.quote(&body));

@@ -1,7 +1,8 @@
 //! The HTTP egress as a [`Connector`]: its outbox, and the wiring of its parts.
 //!
-//! Senders finish their records in any order, and a [`Ledger`] removes entries only from its front. So a
-//! finished record leaves an empty entry of eight bytes, and its key is deleted at once.
+//! Senders finish their records in any order, and a [`Ledger`] removes entries only from its front. So the
+//! ledger holds a record only until its commit, and then hands it to its lane. A record that keeps failing
+//! therefore pins nothing of the other senders in memory.
 
 use std::sync::Arc;
 
@@ -9,10 +10,10 @@ use embassy_time::Instant;
 
 use super::batches::Batches;
 use super::config::{BodyFormat, EgressConfig};
-use super::lanes::{Circumstances, Lanes, Sender, Verdict};
+use super::lanes::{Circumstances, Lanes, Verdict};
 use super::outcome::{Answered, Cause, Failure};
 use super::point_times::PointTimes;
-use super::record::Record;
+use super::record::{Record, Sender};
 use super::request::Request;
 use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use crate::connector::io::{ConnectorInput, Notice, Parcel};
@@ -25,11 +26,15 @@ use crate::state::key::{Direction, HTTP_OUTBOX, Key};
 pub(super) struct Egress {
     config: Arc<EgressConfig>,
     circumstances: Circumstances,
-    /// An entry is `None` once its record is finished.
+    /// Numbers, stores and deletes the records. An entry is `None` once its record is in a lane.
     outbox: Ledger<Option<Box<Record>>>,
     /// The number and size of the unfinished records.
     count: u64,
     bytes: usize,
+    /// The number of records that have left the outbox as dead letters since the start.
+    refused: u64,
+    /// Whether the last value has found no room, so that all senders wait on storage.
+    is_full: bool,
     lanes: Lanes,
     batches: Batches,
     times: PointTimes,
@@ -50,60 +55,58 @@ struct Stop {
 
 impl Egress {
     pub(super) fn new(now: Instant, config: Arc<EgressConfig>, stored: Stored) -> Self {
-        let mut own = Vec::new();
+        let mut lanes = Lanes::new();
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut next = 0;
         let mut times = None;
         let mut of_other_kind = 0;
         for (key, value) in stored {
             match Key::decode(&key) {
                 Some(Key::Outbox { incarnation: HTTP_OUTBOX, number, .. }) => {
-                    own.push((number, Record::decode(&value).map(Box::new)));
+                    // The key of an unreadable record stays, so no new record may get its number.
+                    next = number + 1;
+                    let Some(record) = Record::decode(&value) else {
+                        of_other_kind += 1;
+                        continue;
+                    };
+                    count += 1;
+                    bytes += record.memory_bytes();
+                    lanes.push(number, Box::new(record));
                 }
                 Some(Key::Outbox { .. }) => of_other_kind += 1,
                 Some(key) if key == times_key(&config) => times = Some(value),
                 _ => {}
             }
         }
-        // The key of an unreadable record stays, so no new record may get its number.
-        let end = own.last().map_or(0, |(number, _)| number + 1);
-        of_other_kind += own.iter().filter(|(_, record)| record.is_none()).count() as u64;
-        own.retain(|(_, record)| record.is_some());
-        let mut egress = Self {
-            circumstances: Circumstances { varies_by_record: config.varies_by_record(), recovered: end },
+        Self {
+            circumstances: Circumstances { varies_by_record: config.varies_by_record(), recovered: next },
             config,
-            outbox: Ledger::new(Direction::Out, own.first().map_or(end, |(number, _)| *number)),
-            count: 0,
-            bytes: 0,
-            lanes: Lanes::new(),
+            outbox: Ledger::new(Direction::Out, next),
+            count,
+            bytes,
+            refused: 0,
+            is_full: false,
+            lanes,
             batches: Batches::NEW,
             times: PointTimes::new(now, times.as_deref()),
             now,
             answers: Vec::new(),
             stop: None,
             stranded: ConnectorProblem::of_other_kind(of_other_kind, now.as_millis()),
-        };
-        egress.recover(own, end);
-        egress
-    }
-
-    fn recover(&mut self, records: Vec<(u64, Option<Box<Record>>)>, end: u64) {
-        let mut records = records.into_iter().peekable();
-        for number in self.outbox.first()..end {
-            let record = records.next_if(|(stored, _)| *stored == number).and_then(|(_, record)| record);
-            if let Some(record) = &record {
-                self.count += 1;
-                self.bytes += record.memory_bytes();
-                self.lanes.push(record.sender(), number);
-            }
-            self.outbox.push_recovered(record);
         }
     }
 
     fn on_committed(&mut self, epoch: Epoch) {
         while let Some(committed) = self.outbox.pop_committed(epoch) {
             for number in committed.entries {
-                self.lanes.push(record(&self.outbox, number).sender(), number);
+                let Some(record) = self.outbox.entry_mut(number).and_then(Option::take) else {
+                    unreachable!("a record is committed once")
+                };
+                self.lanes.push(number, record);
             }
         }
+        self.outbox.remove_while(Option::is_none);
     }
 
     fn on_answer(&mut self, Answered { number, outcome }: Answered, port: &mut dyn Port) {
@@ -115,27 +118,24 @@ impl Egress {
         if let Verdict::Wait(failure) = &verdict {
             port.event("http-retry", &failure.text);
         }
-        for finished in self.lanes.end(self.now, number, &verdict) {
-            let Some(record) = self.outbox.entry_mut(finished).and_then(Option::take) else {
-                unreachable!("a lane has only unfinished records")
-            };
+        for (finished, record) in self.lanes.end(self.now, number, &verdict) {
             self.outbox.delete([(HTTP_OUTBOX, finished)]);
             self.count -= 1;
             self.bytes -= record.memory_bytes();
             if let Verdict::Dead(_, Failure { cause, text, .. }) = &verdict {
                 let kind = if *cause == Cause::Unfit { "not-publishable" } else { "refused" };
                 port.dead_letter(record.into_letter(), Reason::new(kind, text));
+                self.refused += 1;
             }
         }
-        self.outbox.remove_while(Option::is_none);
     }
 
     fn start_requests(&mut self, port: &mut dyn Port) {
         while let Some((number, sender, records)) = self.lanes.start(self.now) {
             let request = match sender {
-                Sender::Caller(_) => record(&self.outbox, records[0]).request(number),
+                Sender::Caller(_) => records[0].1.request(number),
                 Sender::Points => {
-                    let lines = records.iter().map(|number| &*record(&self.outbox, *number).body);
+                    let lines = records.iter().map(|(_, record)| &*record.body);
                     Request::of_points(number, self.batches.form(lines).into())
                 }
             };
@@ -154,6 +154,9 @@ impl Egress {
                 || self.lanes.troubles().filter(|(_, it)| it.last.cause.needs_operator() == needs_operator);
             let (sender, oldest) = troubles().min_by_key(|(_, trouble)| trouble.since)?;
             let whose = match (sender, troubles().count()) {
+                (Sender::Caller(Some(caller)), 1) if self.is_full => {
+                    format!("the results of {caller} fill the memory, and all results")
+                }
                 (Sender::Caller(Some(caller)), 1) => format!("the results of {caller}"),
                 _ => "results".to_owned(),
             };
@@ -209,6 +212,7 @@ impl Connector for Egress {
         // A point that comes from the backlog or from a dead letter has its time already.
         let time_of = |series| envelope.time_ms().or_else(|| self.times.next(now, series));
         let record = Record::new(self.config.format, envelope, message_id, time_of)?;
+        self.is_full = !has_room;
         if !has_room {
             let new_time_ms = record.time_ms.filter(|_| envelope.time_ms().is_none());
             return Err(new_time_ms.map_or(SendError::NoRoom, |time_ms| SendError::NoRoomAt { time_ms }));
@@ -250,6 +254,7 @@ impl Connector for Egress {
         let is_batch = self.config.format == BodyFormat::Influx && 0 < in_flight;
         let outbox_in_flight = if is_batch { self.batches.sent() } else { in_flight } as u64;
         let mut status = ConnectorStatus { outbox_in_flight, is_on_demand: true, ..general };
+        status.published = status.published.saturating_sub(self.refused);
         status.last_error = self.lanes.unreachable().cloned();
         if status.last_error.is_none() {
             status.connection = ConnectionStatus::Connected;
@@ -259,11 +264,6 @@ impl Connector for Egress {
         status.problems.extend(self.stranded.clone());
         Some(status)
     }
-}
-
-fn record(outbox: &Ledger<Option<Box<Record>>>, number: u64) -> &Record {
-    let Some(Some(record)) = outbox.entry(number) else { unreachable!("a lane has only unfinished records") };
-    record
 }
 
 /// The key of the [`PointTimes`].

@@ -152,7 +152,7 @@ fn nanoseconds(time: &Value) -> Result<i64, String> {
     };
     let text = || quoted(&time.as_str().map_or_else(|| time.to_string(), str::to_owned));
     let nanoseconds = nanoseconds.ok_or_else(|| {
-        format!("the time {} is neither Unix seconds nor text such as `2026-01-01T12:00:00+01:00`", text())
+        format!("the time {} is neither Unix seconds nor text with an offset, such as `2026-01-01T12:00:00+01:00`", text())
     })?;
     i64::try_from(nanoseconds)
         .map_err(|_| format!("the time {} is not between 1678 and 2262; a number counts seconds", text()))

@@ -10,6 +10,9 @@
 //!
 //! A 403 or 404 may concern the whole egress or one id. It is blamed on the id only if the server takes a
 //! request of another sender in the meantime, and afterwards refuses this sender again.
+//!
+//! Some servers answer 400 to a wrong token. That would turn a whole backlog into dead letters, of which the
+//! node keeps only so many. So after a long run of refusals the records are held, until the server takes one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,10 +20,10 @@ use embassy_time::{Duration, Instant};
 
 use super::outcome::{Cause, Failure, Outcome};
 use super::pace::Pace;
+use super::record::{Record, Sender};
 use crate::backoff::Backoff;
 use crate::connector::queue::shrink;
 use crate::small_map::SmallMap;
-use crate::value::Address;
 
 #[derive(Debug)]
 pub(super) struct Lanes {
@@ -32,25 +35,20 @@ pub(super) struct Lanes {
     /// The number of requests that have started, and of those that the server has taken.
     started: u64,
     taken: u64,
+    /// The number of records that the server has refused since it last took one.
+    refused: usize,
     /// The number of lanes that have a `trouble`.
     troubled: usize,
     /// Why the last attempt found no server.
     unreachable: Option<String>,
 }
 
-/// The records that keep their order.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Sender {
-    /// All points of `format: influx`, which share their requests.
-    Points,
-    /// The records of one function instance, or those of routers.
-    Caller(Option<Address>),
-}
+/// A committed record, with the number in its key.
+pub(super) type Numbered = (u64, Box<Record>);
 
 #[derive(Debug, Default)]
 struct Lane {
-    /// The numbers of the records in the ledger.
-    records: VecDeque<u64>,
+    records: VecDeque<Numbered>,
     trouble: Option<Box<Trouble>>,
     has_succeeded: bool,
     /// Set by a 403 or 404: the egress's settings are right if the server takes more requests than this.
@@ -60,6 +58,7 @@ struct Lane {
 /// The failures of a lane's first record.
 #[derive(Debug)]
 pub(super) struct Trouble {
+    /// When the first of the failed requests began.
     pub(super) since: Instant,
     pub(super) last: Failure,
     failures: u32,
@@ -71,6 +70,7 @@ pub(super) struct Trouble {
 #[derive(Debug)]
 struct Attempt {
     sender: Sender,
+    began: Instant,
     /// The pause and the number of taken requests when it started.
     pause: Duration,
     taken: u64,
@@ -107,21 +107,22 @@ impl Lanes {
             pace: Pace::OPEN,
             started: 0,
             taken: 0,
+            refused: 0,
             troubled: 0,
             unreachable: None,
         }
     }
 
-    pub(super) fn push(&mut self, sender: Sender, record: u64) {
-        let lane = self.lanes.entry(sender).or_insert_with_key(|sender| {
+    pub(super) fn push(&mut self, number: u64, record: Box<Record>) {
+        let lane = self.lanes.entry(record.sender()).or_insert_with_key(|sender| {
             self.ready.push_back(sender.clone());
             Lane::default()
         });
-        lane.records.push_back(record);
+        lane.records.push_back((number, record));
     }
 
     /// Starts the next request, if one is due. Returns its number, its sender and that sender's records.
-    pub(super) fn start(&mut self, now: Instant) -> Option<(u64, Sender, &VecDeque<u64>)> {
+    pub(super) fn start(&mut self, now: Instant) -> Option<(u64, Sender, &VecDeque<Numbered>)> {
         while self.resting.first().is_some_and(|(until, _)| *until <= now) {
             self.ready.extend(self.resting.pop_first().map(|(_, sender)| sender));
         }
@@ -131,7 +132,8 @@ impl Lanes {
         let sender = self.ready.pop_front()?;
         shrink(&mut self.ready);
         self.started += 1;
-        let attempt = Attempt { sender: sender.clone(), pause: self.pace.on_start(now), taken: self.taken };
+        let attempt =
+            Attempt { sender: sender.clone(), began: now, pause: self.pace.on_start(now), taken: self.taken };
         self.in_flight.insert(self.started, attempt);
         let records = &self.lanes[&sender].records;
         Some((self.started, sender, records))
@@ -155,13 +157,17 @@ impl Lanes {
         let lane = &self.lanes[&attempt.sender];
         let trouble = lane.trouble.as_deref();
         let is_final = match failure.cause {
+            Cause::Refused if REFUSALS_MAX <= self.refused => {
+                let text = format!("{}. It has refused the last {REFUSALS_MAX} results too", failure.text);
+                return Verdict::Wait(Failure { cause: Cause::Denied, text, ..failure });
+            }
             Cause::Refused | Cause::Unfit => true,
             Cause::Missing => {
                 circumstances.varies_by_record && lane.missing_at.is_some_and(|taken| taken < attempt.taken)
             }
             Cause::Conflict => {
                 let is_in_doubt =
-                    lane.records[0] < circumstances.recovered || trouble.is_some_and(|it| it.is_in_doubt);
+                    lane.records[0].0 < circumstances.recovered || trouble.is_some_and(|it| it.is_in_doubt);
                 !is_in_doubt || trouble.is_some_and(|it| CONFLICTS_MAX <= it.conflicts)
             }
             _ => false,
@@ -169,8 +175,8 @@ impl Lanes {
         if is_final { Verdict::Dead(1, failure) } else { Verdict::Wait(failure) }
     }
 
-    /// Ends a request. Returns the numbers of the records that it has finished.
-    pub(super) fn end(&mut self, now: Instant, request: u64, verdict: &Verdict) -> Vec<u64> {
+    /// Ends a request. Returns the records that it has finished.
+    pub(super) fn end(&mut self, now: Instant, request: u64, verdict: &Verdict) -> Vec<Numbered> {
         let Some(attempt) = self.in_flight.remove(&request) else {
             unreachable!("the caller has its sender")
         };
@@ -186,11 +192,15 @@ impl Lanes {
             }
             Verdict::Taken(count) => {
                 self.taken += 1;
+                self.refused = 0;
                 lane.has_succeeded = true;
                 lane.missing_at = None;
                 *count
             }
-            Verdict::Dead(count, _) => *count,
+            Verdict::Dead(count, failure) => {
+                self.refused += usize::from(failure.cause == Cause::Refused);
+                *count
+            }
         };
         self.pace.on_progress();
         self.unreachable = None;
@@ -222,7 +232,7 @@ impl Lanes {
         let trouble = lane.trouble.get_or_insert_with(|| {
             self.troubled += 1;
             Box::new(Trouble {
-                since: now,
+                since: attempt.began,
                 last: failure.clone(),
                 failures: 0,
                 conflicts: 0,
@@ -265,6 +275,9 @@ pub(crate) const REQUESTS_MAX: usize = 8;
 const REST: Backoff = Backoff::millis(250, 30_000);
 /// How often a 409 is taken for an earlier attempt that still runs. That is about a minute.
 const CONFLICTS_MAX: u32 = 8;
+/// The single records that a server may refuse in a row before the egress holds the rest. Chosen: half of
+/// the dead letters that a node keeps of one group.
+const REFUSALS_MAX: usize = 500;
 /// Approximate bytes of a lane, with its entries in the map and in a queue.
 const LANE_BYTES: usize = 2 * size_of::<(Sender, Lane)>() + size_of::<Sender>();
 /// Approximate bytes of a [`Trouble`], with its quote.

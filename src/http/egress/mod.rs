@@ -16,7 +16,7 @@
 //! Invariants:
 //! - A request carries only committed records, and a sender has at most one request in flight.
 //! - The key and the body of a request depend only on the stored record.
-//! - A record leaves the ledger only with a 2xx answer, or in the frame that stores its dead letter.
+//! - A record is deleted only with a 2xx answer, or in the frame that stores its dead letter.
 //! - The connector never sees a secret from a file, and the texts that it gets from the shell are masked.
 //!
 //! docs/internals/protocols/http-egress.md has the crash schedules.

@@ -77,6 +77,11 @@ impl Outcome {
             quote if quote.is_empty() => format!("the server answers {}", line.trim_end()),
             quote => format!("the server answers {}: {quote}", line.trim_end()),
         };
+        let text = match status.as_u16() {
+            301 | 307 | 308 => format!("{text}. {NOT_FOLLOWED}"),
+            302 | 303 => format!("{text}. {NO_PROOF}"),
+            _ => text,
+        };
         Self::Failed(Failure { cause: Cause::of(status), text, retry_after: retry_after(headers, unix_ms) })
     }
 
@@ -126,6 +131,9 @@ fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
+const NOT_FOLLOWED: &str = "The node follows at most five redirects, and none to another server";
+const NO_PROOF: &str =
+    "That is no proof of delivery, so the node repeats the request, and the server may act on it each time";
 /// The longest pause that a server can ask for. Chosen: one wrong answer must not stop an egress for days.
 const RETRY_AFTER_SECONDS_MAX: u64 = 3_600;
 
@@ -149,7 +157,7 @@ mod tests {
         assert_eq!(failure(401, &[], "no topsecret\n").text, "the server answers 401 Unauthorized: no ***");
         assert_eq!(failure(599, &[], "").text, "the server answers 599");
         let moved = failure(302, &[("location", "https://b/topsecret?session=1")], "");
-        assert_eq!(moved.text, "the server answers 302 Found: to https://b/***");
+        assert_eq!(moved.text, format!("the server answers 302 Found: to https://b/***. {NO_PROOF}"));
         assert_eq!(moved.cause, Cause::Denied);
     }
 

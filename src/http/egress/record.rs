@@ -10,7 +10,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::config::BodyFormat;
 use super::influx::Point;
-use super::lanes::Sender;
 use super::request::Request;
 use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, MQTT_RECORD, NOTHING_AT};
 use crate::connector::format::Format;
@@ -30,6 +29,15 @@ pub(super) struct Record {
     pub(super) time_ms: Option<u64>,
     /// The body of its request, or its line in a batch.
     pub(super) body: Payload,
+}
+
+/// The records that keep their order.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Sender {
+    /// All points of `format: influx`, which share their requests.
+    Points,
+    /// The records of one function instance, or those of routers.
+    Caller(Option<Address>),
 }
 
 #[derive(Encode, Decode)]
@@ -141,11 +149,11 @@ impl Record {
         Envelope { caller: self.caller, argument: self.value, headers }
     }
 
-    /// The bytes that it takes in memory, with its number in a lane.
+    /// The bytes that it takes in memory, with its place in a lane.
     pub(super) fn memory_bytes(&self) -> usize {
         let payloads = self.value.value.iter().chain([&self.body]).map(Payload::heap_bytes).sum::<usize>();
         let id = self.caller.as_ref().map_or(0, Address::id_bytes_outside);
-        size_of::<Self>() + 2 * size_of::<u64>() + payloads + id + text_heap_bytes(&self.value.typename)
+        size_of::<Self>() + 3 * size_of::<u64>() + payloads + id + text_heap_bytes(&self.value.typename)
     }
 }
 

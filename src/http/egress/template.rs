@@ -50,6 +50,11 @@ impl UrlTemplate {
         let authority = text.find("://").map_or(0, |at| at + "://".len());
         let end = text[authority..].find(['/', '?']).map_or(text.len(), |at| authority + at);
         let (origin, path) = text.split_at(end);
+        if text.starts_with("{file:") {
+            return Err(
+                "write the host here and only the path into the file, or use `${VARIABLE}`".to_owned()
+            );
+        }
         if origin.contains('{') {
             return Err(
                 "a placeholder may stand only in the path or the query, and not in the host".to_owned()
@@ -132,6 +137,20 @@ impl Template {
     pub(crate) fn varies_by_record(&self) -> bool {
         let varies = [Part::CallerId, Part::CallerType, Part::CallerNamespace, Part::Value];
         self.0.iter().any(|part| varies.contains(part))
+    }
+
+    /// The template with `x` in place of all that may be secret. It keeps what decides whether a record fits:
+    /// the record's placeholders, and the `/`, `?` and `.` around them.
+    pub(crate) fn shape(&self) -> String {
+        let shape = |part: &Part| match part {
+            Part::Text(text) => text.replace(|letter| !"/?.".contains(letter), "x"),
+            Part::CallerId => "{caller.id}".to_owned(),
+            Part::CallerType => "{caller.type}".to_owned(),
+            Part::CallerNamespace => "{caller.namespace}".to_owned(),
+            Part::Value => "{value}".to_owned(),
+            Part::IdempotencyKey | Part::File(_) => "x".to_owned(),
+        };
+        self.0.iter().map(shape).collect()
     }
 
     pub(crate) fn has_key(&self) -> bool {

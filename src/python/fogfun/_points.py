@@ -22,7 +22,8 @@ def check_point(text: str | bytes) -> None:
     except ValueError as error:
         raise ValueError(f"{_NO_POINT}: {error}") from None
     if not _has_keys_of_point(point):
-        raise ValueError(_NO_POINT)
+        found = f"the keys {', '.join(point)}" if isinstance(point, dict) else "no keys"
+        raise ValueError(f"{_NO_POINT}; this value has {found}")
     if point["measurement"].startswith("#"):
         raise ValueError("a measurement must not begin with `#`, which marks a comment")
     _check_name("the measurement", point["measurement"])
@@ -80,7 +81,9 @@ def _check_time(time: Any) -> None:
             raise ValueError(f"the time {time} is not between 1678 and 2262; a number counts seconds")
     elif time is not None and not (isinstance(time, str) and re.fullmatch(_RFC_3339, time)):
         example = "2026-01-01T12:00:00+01:00"
-        raise ValueError(f"the time {time!r} is neither Unix seconds nor text such as `{example}`")
+        raise ValueError(
+            f"the time {time!r} is neither Unix seconds nor text with an offset, such as `{example}`"
+        )
 
 
 def _refuse_constant(name: str) -> None:

@@ -12,6 +12,7 @@ import math
 import re
 import unicodedata
 from typing import Any
+from urllib.parse import quote
 
 from statefun import Message, StringType
 from statefun.kafka_egress_pb2 import KafkaProducerRecord
@@ -38,6 +39,8 @@ _VALUE_BYTES_MAX = 256 * 1024
 _EFFECTS_BYTES_MAX = 4 * 1024 * 1024
 _TOPIC_BYTES_MAX = 65_535
 _TOPIC_SLASHES_MAX = 200
+_PATH_BYTES_MAX = 8000
+_HEADER_BYTES_MAX = 4096
 # About what the node counts for a message or record besides its value. A timer counts twice.
 _EFFECT_BYTES = 136
 
@@ -97,7 +100,7 @@ def check_published(sender: tuple[str, str], sent: Any, module: Module | None) -
     if module and name in module.kafka_egresses:
         return _check_produced(module.kafka_egresses[name], typed)
     if module and name in module.http_egresses:
-        return _check_requested(module.http_egresses[name], typed)
+        return _check_requested(module.http_egresses[name], sender, typed)
     egress = module.mqtt_egresses.get(name) if module else None
     if (module and not egress) or typed.typename == _MQTT_RECORD:
         return
@@ -135,7 +138,7 @@ def _check_produced(egress: Any, typed: Any) -> None:
         raise ValueError(f"`{topic[:60]}` is not a Kafka topic: {rule}")
 
 
-def _check_requested(egress: Any, typed: Any) -> None:
+def _check_requested(egress: Any, sender: tuple[str, str], typed: Any) -> None:
     if typed.typename in (_MQTT_RECORD, _NOTHING_AT, KAFKA_RECORD):
         raise ValueError("the record names a topic, but an HTTP egress has none: send the plain value")
     if egress["format"] == "influx":
@@ -143,6 +146,28 @@ def _check_requested(egress: Any, typed: Any) -> None:
         check_point(value(Message("a/b", "c", typed)) if is_string else typed.value)
     elif typed.has_value:
         _check_format(egress["format"], typed)
+    namespace, _, name = sender[0].partition("/")
+    texts = {"caller.namespace": namespace, "caller.type": name, "caller.id": sender[1]}
+    filling = {key: text.encode() for key, text in texts.items()}
+    filling["value"] = _body(egress["format"], typed)
+    path = re.sub("{(.*?)}", lambda found: quote(filling[found[1]], safe=""), egress.get("path", ""))
+    check_size("the URL", path, _PATH_BYTES_MAX)
+    if {".", ".."} & set(path.partition("?")[0].split("/")):
+        raise ValueError("`.` and `..` cannot be a segment of a URL's path")
+    for header, shape in egress.get("headers", []):
+        filled = re.sub(b"{(.*?)}", lambda found: filling[found[1].decode()], shape.encode())
+        check_size(f"the header `{header}`", filled, _HEADER_BYTES_MAX)
+        if re.search(b"[\x00-\x08\x0a-\x1f\x7f]", filled):
+            raise ValueError(f"the header `{header}` would have a line break or another control character")
+
+
+def _body(format: str, typed: Any) -> bytes:
+    """The body of a request, apart from the spelling of numbers."""
+    if format == "raw" or typed.typename not in _BUILT_IN or typed.typename == BYTES.typename:
+        return bytes(typed.value)
+    said = value(Message("a/b", "c", typed))
+    is_plain = format == "text" and isinstance(said, str)
+    return (said if is_plain else json.dumps(said, ensure_ascii=False)).encode()
 
 
 def _check_count(what: str, size: int, bytes_max: int) -> None:

@@ -234,6 +234,7 @@ fn h5_a_refused_record_is_in_the_outbox_or_a_dead_letter_and_never_both() {
     assert_eq!(rig.requests(), first);
     assert_eq!(rig.dead_letters(), [""; 0]);
     assert_eq!(bodies(&rig.end(&first[0], status(422))), ["good"]);
+    assert_eq!(rig.status().published, 0);
     rig.bench.commit();
     rig.bench.restart(1);
     assert_eq!(bodies(&rig.requests()), ["good"]);
@@ -311,6 +312,22 @@ fn a_record_that_keeps_failing_holds_up_only_its_sender() {
 }
 
 #[test]
+fn the_results_of_other_senders_fill_no_memory_behind_a_stuck_one() {
+    let mut rig = Rig::with(WorkerLimits { memory_bytes: 128 * 1024, ..limits() }, PER_ID);
+    let stuck = rig.commit(&[("stuck", "x")]);
+    rig.end(&stuck[0], status(500));
+    rig.wait(10);
+    for round in 0..400 {
+        let open = rig.commit(&[("a", "x"); 10]);
+        assert_eq!(rig.serve(open, 0, |_| status(200)).len(), 10, "round {round}");
+        if round % 20 == 0 {
+            rig.bench.fold();
+        }
+    }
+    assert_eq!(rig.status().outbox_entries, 1);
+}
+
+#[test]
 fn many_senders_do_not_flood_a_server_that_is_away() {
     let mut rig = Rig::new(PER_ID);
     let ids: Vec<_> = (0..200).map(|id| id.to_string()).collect();
@@ -368,6 +385,26 @@ fn a_login_that_is_revoked_amid_requests_makes_no_dead_letter() {
     let open = rig.end(&first[1], status(200));
     rig.serve(open, 60, |_| status(403));
     assert_eq!((rig.dead_letters().len(), rig.status().outbox_entries), (0, 2));
+}
+
+#[test]
+fn a_server_that_refuses_everything_does_not_use_up_a_backlog() {
+    let mut rig = Rig::new(PER_ID);
+    let open = rig.commit(&[("a", "x"); 600]);
+    rig.serve(open, 10, |_| status(400));
+    assert_eq!(rig.status().outbox_entries, 100);
+    let alarms = rig.alarms();
+    assert!(alarms.iter().any(|it| it.starts_with("http-held") && it.contains("the last 500")), "{alarms:?}");
+    assert_eq!(rig.serve(Vec::new(), 40, |_| status(200)).len(), 100);
+}
+
+#[test]
+fn a_timeout_raises_its_alarm_at_once() {
+    let mut rig = Rig::new(PER_ID);
+    let open = rig.commit(&[("a", "1")]);
+    rig.wait(30_000);
+    rig.end(&open[0], failed(Cause::Unanswered));
+    assert!(rig.alarms()[0].starts_with("http-failing"));
 }
 
 #[test]
