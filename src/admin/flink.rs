@@ -29,7 +29,7 @@ pub struct FlinkStatus {
     pub heard_ms: Option<u64>,
     /// What is wrong with the application on Flink, although it answers.
     pub trouble: Option<String>,
-    /// Whether Flink has started without its checkpoint, so that the node holds its results back.
+    /// Whether Flink has started from an older checkpoint or none, so that the node holds its results back.
     pub has_restarted: bool,
     /// Whether the data of a moved node has gone back in time, so that it waits for the operator.
     pub is_outdated: bool,
@@ -39,6 +39,8 @@ pub struct FlinkStatus {
     pub lagging_boards: Vec<String>,
     /// The messages that have left for Flink behind the first hello that has no answer.
     pub unanswered: u64,
+    /// Whether the job whose results are held back is known to lack the application's state.
+    pub has_lost_state: bool,
 }
 
 impl FlinkStatus {
@@ -58,11 +60,17 @@ impl FlinkStatus {
         self.has_moved() || self.step == FlinkStep::Timers
     }
 
+    /// What has happened to a job that [has restarted](Self::has_restarted), and what the operator can do.
+    pub fn restart_words(&self) -> (&'static str, &'static str) {
+        if self.has_lost_state { (STATE_LOST, AFTER_LOSS) } else { (WENT_BACK, AFTER_GOING_BACK) }
+    }
+
     /// The step and its progress, for a person.
     pub fn words(&self) -> String {
         let Self { messages, states, timers, awaited, unanswered, .. } = self;
         match (&self.step, self.round_trip_ms) {
             _ if self.is_outdated => "moved, and held".to_owned(),
+            _ if self.has_restarted => "moved, and its results are held".to_owned(),
             (FlinkStep::Here, _) if !self.lagging_boards.is_empty() => {
                 format!("not moved, and cannot move while {}", self.lagging_boards.join(", "))
             }
@@ -93,3 +101,15 @@ impl Status {
         self.sessions().find_map(|session| session.flink.as_ref())
     }
 }
+
+const WENT_BACK: &str =
+    "Flink's job has started from an older checkpoint or from none, so its results are held back";
+const AFTER_GOING_BACK: &str = "They repeat old ones, and if Kafka has deleted the records since that checkpoint, \
+    state is lost too. Stop the job, run `fogfun flink move --discard`, and start the job from its last checkpoint \
+    before this restart. Or deliver the repeats with `fogfun flink move --yes`. See docs/reference/flink.md.";
+const STATE_LOST: &str =
+    "Flink's job has started without its checkpoint and has lost its state, so its results are held back";
+const AFTER_LOSS: &str = "They are wrong, because Kafka no longer has the records that would rebuild state and \
+    timers. Stop the job, run `fogfun flink move --discard`, and start the job from its last checkpoint before \
+    this restart. Only if no checkpoint is left, go on without the state: `fogfun flink move --yes`. See \
+    docs/reference/flink.md.";

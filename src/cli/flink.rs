@@ -50,6 +50,7 @@ fn link(module: Module, path: Option<&Path>) -> Result<Application, Failure> {
 pub(super) fn flink(module: Module, command: &FlinkCommand) -> Result<Exit, Failure> {
     match command {
         FlinkCommand::Files(arguments) => write_files(module, arguments),
+        FlinkCommand::Move(arguments) if arguments.discard => discard(arguments),
         FlinkCommand::Move(arguments) if arguments.cancel => cancel(&arguments.data),
         FlinkCommand::Move(arguments) => begin(arguments),
     }
@@ -172,12 +173,12 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
     let status = active(data)?;
     let flink = gateway(&status)?;
     if flink.has_restarted || flink.is_outdated {
-        if !*yes {
-            let what = match flink.is_outdated {
-                true => "This node's data has gone back in time",
-                false => "Flink has lost its checkpoint",
-            };
+        if !*yes && flink.is_outdated {
+            let what = "This node's data has gone back in time";
             return Err(format!("{what}. With `--yes` the node delivers results that may repeat.").into());
+        } else if !*yes {
+            let (what, advice) = flink.restart_words();
+            return Err(format!("{what}. {advice}").into());
         }
         give(data, order::MOVE_ANYWAY)?;
     } else if flink.is_here() {
@@ -247,6 +248,40 @@ fn cancel(data: &Path) -> Result<Exit, Failure> {
             .into());
     }
     print(&format!("The application stays on the node:\n- {}", flink.findings.join("\n- ")));
+    Ok(Exit::Done)
+}
+
+fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
+    if *cancel || *yes {
+        return Err(Failure::usage("--discard goes with neither --yes nor --cancel"));
+    }
+    let status = active(data)?;
+    let flink = gateway(&status)?;
+    if !flink.has_restarted {
+        return Err(Failure(Exit::NotFound, "no results of a restarted job are held back".to_owned()));
+    }
+    if !flink.has_moved() || flink.is_outdated {
+        let text = "The move has not ended, or this node's data has gone back in time, so the held records \
+                    include some that the node needs. Go on with `fogfun flink move --yes`.";
+        return Err(text.to_owned().into());
+    }
+    give(data, order::DISCARD)?;
+    let given_at = Instant::now();
+    while gateway(&active(data)?)?.has_restarted {
+        if Duration::from_secs(order::DISCARD_SECONDS_MAX + 1) < given_at.elapsed() {
+            let text = "The results are still held back. Check that Kafka answers and that Flink's job is \
+                        stopped, and run this again.";
+            return Err(text.to_owned().into());
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    // A discard that a crash undid would hold the next job's results back again.
+    give(data, order::COMMIT)?;
+    print(
+        "The held results are discarded. Now start the job from its last checkpoint before the wrong start, as \
+         with `start.sh --from CHECKPOINT`. Do that even if the job has returned to it already: its results since \
+         then were discarded too, and come again only that way.",
+    );
     Ok(Exit::Done)
 }
 

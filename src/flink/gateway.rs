@@ -4,12 +4,13 @@
 //! there shows that the node's data is older than a move. A move that ends on the node deletes its outbox and
 //! offsets, so that none of its parcels can reach the topics of a later one.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
 
 use super::parcel::{Parcel, key_of};
-use super::{FlinkConfig, FunctionsLeft, LaggingBoards};
+use super::{FlinkConfig, FunctionsLeft, LaggingBoards, order};
 use crate::admin::ConnectorStatus;
 use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::connector::io::{self, ConnectorInput, Intake, Notice, SessionStart};
@@ -27,7 +28,9 @@ use crate::state::value::{Envelope, decode_unsent};
 use crate::value::TypedValue;
 use crate::value::message::Message;
 
+mod answers;
 mod hellos;
+mod marks;
 mod steps;
 mod survey;
 
@@ -45,6 +48,8 @@ pub(super) struct Gateway {
     has_told_shell: bool,
     /// The keys of the last pair, which the next frame deletes.
     discarded: Vec<Vec<u8>>,
+    /// When the operator's order to discard the held results lapses.
+    skip_until: Option<Instant>,
     pairs: u64,
     intake: Intake,
     is_stopping: bool,
@@ -74,6 +79,7 @@ impl Gateway {
             is_flink_away: false,
             has_told_shell: false,
             discarded: Vec::new(),
+            skip_until: None,
             pairs: 0,
             intake: Intake::Open,
             is_stopping: false,
@@ -125,6 +131,25 @@ impl Gateway {
         }
     }
 
+    fn on_order(&mut self, now: Instant, name: &str) {
+        if name != order::DISCARD {
+            return self.steps.on_order(now, name);
+        }
+        if let Some(kafka) = self.kafka.as_mut().filter(|_| self.steps.may_discard()) {
+            kafka.forget_ends();
+            self.skip_until = Some(now + Duration::from_secs(order::DISCARD_SECONDS_MAX));
+        }
+    }
+
+    /// Discards the held results once their end is known. One frame has the new offsets and ends the hold.
+    fn skip_held_results(&mut self, now: Instant) {
+        self.skip_until.take_if(|until| *until <= now || !self.steps.may_discard());
+        if self.skip_until.is_some() && self.kafka.as_mut().is_some_and(Pair::skip_to_ends) {
+            self.skip_until = None;
+            self.steps.on_discarded(now);
+        }
+    }
+
     /// The pair, unless it only looks.
     fn pair(&self) -> Option<&Pair> {
         self.kafka.as_ref().filter(|_| self.look != Look::UnderWay)
@@ -136,7 +161,7 @@ fn take(now: Instant, steps: &mut Move, bytes: &[u8], is_transactional: bool, po
     steps.note_heard(now);
     let refusal = match Parcel::decode(bytes) {
         Ok(Parcel::Welcome(welcome)) => return steps.on_welcome(now, welcome, is_transactional),
-        Ok(Parcel::Receipt(receipt)) => return steps.on_receipt(receipt),
+        Ok(Parcel::Receipt(receipt)) => return steps.on_receipt(now, receipt),
         parcel if !steps.has_left() => {
             steps.has_missed_move |= matches!(parcel, Ok(Parcel::Message(_)));
             return steps.on_foreign();
@@ -165,7 +190,8 @@ fn for_node(bytes: &[u8]) -> Option<Message> {
 impl Connector for Gateway {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match &input {
-            ConnectorInput::Trigger(order) => return self.steps.on_order(now, order),
+            ConnectorInput::Trigger(name) => return self.on_order(now, name),
+            ConnectorInput::Notice(Notice::LossAccepted) => self.steps.accept_gap(),
             ConnectorInput::Intake(intake) => {
                 self.intake = *intake;
                 return;
@@ -203,9 +229,13 @@ impl Connector for Gateway {
             let intake = if steps.is_held() { Intake::Closed } else { self.intake };
             kafka.handle_input(now, ConnectorInput::Intake(intake));
             kafka.read(now, port, &mut |record, is_transactional, port| {
-                take(now, steps, record.value.as_deref().unwrap_or_default(), is_transactional, port)
+                take(now, steps, record.value.as_deref().unwrap_or_default(), is_transactional, port);
+                if steps.is_held() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
         }
+        self.skip_held_results(now);
+        let steps = &mut self.steps;
+        steps.partitions = self.kafka.as_ref().map_or(0, Pair::partitions);
         let outbox = self.kafka.as_ref().map(Pair::condition);
         let bytes_max = OUTBOX_BYTES_MAX.min(self.memory_bytes / 16);
         let has_room = outbox.is_some_and(|outbox| outbox.bytes.outbox < bytes_max);
@@ -283,10 +313,11 @@ impl Connector for Gateway {
 
     /// Parcels do not count as records: those count at their ingress and their egress.
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
-        let status = match self.pair().filter(|_| !self.steps.is_outdated()) {
+        let mut status = match self.pair().filter(|_| !self.steps.is_outdated()) {
             Some(kafka) => kafka.status(general)?,
             None => general,
         };
+        status.problems.extend(self.steps.gap());
         let mut flink = self.steps.status();
         flink.round_trip_ms.take_if(|_| !status.is_connected());
         Some(ConnectorStatus { flink: Some(flink), published: 0, outbox_in_flight: 0, ..status })

@@ -15,7 +15,7 @@
 //! | [`files`] | Flink's module and settings |
 //!
 //! An application whose ingresses and egresses are all Kafka's needs no node: Flink reads and writes those.
-//! docs/internals/protocols/flink.md has the rules M1 to M6, which comments here cite.
+//! docs/internals/protocols/flink.md has the rules M1 to M8, which comments here cite.
 
 pub mod files;
 mod gateway;
@@ -162,6 +162,12 @@ pub mod order {
     /// Moves, and leaves behind the states that no function takes.
     pub const MOVE_ANYWAY: &str = "move-anyway";
     pub const CANCEL: &str = "cancel";
+    /// Drops the results that are held back.
+    pub const DISCARD: &str = "discard";
+    /// Changes nothing. Its answer shows that all earlier changes are committed.
+    pub const COMMIT: &str = "commit";
+    /// A discard lapses after this time, because a job with right results may have started since.
+    pub const DISCARD_SECONDS_MAX: u64 = 30;
 }
 
 /// The function that gets all parcels from the node, because Flink fixes the targets of a topic.

@@ -30,6 +30,7 @@ use crate::value::TypeName;
 
 mod pace;
 mod records;
+mod skip;
 #[cfg(test)]
 mod tests;
 

@@ -3,6 +3,7 @@
 //! Both store their keys under that connector's name, so one frame has what it has read, and what it has
 //! written in return.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use embassy_time::Instant;
@@ -23,6 +24,8 @@ use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::Key;
 use crate::value::TypeName;
+
+pub(crate) use super::producer::partition_of;
 
 pub(crate) struct Pair {
     producer: Producer,
@@ -113,21 +116,40 @@ impl Pair {
         self.consumer.handle_timeout(now);
     }
 
-    /// Flushes the consumer. `take` gets each record, and whether it was written in a transaction.
+    /// Flushes the consumer. `take` gets each record, and whether it was written in a transaction. After a
+    /// break it gets no further one in this call.
     pub(crate) fn read(
         &mut self,
         now: Instant,
         port: &mut dyn Port,
-        take: &mut dyn FnMut(&Record, bool, &mut dyn Port),
+        take: &mut dyn FnMut(&Record, bool, &mut dyn Port) -> ControlFlow<()>,
     ) {
         self.consumer.flush_into(now, port, &mut |_, _, record, is_transactional, port| {
-            take(record, is_transactional, port);
-            record.value.as_ref().map_or(0, |value| value.len()) + RECORD_BYTES
+            match take(record, is_transactional, port) {
+                ControlFlow::Continue(()) => record.value.as_ref().map_or(0, |it| it.len()) + RECORD_BYTES,
+                // Uses up the room of the slice.
+                ControlFlow::Break(()) => usize::MAX,
+            }
         });
     }
 
     pub(crate) fn has_read_all(&self) -> bool {
         self.consumer.has_read_all()
+    }
+
+    /// Begins a skip, which needs a closed intake.
+    pub(crate) fn forget_ends(&mut self) {
+        self.consumer.forget_ends();
+    }
+
+    /// Passes over all unread records. Returns false until the ends have been measured.
+    pub(crate) fn skip_to_ends(&mut self) -> bool {
+        self.consumer.skip_to_ends()
+    }
+
+    /// The number of partitions of the written topic; 0 while it is unknown.
+    pub(crate) fn partitions(&self) -> usize {
+        self.producer.partitions(&self.written)
     }
 
     /// Adds a record to the outbox, in the working epoch.

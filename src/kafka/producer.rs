@@ -37,7 +37,7 @@ mod record;
 
 use lane::{Lane, Need};
 use record::Record;
-pub(crate) use record::producer_record;
+pub(crate) use record::{partition_of, producer_record};
 
 pub(super) struct Producer {
     name: TypeName,
@@ -141,6 +141,11 @@ impl Producer {
     /// Adds a record that no function has made.
     pub(super) fn push(&mut self, topic: SmolStr, key: &[u8], value: Vec<u8>, message_id: MessageId) {
         self.enqueue(topic, Record::new(self.next, key, value, message_id));
+    }
+
+    /// The number of a topic's partitions; 0 while it is unknown.
+    pub(super) fn partitions(&self, topic: &SmolStr) -> usize {
+        self.brokers.topics.get(topic).map_or(0, |metadata| metadata.leaders.len())
     }
 
     fn enqueue(&mut self, topic: SmolStr, record: Record) {

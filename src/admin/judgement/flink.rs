@@ -40,10 +40,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
         Need::new(AlarmKind::FlinkTrouble, text, "See the log of `serve`, and docs/reference/flink.md.")
     }));
     if flink.has_restarted {
-        let text = "Flink's job has started without its checkpoint, so its results are held back".to_owned();
-        let advice =
-            "They may repeat old ones. See docs/reference/flink.md; `fogfun flink move --yes` delivers them.";
-        needs.push(Need::new(AlarmKind::FlinkRestarted, text, advice));
+        let (text, advice) = flink.restart_words();
+        needs.push(Need::new(AlarmKind::FlinkRestarted, text.to_owned(), advice));
     }
     if flink.is_renamed {
         let text = format!("module.yaml has another `name` for Flink, but the node keeps `{}`", flink.name);
@@ -107,6 +105,13 @@ mod tests {
         let flink =
             json!({ "step": "moved", "trouble": "a/b: down", "has_restarted": true, "is_renamed": true });
         assert_eq!(kinds("connected", flink), ["flink-trouble", "flink-restarted", "flink-renamed"]);
+    }
+
+    #[test]
+    fn a_loss_of_state_is_called_one() {
+        let flink = json!({ "step": "moved", "has_restarted": true, "has_lost_state": true });
+        let need = judged("connected", flink).needs.remove(0);
+        assert!(need.text.contains("has lost its state") && need.advice.contains("--discard"));
     }
 
     #[test]

@@ -59,8 +59,11 @@ pub(crate) struct FlinkMove {
     /// end a move on the node, unless all states have arrived
     #[argh(switch)]
     pub(crate) cancel: bool,
-    /// leave behind the states that no function takes; or go on after a restore, or after Flink has lost its
-    /// checkpoint
+    /// drop the results that are held back since Flink's job has gone back; stop that job first
+    #[argh(switch)]
+    pub(crate) discard: bool,
+    /// leave behind the states that no function takes; or go on after a restore, or deliver the results that
+    /// are held back
     #[argh(switch)]
     pub(crate) yes: bool,
     /// the data directory of the running node (default: data; the service's must be named, except to cancel)

@@ -10,6 +10,7 @@
 //! - M1: nothing runs on Flink before every state has its receipt.
 //! - A move leaves the check only while every board could go on with it.
 //! - M4: no waiting message moves. All of them have run on the node before the first state leaves.
+//! - M7: once a hello or a mark is answered again, no result passes until the operator has decided.
 
 use std::sync::Arc;
 
@@ -18,14 +19,16 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::answers::{Answer, Answers};
 use super::hellos::Hellos;
+use super::marks::{Mark, Marks};
 use super::survey::{self, Page, Survey};
 use crate::admin::sentences::trial_and_rest;
-use crate::admin::{FlinkStatus, FlinkStep};
+use crate::admin::{ConnectorProblem, FlinkStatus, FlinkStep, KAFKA_GAP};
 use crate::connector::Port;
 use crate::connector::moving::{Census, FENCE_KEY, PHASE_KEY, Phase, Query, Report};
 use crate::flink::parcel::{Hello, Parcel, Receipt, States, Welcome};
-use crate::flink::{FlinkConfig, order};
+use crate::flink::{DOOR, FlinkConfig, order};
 use crate::state::frame::FrameBuilder;
 use crate::state::value::encode;
 
@@ -50,6 +53,10 @@ pub(super) struct Move {
     pub(super) lagging: Option<Vec<String>>,
     /// Whether Flink has written results although this node has not left.
     pub(super) has_missed_move: bool,
+    /// The number of partitions of the topic to Flink; 0 while it is unknown.
+    pub(super) partitions: usize,
+    /// Whether a gap has yet to be logged.
+    is_gap_new: bool,
     timeout: Option<Instant>,
 }
 
@@ -83,7 +90,7 @@ struct Progress {
     /// The name under which the move has begun. It stays, because parcels wait for its topics.
     #[n(9)]
     name: String,
-    /// Whether Flink has started without its checkpoint, so that its results wait for the operator.
+    /// Whether Flink's job has gone back, so that its results wait for the operator.
     #[n(10)]
     is_held: bool,
     /// When the operator has released them, until Flink has caught up with that time.
@@ -93,6 +100,19 @@ struct Progress {
     #[n(12)]
     #[cbor(default)]
     is_outdated: bool,
+    #[n(13)]
+    #[cbor(default)]
+    answers: Answers,
+    #[n(14)]
+    #[cbor(default)]
+    marks: Marks,
+    /// Whether the job lacks the application's state, until it has caught up or its results are discarded.
+    #[n(15)]
+    #[cbor(default)]
+    has_lost_state: bool,
+    /// When a mark has shown that Flink has skipped records, until the operator accepts that.
+    #[n(16)]
+    gap_ms: Option<u64>,
 }
 
 /// Marks the value of [`PHASE_KEY`] in data that has gone back in time. `None` if no move had begun.
@@ -193,6 +213,8 @@ impl Move {
             trouble: None,
             lagging: None,
             has_missed_move: false,
+            partitions: 0,
+            is_gap_new: false,
             timeout: None,
         };
         match steps.progress.step {
@@ -245,12 +267,27 @@ impl Move {
                 self.progress.is_held = false;
                 self.progress.released_ms = Some(now.as_millis());
                 self.progress.is_outdated = false;
+                self.progress.marks.begin_anew(now);
                 self.is_dirty = true;
                 self.hellos.hasten();
             }
             order::CANCEL => self.refuse(Refusal::Other("the move was cancelled")),
             _ => {}
         }
+    }
+
+    /// Before the move has ended, the held records include receipts that it needs.
+    pub(super) fn may_discard(&self) -> bool {
+        self.progress.step == Step::Moved && self.progress.is_held && !self.is_outdated()
+    }
+
+    /// Ends the hold. The next job must go on behind the last hello that was answered before it.
+    pub(super) fn on_discarded(&mut self, now: Instant) {
+        self.progress.is_held = false;
+        self.progress.has_lost_state = false;
+        self.progress.marks.begin_anew(now);
+        self.is_dirty = true;
+        self.hellos.hasten();
     }
 
     fn begin(&mut self, now: Instant, may_leave: bool) {
@@ -319,11 +356,7 @@ impl Move {
             }
             _ => None,
         };
-        if owner != Some(hello.number) {
-            self.hold();
-        } else if self.progress.released_ms.take_if(|at_ms| *at_ms <= hello.sent_ms).is_some() {
-            self.is_dirty = true;
-        }
+        self.check_order(&hello, owner);
         let trouble = trouble.map(|text| text.replacen(&format!("/{TRIAL_ID}:"), ":", 1));
         self.trouble = refusal.filter(|_| !self.is_held()).and_then(Refusal::text).or(trouble);
         self.step.is_welcome |= self.progress.step == Step::Check || owner == Some(hello.number);
@@ -332,8 +365,71 @@ impl Move {
         }
     }
 
-    pub(super) fn on_receipt(&mut self, receipt: Receipt) {
+    /// M7: holds the results of a job that has gone back, and ends a release once the job has caught up.
+    fn check_order(&mut self, hello: &Hello, owner: Option<u64>) {
+        let Progress { answers, released_ms, has_lost_state, .. } = &mut self.progress;
+        let has_caught_up = answers.is_last(hello) && released_ms.is_some_and(|at_ms| at_ms <= hello.sent_ms);
+        self.is_dirty = true;
+        match answers.judge(hello, owner) {
+            Answer::InOrder | Answer::Repeated if has_caught_up => {
+                answers.continue_from(hello);
+                *released_ms = None;
+                *has_lost_state = false;
+            }
+            Answer::InOrder => {}
+            // The operator may have agreed to repeats, but not yet to this.
+            Answer::StateLost if !*has_lost_state => {
+                *has_lost_state = true;
+                *released_ms = None;
+                self.hold();
+            }
+            Answer::Repeated => {
+                self.hold();
+                self.refuse(Refusal::Other(JOB_WENT_BACK));
+            }
+            Answer::Unclaimed | Answer::StateLost => self.hold(),
+        }
+    }
+
+    fn on_mark(&mut self, now: Instant, trial: u64) {
+        self.is_dirty = true;
+        match self.progress.marks.judge(trial) {
+            Mark::InOrder => {}
+            Mark::Repeated => {
+                self.progress.released_ms = None;
+                self.hold();
+            }
+            Mark::AfterGap => {
+                self.is_gap_new |= self.progress.gap_ms.is_none();
+                self.progress.gap_ms.get_or_insert(now.as_millis());
+            }
+        }
+    }
+
+    /// M8: reports records that Flink has skipped.
+    pub(super) fn gap(&self) -> Option<ConnectorProblem> {
+        let since_ms = self.progress.gap_ms?;
+        let text = format!(
+            "Flink has skipped records of `{}.in`, most likely because Kafka deleted them while Flink was down",
+            self.name()
+        );
+        Some(ConnectorProblem { kind: KAFKA_GAP.to_owned(), text, since_ms })
+    }
+
+    pub(super) fn accept_gap(&mut self) {
+        self.is_dirty |= self.progress.gap_ms.take().is_some();
+    }
+
+    /// The number that marks bear in place of the move's, so that no trial of the check passes for one.
+    fn number_of_marks(&self) -> u64 {
+        !self.progress.number
+    }
+
+    pub(super) fn on_receipt(&mut self, now: Instant, receipt: Receipt) {
         let Receipt { number, trial, refusal } = receipt;
+        if let Some(trial) = trial.filter(|_| number == self.number_of_marks()) {
+            return self.on_mark(now, trial);
+        }
         let is_own = number == self.progress.number && 0 < self.progress.awaited;
         if trial.is_some() && !(is_own && self.progress.step == Step::Check) {
             return;
@@ -392,6 +488,7 @@ impl Move {
 
     pub(super) fn note_traffic(&mut self) {
         self.hellos.on_message();
+        self.progress.marks.on_message();
     }
 
     /// Takes the next steps. `has_room` says whether the outbox may grow.
@@ -407,10 +504,15 @@ impl Move {
         self.hellos.forget_round_trip(now);
         let may_send_hello = self.has_begun() && has_room && !self.is_outdated();
         if may_send_hello && self.hellos.due() <= now {
-            let claims = self.progress.step == Step::States;
-            let hello = Hello { number: self.progress.number, sent_ms: now.as_millis(), claims };
-            self.parcels.push(("hello".to_owned(), Parcel::Hello(hello)));
-            self.hellos.on_sent(now);
+            self.send_hello(now);
+        }
+        if self.marks_due(has_room).is_some_and(|due| due <= now) {
+            self.send_marks(now);
+        }
+        if std::mem::take(&mut self.is_gap_new)
+            && let Some(gap) = self.gap()
+        {
+            port.event(KAFKA_GAP, &gap.text);
         }
         self.step.ask_at.take_if(|at| *at <= now);
         if !self.is_asking
@@ -422,8 +524,35 @@ impl Move {
             self.step.has_asked = true;
             port.gateway().ask(query);
         }
-        let times = [self.step.ask_at, self.step.deadline, may_send_hello.then(|| self.hellos.due())];
+        let hello_due = may_send_hello.then(|| self.hellos.due());
+        let times = [self.step.ask_at, self.step.deadline, hello_due, self.marks_due(has_room)];
         self.timeout = times.into_iter().flatten().min();
+    }
+
+    fn send_hello(&mut self, now: Instant) {
+        let Progress { step, number, released_ms, answers, has_lost_state, .. } = &mut self.progress;
+        // A job that goes on without its state is claimed again, so that the next loss is noticed too. Data
+        // of an earlier version does not say whether the released job has a claim.
+        let is_adopted = released_ms.is_some() && (*has_lost_state || !answers.has_seen_claim());
+        let claims = *step == Step::States || is_adopted;
+        let hello = Hello { number: *number, sent_ms: answers.stamp(now), claims };
+        self.parcels.push(("hello".to_owned(), Parcel::Hello(hello)));
+        self.hellos.on_sent(now);
+        self.is_dirty = true;
+    }
+
+    fn marks_due(&self, has_room: bool) -> Option<Instant> {
+        let may_send = self.phase() == Phase::Away && 0 < self.partitions;
+        self.progress.marks.due(has_room).filter(|_| may_send)
+    }
+
+    fn send_marks(&mut self, now: Instant) {
+        let number = self.number_of_marks();
+        for (key, trial) in self.progress.marks.send(now, self.partitions) {
+            let mark = States { number, trial: Some(trial), ..survey::parcel(DOOR.as_str(), &key) };
+            self.parcels.push((key, Parcel::States(mark)));
+        }
+        self.is_dirty = true;
     }
 
     fn next_query(&self, has_room: bool) -> Option<Query> {
@@ -561,6 +690,7 @@ impl Move {
             trouble: self.trouble.as_ref().filter(|_| self.has_begun()).cloned(),
             is_renamed: self.name() != self.config.name,
             has_restarted: self.progress.is_held,
+            has_lost_state: self.progress.is_held && self.progress.has_lost_state,
             is_outdated: self.is_outdated(),
             has_missed_move: self.has_missed_move && !self.has_left(),
             lagging_boards: self.lagging.clone().filter(|_| !self.has_begun()).unwrap_or_default(),
@@ -588,6 +718,7 @@ const FINDING_BYTES: usize = 500;
 const BEGIN_ANEW: &str = "for another attempt change `name` in module.yaml, restart the node, run `fogfun flink \
                           files` with a new directory, and start a new job";
 const WENT_BACK: &str = "the move has ended, because the node's data has gone back in time";
+const JOB_WENT_BACK: &str = "the move has ended, because Flink's job has gone back to an older checkpoint";
 const USED: &str = "this job or its topics have had another move, and that state must not be overwritten";
 const NO_CHECKPOINTS: &str = "Flink writes without transactions, so a failure there would repeat results: set \
                               `execution.checkpointing.interval`, as in the flink-conf.yaml of `fogfun flink files`";
@@ -606,6 +737,30 @@ const NO_REST: &str =
 mod tests {
     use super::*;
     use crate::module::Specification;
+
+    /// Some fields of [`Progress`], up to the last one that 638647f knows.
+    #[derive(Encode, Decode, PartialEq, Debug)]
+    struct Released {
+        #[n(0)]
+        step: u8,
+        #[n(9)]
+        name: String,
+        #[n(12)]
+        is_outdated: bool,
+    }
+
+    #[test]
+    fn the_progress_is_read_across_versions() {
+        let mut progress = Progress { step: Step::Moved, name: "home".to_owned(), ..Progress::default() };
+        progress.marks.send(Instant::MIN, 8);
+        progress.gap_ms = Some(1);
+        let released: Released = minicbor::decode(&minicbor::to_vec(&progress).unwrap()).unwrap();
+        assert_eq!(released, Released { step: 5, name: "home".to_owned(), is_outdated: false });
+
+        let of_638647f = b"\x8d\x05\x07\xf4\xf6\x00\x01\x02\x80\x80\x64home\xf4\xf6\xf4";
+        let progress: Progress = minicbor::decode(of_638647f).unwrap();
+        assert!(progress.step == Step::Moved && progress.number == 7 && !progress.answers.has_seen_claim());
+    }
 
     #[test]
     fn a_move_keeps_its_name() {

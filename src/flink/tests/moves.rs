@@ -17,6 +17,7 @@ use crate::sim::simulation::{Plan, Simulation};
 use crate::sim::swarm::{self, Trouble};
 
 mod older;
+mod restarts;
 mod start;
 
 const FOR_ALL_IDS: &str = "---\nkind: fogfun.schedule.v1/ingress\nspec:\n  id: test/clock\n  schedules:\n    \
@@ -141,7 +142,7 @@ impl Rig {
         let mut partitions = [Vec::new(), Vec::new()];
         for (topic, key, value) in records {
             assert_eq!(topic, "home.out");
-            partitions[partition_of(&key)].push((key, value));
+            partitions[crate::kafka::pair::partition_of(key.as_bytes(), 2).unwrap()].push((key, value));
         }
         for (log, records) in self.simulation.kafka().topic("home.out").iter_mut().zip(partitions) {
             records.chunks(9).for_each(|batch| log.write_bytes(batch, transaction));
@@ -298,6 +299,7 @@ fn moves_through_faults(seed: u64, boards: usize) {
     rig.count_all();
     rig.assert_balanced();
     assert_eq!(rig.letters(), [], "seed {seed}");
+    assert!(!rig.status().has_restarted && !restarts::has_gap(&mut rig), "seed {seed}");
 }
 
 fn seeds(by_default: u64) -> impl Iterator<Item = u64> {

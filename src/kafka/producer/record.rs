@@ -34,6 +34,11 @@ pub(crate) fn producer_record(config: &Egress, envelope: &Envelope) -> Result<Ty
     }
 }
 
+/// The partition that Java's producer chooses for this key, among `count`.
+pub(crate) fn partition_of(key: &[u8], count: usize) -> Option<usize> {
+    ((murmur2(key) & 0x7fff_ffff) as usize).checked_rem(count)
+}
+
 impl Record {
     pub(super) fn new(number: u64, key: &[u8], value: Vec<u8>, message_id: MessageId) -> Self {
         Self { number, key: Some(Payload::copy_from(key)), value: Some(value.into()), message_id }
@@ -104,9 +109,10 @@ impl Record {
 
     /// The partition that Java's producer chooses for the key. Records without one change partitions in runs.
     pub(super) fn partition(&self, count: usize) -> Option<i32> {
-        let number =
-            self.key.as_ref().map_or(self.number / RUN_RECORDS, |key| (murmur2(key) & 0x7fff_ffff).into());
-        number.checked_rem(count as u64)?.try_into().ok()
+        match &self.key {
+            Some(key) => partition_of(key, count)?.try_into().ok(),
+            None => (self.number / RUN_RECORDS).checked_rem(count as u64)?.try_into().ok(),
+        }
     }
 
     pub(super) fn has_key(&self) -> bool {

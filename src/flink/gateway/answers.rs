@@ -1,0 +1,68 @@
+//! What the order of Flink's answers to hellos says about its job (M7).
+//!
+//! All hellos share a partition and an address, so a job that keeps its checkpoints answers each once, in
+//! order. A hello is known by its time alone, because an older `serve` repeats no other field.
+
+use embassy_time::Instant;
+use minicbor::{Decode, Encode};
+
+use crate::flink::parcel::Hello;
+
+/// The times of three hellos.
+#[derive(Default, Encode, Decode)]
+pub(super) struct Answers {
+    /// The last hello that was sent.
+    #[n(0)]
+    asked_ms: Option<u64>,
+    /// The first and the last hello that the job has answered since the move has claimed it.
+    #[n(1)]
+    claimed_ms: Option<u64>,
+    #[n(2)]
+    answered_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Answer {
+    InOrder,
+    /// The job has answered this hello before, so it has gone back to an older checkpoint.
+    Repeated,
+    /// The job has not read the claim. After a move it has started empty, and reads its topic again.
+    Unclaimed,
+    /// The job has started empty behind the claim, so it has not read the states of the move either.
+    StateLost,
+}
+
+impl Answers {
+    /// Returns the time for a new hello, which no earlier one has.
+    pub(super) fn stamp(&mut self, now: Instant) -> u64 {
+        let least_ms = self.asked_ms.map_or(0, |asked_ms| asked_ms + 1);
+        *self.asked_ms.insert(now.as_millis().max(least_ms))
+    }
+
+    /// `owner` is the move that has claimed the job.
+    pub(super) fn judge(&mut self, hello: &Hello, owner: Option<u64>) -> Answer {
+        if owner != Some(hello.number) {
+            let is_behind_claim = self.claimed_ms.is_some_and(|claimed_ms| claimed_ms <= hello.sent_ms);
+            return if is_behind_claim { Answer::StateLost } else { Answer::Unclaimed };
+        }
+        if self.answered_ms.is_some_and(|answered_ms| hello.sent_ms <= answered_ms) {
+            return Answer::Repeated;
+        }
+        self.continue_from(hello);
+        Answer::InOrder
+    }
+
+    /// Expects only answers to later hellos from now on.
+    pub(super) fn continue_from(&mut self, hello: &Hello) {
+        self.claimed_ms.get_or_insert(hello.sent_ms);
+        self.answered_ms = Some(hello.sent_ms);
+    }
+
+    pub(super) fn is_last(&self, hello: &Hello) -> bool {
+        self.asked_ms == Some(hello.sent_ms)
+    }
+
+    pub(super) fn has_seen_claim(&self) -> bool {
+        self.claimed_ms.is_some()
+    }
+}

@@ -1,0 +1,177 @@
+//! Numbered marks between the messages of each partition, which show whether Flink reads each record once.
+//!
+//! ```text
+//! a partition of NAME.in    m m m 7 m m 8 m 9        a round of marks follows the messages within 5 s
+//! the receipts              7 8 9   fine
+//!                           7 9     M8: Kafka has deleted records before Flink read them
+//!                           7 8 7   M7: the job has gone back to an older checkpoint
+//! ```
+//! Hellos cannot do this: they use one partition, and Kafka trims each partition at its own time. A mark
+//! travels as a trial for the door, which every version of `serve` answers with a receipt under the same key.
+
+use embassy_time::{Duration, Instant};
+use minicbor::{Decode, Encode};
+
+use crate::kafka::pair::partition_of;
+
+#[derive(Default, Encode, Decode)]
+pub(super) struct Marks {
+    /// The number of the last round.
+    #[n(0)]
+    sent: u64,
+    /// The first round that is checked. Earlier ones may repeat or be missing.
+    #[n(1)]
+    checked_from: u64,
+    /// The highest round that each partition has answered.
+    #[n(2)]
+    answered: Vec<u64>,
+    /// When the last round left. `None` makes the next one due at once.
+    #[cbor(skip)]
+    sent_at: Option<Instant>,
+    /// Whether a message has left since the last round.
+    #[cbor(skip)]
+    has_traffic: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Mark {
+    InOrder,
+    Repeated,
+    /// An earlier mark of its partition is missing.
+    AfterGap,
+}
+
+impl Marks {
+    pub(super) fn on_message(&mut self) {
+        self.has_traffic = true;
+    }
+
+    /// When the next round is due. One without an answer is followed up, since only a later mark shows a gap.
+    pub(super) fn due(&self, has_room: bool) -> Option<Instant> {
+        let Some(sent_at) = self.sent_at else { return Some(Instant::MIN) };
+        if self.has_traffic {
+            return Some(sent_at + BUSY_PAUSE);
+        }
+        let is_awaited = self.answered.iter().any(|round| *round < self.sent);
+        (is_awaited && has_room).then(|| sent_at + AWAITED_PAUSE)
+    }
+
+    /// Returns the key and the trial's number of each mark of a new round.
+    pub(super) fn send(&mut self, now: Instant, partitions: usize) -> Vec<(String, u64)> {
+        let keys = keys(partitions);
+        if self.answered.len() != keys.len() {
+            self.begin_anew(now);
+            self.answered = vec![0; keys.len()];
+        }
+        self.sent += 1;
+        self.sent_at = Some(now);
+        self.has_traffic = false;
+        let trials = (0..).map(|partition: u64| (partition << ROUND_BITS) | self.sent);
+        keys.into_iter().zip(trials).collect()
+    }
+
+    pub(super) fn judge(&mut self, trial: u64) -> Mark {
+        let round = trial & ((1 << ROUND_BITS) - 1);
+        let partition = usize::try_from(trial >> ROUND_BITS).unwrap_or(usize::MAX);
+        let Some(answered) = self.answered.get_mut(partition) else { return Mark::InOrder };
+        let before = *answered;
+        *answered = before.max(round);
+        if self.checked_from.max(before + 1) < round {
+            Mark::AfterGap
+        } else if round <= before && self.checked_from <= before {
+            Mark::Repeated
+        } else {
+            Mark::InOrder
+        }
+    }
+
+    /// Leaves the rounds so far unchecked, and makes a new one due. Its number is at least the time, and so
+    /// exceeds those of rounds that a restored snapshot does not know.
+    pub(super) fn begin_anew(&mut self, now: Instant) {
+        self.sent = self.answered.iter().copied().fold(self.sent.max(now.as_millis()), u64::max);
+        self.checked_from = self.sent + 1;
+        self.sent_at = None;
+    }
+}
+
+/// Returns a key for each partition of a topic that has this many.
+fn keys(partitions: usize) -> Vec<String> {
+    let mut keys = vec![String::new(); partitions.min(PARTITIONS_MAX)];
+    let mut number = 0_u64;
+    while keys.iter().any(String::is_empty) {
+        let key = format!("mark-{number}");
+        let place = partition_of(key.as_bytes(), partitions).and_then(|partition| keys.get_mut(partition));
+        if let Some(place) = place.filter(|place| place.is_empty()) {
+            *place = key;
+        }
+        number += 1;
+    }
+    keys
+}
+
+/// The bits of a trial's number that hold the round. The others hold the partition.
+const ROUND_BITS: u32 = 48;
+/// The partitions that get marks (chosen: Flink's key groups). Each takes 9 bytes in the stored progress.
+const PARTITIONS_MAX: usize = 128;
+/// The records of this time can repeat or vanish before a mark shows it (chosen: the pause of hellos).
+const BUSY_PAUSE: Duration = Duration::from_secs(5);
+const AWAITED_PAUSE: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::Mark::*;
+    use super::*;
+
+    /// Sends four rounds, and returns the marks of the second partition.
+    fn four_rounds(marks: &mut Marks) -> [u64; 4] {
+        [0, 1, 2, 3].map(|round| marks.send(Instant::from_secs(round), 2)[1].1)
+    }
+
+    #[test]
+    fn each_partition_gets_a_key_of_its_own() {
+        for count in [1, 8, 13, 200] {
+            let partitions = keys(count).into_iter().map(|key| partition_of(key.as_bytes(), count).unwrap());
+            assert!(partitions.eq(0..count.min(PARTITIONS_MAX)));
+        }
+    }
+
+    #[test]
+    fn a_repeat_and_a_gap_are_told_from_the_right_order() {
+        for (order, last) in [
+            (&[0, 1, 2][..], InOrder),
+            (&[0, 1, 1], Repeated),
+            (&[0, 1, 0], Repeated),
+            (&[0, 2], AfterGap),
+            (&[1], AfterGap),
+        ] {
+            let mut marks = Marks::default();
+            let sent = four_rounds(&mut marks);
+            let mut judged: Vec<_> = order.iter().map(|round| marks.judge(sent[*round])).collect();
+            assert_eq!(judged.pop(), Some(last), "{order:?}");
+            assert!(judged.iter().all(|mark| *mark == InOrder), "{order:?}");
+        }
+    }
+
+    #[test]
+    fn after_a_new_beginning_a_partition_is_checked_once_it_has_caught_up() {
+        let mut marks = Marks::default();
+        let old = four_rounds(&mut marks);
+        marks.judge(old[0]);
+        marks.begin_anew(Instant::from_secs(9));
+        let new = four_rounds(&mut marks);
+        let judged = [old[0], old[3], new[0], old[3]].map(|trial| marks.judge(trial));
+        assert_eq!(judged, [InOrder, InOrder, InOrder, Repeated]);
+    }
+
+    #[test]
+    fn an_idle_node_sends_no_marks_once_all_are_answered() {
+        let mut marks = Marks::default();
+        let now = Instant::from_secs(1);
+        let round = marks.send(now, 2);
+        assert_eq!((marks.due(true), marks.due(false)), (Some(now + AWAITED_PAUSE), None));
+        round.iter().for_each(|(_, trial)| _ = marks.judge(*trial));
+        assert_eq!(marks.due(true), None);
+        marks.on_message();
+        assert_eq!(marks.due(false), Some(now + BUSY_PAUSE));
+    }
+}
