@@ -2,14 +2,11 @@
 //!
 //! The node carries a move out by itself. `flink move` only orders it, and then shows the status.
 
-use std::fs;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::arguments::{FlinkCommand, FlinkFiles, FlinkMove, Serve};
-use super::load::{address, is_this_machine, module_text};
+use super::arguments::{FlinkCommand, FlinkMove, Serve};
+use super::load::{address, module_text};
 use super::status::of_running;
 use super::words::count;
 use super::{Exit, Failure, ask, print};
@@ -17,11 +14,12 @@ use crate::Module;
 use crate::admin::judgement::{AlarmKind, judge};
 use crate::admin::{AdminRequest, FlinkStatus, FlinkStep, Status};
 use crate::connector::moving::GATEWAY;
-use crate::flink::files::{self, MODULE};
-use crate::flink::{Edge, order};
+use crate::flink::order;
 use crate::host::process::clock::wall_ms;
-use crate::host::storage::files::{read_small, read_small_text};
+use crate::host::storage::files::read_small;
 use crate::module::{Application, Specification};
+
+mod files;
 
 pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> {
     let wrong = || Failure::usage(format!("--listen {}: expected PORT or ADDRESS:PORT", arguments.listen));
@@ -30,7 +28,7 @@ pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> 
         return Err(Failure::usage("--request-mib 0: expected at least 1".to_owned()));
     }
     crate::host::commands::flink::serve(
-        link(module, arguments.module.as_deref())?,
+        link(module, arguments.module.as_deref(), &|name| std::env::var(name).ok())?,
         address,
         arguments.request_mib.saturating_mul(1 << 20),
     )?;
@@ -38,9 +36,13 @@ pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> 
 }
 
 /// Reads no password of a broker, which a machine beside Flink does not have.
-fn link(module: Module, path: Option<&Path>) -> Result<Application, Failure> {
+fn link(
+    module: Module,
+    path: Option<&Path>,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Application, Failure> {
     let (name, text) = module_text(module.embedded(), path)?;
-    let application = Specification::parse(&name, &text, &|name| std::env::var(name).ok())
+    let application = Specification::parse(&name, &text, variable)
         .map(|specification| specification.with_zone_file(&read_small))
         .and_then(|specification| specification.with_files_of_endpoints(&read_small))
         .and_then(|specification| Application::link(module, specification));
@@ -49,124 +51,11 @@ fn link(module: Module, path: Option<&Path>) -> Result<Application, Failure> {
 
 pub(super) fn flink(module: Module, command: &FlinkCommand) -> Result<Exit, Failure> {
     match command {
-        FlinkCommand::Files(arguments) => write_files(module, arguments),
+        FlinkCommand::Files(arguments) => files::write(module, arguments),
         FlinkCommand::Move(arguments) if arguments.discard => discard(arguments),
         FlinkCommand::Move(arguments) if arguments.cancel => cancel(&arguments.data),
         FlinkCommand::Move(arguments) => begin(arguments),
     }
-}
-
-fn write_files(module: Module, arguments: &FlinkFiles) -> Result<Exit, Failure> {
-    let FlinkFiles { directory, module: path, functions, data } = arguments;
-    if directory.is_file() {
-        return Err(Failure::usage(format!("{} is a file: name a directory first", directory.display())));
-    }
-    let deployment = link(module, path.as_deref())?.deployment()?;
-    let own = format!("fogfun/{}\"", deployment.own_topic());
-    if read_small_text(&directory.join(MODULE)).is_ok_and(|before| !before.contains(&own)) {
-        return Err(format!(
-            "{} has the files of another `name`: choose a new directory",
-            directory.display()
-        )
-        .into());
-    }
-    let mut last = "Start `serve` and Flink.";
-    let (url, offset_ms) = match &deployment.edge {
-        Edge::Node(config) => {
-            let need = |Failure(exit, text)| {
-                Failure(exit, format!("{text}. The files need the node's time: see `--data`"))
-            };
-            let status = active(data).map_err(need)?;
-            let flink = gateway(&status)?;
-            if flink.name != config.name {
-                return Err(format!(
-                    "the node uses the name `{}`, and this module `{}`",
-                    flink.name, config.name
-                )
-                .into());
-            }
-            last = match flink.step {
-                FlinkStep::Here if flink.has_missed_move => {
-                    "This `name` has had its move: see `fogfun status`."
-                }
-                FlinkStep::Here => "Start `serve` and Flink, then run `fogfun flink move`.",
-                FlinkStep::Check => "Start `serve` and Flink with these files; the move waits for them.",
-                _ => "Restart Flink from its last checkpoint.",
-            };
-            (config.functions.as_str(), clock_offset(&status, data, directory)?)
-        }
-        Edge::Kafka(_) => ("http://functions:8000", 0),
-    };
-    let read = |path: &Path| {
-        read_small_text(path).map_err(|error| std::io::Error::other(format!("{}: {error}", path.display())))
-    };
-    let url = functions.as_deref().unwrap_or(url);
-    for (name, text) in files::files(&deployment, url, offset_ms, &read)? {
-        let path = directory.join(name);
-        if name != MODULE && path.exists() {
-            let differs =
-                ", which differs from a new one: check its addresses, or remove it and run this again";
-            let is_same = read_small_text(&path).is_ok_and(|kept| kept == text);
-            print(&format!("kept {}{}", path.display(), if is_same { "" } else { differs }));
-            continue;
-        }
-        // The module may hold Kafka's password.
-        let mode =
-            [(MODULE, 0o600), (".sh", 0o755)].iter().find(|it| name.ends_with(it.0)).map_or(0o644, |it| it.1);
-        let mut options = fs::File::options();
-        fs::create_dir_all(directory)
-            .and_then(|()| options.write(true).create(true).truncate(true).mode(mode).open(&path))
-            .and_then(|mut file| file.write_all(text.as_bytes()))
-            .map_err(|error| format!("{}: {error}", path.display()))?;
-        print(&format!("wrote {}", path.display()));
-    }
-    let places =
-        [url.split('/').nth(2).unwrap_or_default(), &files::own_cluster(&deployment).bootstrap[0].host];
-    if let Some(place) = places.into_iter().find(|place| is_this_machine(place)) {
-        print(&format!(
-            "Flink must run on this machine, and not in compose.yaml's containers, to reach {place}."
-        ));
-    }
-    print(&format!(
-        "The topics {} must exist: see create-topics.sh. {last}",
-        files::topics(&deployment).join(", ")
-    ));
-    Ok(Exit::Done)
-}
-
-/// Unix time less the runtime time of the functions, which continues from the node's.
-fn clock_offset(status: &Status, data: &Path, directory: &Path) -> Result<i64, Failure> {
-    if ["here", "check"].contains(&gateway(status)?.step.as_str()) {
-        return measure_offset(wall_ms, || Ok(active(data)?.node.runtime_ms));
-    }
-    // A board that was off may have fallen behind since, and the functions' time must not go back.
-    let path = directory.join(MODULE);
-    let before = read_small_text(&path).ok().and_then(|text| files::offset_in(&text));
-    let lost = format!(
-        "{}: not found. After a move the new files take the time from the old one: copy it here from Flink's machine",
-        path.display()
-    );
-    Ok(before.ok_or(lost)?)
-}
-
-/// Returns Unix time less runtime time. The node's answer may be delayed, so the quickest of several counts.
-/// The wall clock is read first: the remaining error then never sets the functions' time back.
-fn measure_offset(
-    wall_ms: impl Fn() -> u64,
-    runtime_ms: impl Fn() -> Result<u64, Failure>,
-) -> Result<i64, Failure> {
-    let mut quickest_ms = u64::MAX;
-    let mut offset_ms = 0;
-    for _ in 0..CLOCK_READINGS {
-        let asked_ms = wall_ms();
-        let answer_ms = runtime_ms()?;
-        let took_ms = wall_ms().abs_diff(asked_ms);
-        if took_ms < quickest_ms {
-            quickest_ms = took_ms;
-            offset_ms = asked_ms.cast_signed() - answer_ms.cast_signed();
-        }
-    }
-    Ok(offset_ms)
 }
 
 fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
@@ -302,28 +191,4 @@ fn gateway(status: &Status) -> Result<&FlinkStatus, Failure> {
     let missing =
         "the node's module.yaml has no document `fogfun.flink.v1/cluster`: add it, and restart the node";
     status.flink().ok_or_else(|| missing.to_owned().into())
-}
-
-/// How often the node is asked for its time (chosen).
-const CLOCK_READINGS: usize = 5;
-
-#[cfg(test)]
-mod tests {
-    use std::cell::Cell;
-
-    use super::*;
-
-    #[test]
-    fn a_late_answer_of_the_node_does_not_shift_the_time_on_flink() {
-        let runtime_ms = Cell::new(0);
-        let wall_ms = || 1_000_000 + runtime_ms.get();
-        // The first request and its answer are each held up for 3 s.
-        let ask = || {
-            let delay_ms = if runtime_ms.get() == 0 { 3_000 } else { 0 };
-            let answer_ms = runtime_ms.get() + delay_ms;
-            runtime_ms.set(answer_ms + delay_ms);
-            Ok(answer_ms)
-        };
-        assert_eq!(measure_offset(wall_ms, ask).ok(), Some(1_000_000));
-    }
 }

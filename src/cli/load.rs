@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use argh::FromArgs;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::arguments::{Check, Run};
+use super::arguments::{Check, Command, Program, Run};
 use super::board::fit_to_hardware;
 use super::describe::describe;
 use super::{Exit, Failure, print, print_error};
@@ -16,6 +17,7 @@ use crate::Module;
 use crate::cluster::raft::TURN;
 use crate::host::cluster::key::ClusterKey;
 use crate::host::cluster::replace::{end_process, replace_process};
+use crate::host::commands::launch::Launch;
 use crate::host::commands::repair::needs_copy;
 use crate::host::commands::trial::try_programs;
 use crate::host::compute;
@@ -342,6 +344,15 @@ pub(super) fn specification_in(
         .map(|specification| specification.with_zone_file(&read_small))
         .and_then(|specification| specification.with_files(&read_small));
     Ok(specification.map_err(|errors| errors.to_string())?)
+}
+
+/// Returns how the node on a data directory was started, if this process can see that.
+pub(super) fn run_of_node(data: &Path) -> Option<(Launch, Run)> {
+    let launch = Launch::of_node(data)?;
+    match Program::from_args(&["fogfun"], &launch.arguments()).ok()?.command {
+        Command::Run(run) => Some((launch, run)),
+        _ => None,
+    }
 }
 
 /// Returns the name and text of the module: `path` if given, else the embedded module, else `module.yaml`.

@@ -1,10 +1,12 @@
-//! The files with which Flink StateFun 3.3 runs an application: its module, its settings, the topics, and a
-//! Compose file.
+//! The files with which Flink StateFun 3.3 runs an application: its module, its settings, a script that
+//! starts it, a Compose file, and a script that creates the topics.
 
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use super::parcel::Parcel;
+use super::topics::{WANTED, own_cluster};
 use super::{DOOR, Deployment, Edge, RECORD_OF};
 use crate::kafka::config::{Cluster, EARLIEST, Ingress, KafkaConfig, LATEST, Mechanism, Role, Start};
 use crate::remote::url::{Server, Url};
@@ -14,33 +16,62 @@ use crate::state::epoch::utc;
 pub const MODULE: &str = "flink-module.yaml";
 /// Begins the part of the URL's path that has the [tags](tag_of) of all namespaces.
 pub(super) const NAMESPACES: &str = "namespaces";
+/// Begins the part of the URL's path that has the job's name, so that `serve` needs no module with that name.
+pub(super) const JOB: &str = "fogfun-job.";
 /// The largest reply that Flink takes.
 pub const PAYLOAD_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// How Flink reaches `serve`, and how the start script runs it.
+pub struct Serving<'a> {
+    pub url: &'a str,
+    pub program: &'a Path,
+    /// `None` if the module is built into the program.
+    pub module: Option<&'a Path>,
+}
 
 /// Returns each file's name and text. `offset_ms` is Unix time less runtime time.
 pub fn files(
     deployment: &Deployment,
-    functions: &str,
+    serving: &Serving<'_>,
     offset_ms: i64,
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> Result<Vec<(&'static str, String)>, String> {
-    let Server::Tcp { host, port } = Url::parse(functions)?.server else {
+    let Server::Tcp { host, port } = Url::parse(serving.url)?.server else {
         return Err("Flink reaches `serve` over TCP: write a URL such as `http://functions:8000`".to_owned());
     };
     let tags: String = deployment.outline.namespaces.iter().map(|namespace| tag_of(namespace)).collect();
-    let url = format!("{}/{NAMESPACES}{tags}/{offset_ms}", functions.trim_end_matches('/'));
+    let base = serving.url.trim_end_matches('/');
+    let url = format!("{base}/{JOB}{}/{NAMESPACES}{tags}/{offset_ms}", deployment.name);
+    let start = start_script(serving, &host, port);
     // An address cannot be the name of a service.
-    let host = if host.parse::<std::net::IpAddr>().is_ok() { "functions" } else { &*host };
+    let host = if host.parse::<IpAddr>().is_ok() { "functions" } else { &*host };
     let settings = include_str!("files/flink-conf.yaml").replace("{name}", &deployment.name);
     let compose = include_str!("files/compose.yaml").replace("{name}", &deployment.name);
     let compose = compose.replace("{host}", host).replace("{port}", &port.to_string());
     let topics = include_str!("files/create-topics.sh").replace("{topics}", &topics(deployment).join(" "));
+    let topics = topics.replace("{partitions}", &WANTED.partitions.to_string());
+    let topics = topics.replace("{retention}", &WANTED.retention_ms.to_string());
     Ok(vec![
         (MODULE, module(deployment, &url, read).map_err(|error| error.to_string())?),
         ("flink-conf.yaml", settings),
         ("compose.yaml", compose),
         ("create-topics.sh", topics.replace("{address}", &own_cluster(deployment).place())),
+        ("start.sh", start),
     ])
+}
+
+/// `serve` has no login, so it listens on all interfaces only if its URL names another host than this one.
+fn start_script(serving: &Serving<'_>, host: &str, port: u16) -> String {
+    let listen = match host.parse::<IpAddr>() {
+        Ok(address) if address.is_loopback() => SocketAddr::new(address, port).to_string(),
+        _ if host == "localhost" => port.to_string(),
+        _ => format!("0.0.0.0:{port}"),
+    };
+    let within_quotes = |path: &Path| path.to_string_lossy().replace('\'', r"'\''");
+    include_str!("files/start.sh")
+        .replace("{listen}", &listen)
+        .replace("{module}", &serving.module.map(within_quotes).unwrap_or_default())
+        .replace("{program}", &within_quotes(serving.program))
 }
 
 /// Stands for a namespace in the URL, by which `serve` knows what Flink can deliver.
@@ -56,14 +87,6 @@ pub fn topics(deployment: &Deployment) -> Vec<String> {
     };
     topics.push(deployment.own_topic());
     topics
-}
-
-/// The Kafka that has the deployment's own topic. A module has at least one ingress.
-pub(crate) fn own_cluster(deployment: &Deployment) -> &Cluster {
-    match &deployment.edge {
-        Edge::Node(config) => &config.cluster,
-        Edge::Kafka(all) => &all[0].cluster,
-    }
 }
 
 fn module(

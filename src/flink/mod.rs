@@ -12,7 +12,8 @@
 //! |---|---|
 //! | `gateway` | the connector on the node, and the steps of the move |
 //! | [`serve`] | the functions behind StateFun's request–reply protocol, without any stored state |
-//! | [`files`] | Flink's module and settings |
+//! | [`files`] | Flink's module and settings, and the script that starts it |
+//! | [`topics`] | how the two topics must be set up |
 //!
 //! An application whose ingresses and egresses are all Kafka's needs no node: Flink reads and writes those.
 //! docs/internals/protocols/flink.md has the rules M1 to M8, which comments here cite.
@@ -21,6 +22,7 @@ pub mod files;
 mod gateway;
 pub mod parcel;
 pub mod serve;
+pub mod topics;
 
 use std::sync::Arc;
 
@@ -86,6 +88,16 @@ impl Deployment {
         self.endpoints.iter().map(|endpoint| 8 * endpoint.transport.call.as_secs()).fold(300, u64::max)
     }
 
+    /// Returns the deployment under another name.
+    #[must_use]
+    pub fn named(self, name: &str) -> Self {
+        let edge = match self.edge {
+            Edge::Node(config) => Edge::Node(Arc::new(config.named(name))),
+            edge @ Edge::Kafka(_) => edge,
+        };
+        Self { name: name.to_owned(), edge, ..self }
+    }
+
     /// The topic that Flink writes for the node, or else for dead letters. Its egress is `fogfun/TOPIC`:
     /// Flink names transactions after the egress, so two applications must not share that name.
     pub fn own_topic(&self) -> String {
@@ -107,19 +119,40 @@ impl FlinkConfig {
     }
 
     pub fn topic_out(&self) -> String {
-        format!("{}.out", self.name)
+        topic_out(&self.name)
     }
 
     /// An egress for each of the two topics, with which `doctor` probes them. A node may keep another `name`.
     pub fn probes(&self, name: Option<&str>) -> [Arc<KafkaConfig>; 2] {
         let named = self.named(name.unwrap_or(&self.name));
-        [named.topic_in(), named.topic_out()].map(|topic| {
-            let role =
-                Role::Egress(Egress { topic: Some(topic.into()), format: Format::Raw, batch_bytes_max: 0 });
-            Arc::new(KafkaConfig { name: GATEWAY, cluster: self.cluster.clone(), role })
-        })
+        [named.topic_in(), named.topic_out()].map(|topic| probe(&self.cluster, topic))
     }
 }
+
+fn topic_out(name: &str) -> String {
+    format!("{name}.out")
+}
+
+fn probe(cluster: &Cluster, topic: String) -> Arc<KafkaConfig> {
+    let role = Role::Egress(Egress { topic: Some(topic.into()), format: Format::Raw, batch_bytes_max: 0 });
+    Arc::new(KafkaConfig { name: GATEWAY, cluster: cluster.clone(), role })
+}
+
+/// Whether a name suits a topic, an egress and a project of Compose.
+pub(crate) fn is_name(name: &str) -> bool {
+    let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    name.len() <= NAME_BYTES_MAX && !name.starts_with('-') && name.bytes().all(is_plain)
+}
+
+/// The name for the attempt after the one under `name`: `home`, `home-2`, `home-3` and so on.
+pub(crate) fn next_name(name: &str) -> String {
+    let numbered = name.rsplit_once('-').and_then(|(stem, end)| Some((stem, end.parse::<u32>().ok()?)));
+    let (stem, number) = numbered.unwrap_or((name, 1));
+    let end = format!("-{}", u64::from(number) + 1);
+    format!("{}{end}", &stem[..stem.floor_char_boundary(NAME_BYTES_MAX - end.len())])
+}
+
+const NAME_BYTES_MAX: usize = 64;
 
 impl ConnectorConfig for FlinkConfig {
     fn name(&self) -> &TypeName {

@@ -16,8 +16,8 @@ use std::sync::{Arc, Weak};
 
 use embassy_time::{Duration, Instant};
 
-use super::files::NAMESPACES;
-use super::{DOOR, Deployment};
+use super::files::{JOB, NAMESPACES};
+use super::{DOOR, Deployment, is_name};
 use crate::admin::EventText;
 use crate::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use crate::compute::helper::{Helper, Provider};
@@ -118,10 +118,14 @@ impl<'a> Exchange<'a> {
         self.batch.wall_ms = wall_ms;
     }
 
-    /// Learns from the request's path which namespaces Flink knows.
+    /// Learns from the request's path which namespaces Flink knows, and the name of its job.
     pub(crate) fn read_path(&mut self, path: &str) {
         let segment = path.rsplit('/').nth(1).filter(|segment| segment.starts_with(NAMESPACES));
         self.batch.answer.namespaces = segment.map(str::to_owned);
+        let job = path.rsplit('/').nth(2).and_then(|segment| segment.strip_prefix(JOB));
+        if let Some(name) = job.filter(|name| is_name(name)) {
+            self.batch.answer.write_for(name);
+        }
     }
 
     /// Works until the shell must act. `outcome` answers the call that the last step has asked for.

@@ -33,6 +33,8 @@ pub(super) struct Brokers {
     pub(super) with_rights: bool,
     /// The user's rights on the consumer group, once they were [asked for](Self::ask_for_group_rights).
     pub(super) group_rights: Option<Rights>,
+    /// The error code and the answer for the last request to create or describe a topic.
+    pub(super) topic_reply: Option<(i16, Option<Response>)>,
     /// The error code with which a producer id or the consumer group was last refused.
     pub(super) refusal: i16,
     /// When to ask for metadata. `None` from then until it arrives.
@@ -81,6 +83,7 @@ impl Brokers {
             may_create: matches!(config.role, Role::Egress(_)),
             with_rights: false,
             group_rights: None,
+            topic_reply: None,
             refusal: 0,
             refresh_at: None,
             refreshed: (now, 0),
@@ -402,7 +405,7 @@ impl Brokers {
         }
     }
 
-    fn ask(&mut self, now: Instant, id: i32, request: Request) {
+    pub(super) fn ask(&mut self, now: Instant, id: i32, request: Request) {
         if let Some(Err(cause)) =
             self.channels.get_mut(&id).map(|channel| channel.ask(now, request, &mut self.sockets))
         {
@@ -455,6 +458,9 @@ impl Brokers {
                     let part = Part { of, ..found.map_or(missing, |index| parts.swap_remove(index)) };
                     self.answers.push_back(Answer::Part { action: action.clone(), asked: offset, part });
                 }
+            }
+            (Request::CreateTopic { .. } | Request::DescribeTopic(_), response) => {
+                self.topic_reply = Some((error, response));
             }
             (_, Some(Response::Metadata { brokers, topics })) => self.on_metadata(now, brokers, topics),
             (_, Some(Response::ProducerId(id, epoch))) if error == 0 => {

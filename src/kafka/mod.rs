@@ -23,6 +23,7 @@ mod probe;
 mod producer;
 mod quota;
 mod sasl;
+mod topics;
 mod values;
 mod wire;
 
@@ -39,6 +40,7 @@ use config::{KafkaConfig, Role};
 
 pub use probe::{Probe, Usable};
 pub(crate) use producer::producer_record;
+pub use topics::{NewTopic, PreparedTopic};
 
 impl ConnectorConfig for KafkaConfig {
     fn name(&self) -> &TypeName {

@@ -55,6 +55,8 @@ impl Pair {
             let bytes_max = (memory_bytes / 8).clamp(BATCH_BYTES_LEAST, BATCH_BYTES_MOST);
             let mut brokers = Brokers::new(now, config, bytes_max, seed ^ side);
             brokers.sockets.connections = 2 * earlier * CONSUMER + side;
+            // A broker would create the topic with its defaults, and its partitions must never change.
+            brokers.may_create = false;
             brokers
         };
         let egress =

@@ -1,5 +1,5 @@
 //! Tries the settings of a Kafka ingress or egress once, for `fogfun doctor` and for the boards of a cluster.
-//! It changes no topic and no offset at Kafka.
+//! It changes no offset at Kafka, and no topic unless it is told to create one.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use embassy_time::Instant;
 use super::BATCH_BYTES_MOST;
 use super::brokers::{Answer, Brokers};
 use super::config::{KafkaConfig, Role};
+use super::topics::{NewTopic, Preparation, PreparedTopic};
 use super::wire::{Operation, TopicPartition, is_retriable};
 use crate::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 
@@ -15,6 +16,7 @@ use crate::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 pub struct Probe {
     brokers: Brokers,
     has_producer_id: bool,
+    preparation: Option<Preparation>,
 }
 
 /// What a probe has found at a Kafka that the connector can work with.
@@ -31,7 +33,7 @@ impl Probe {
     pub fn new(config: Arc<KafkaConfig>, seed: u64) -> Self {
         let mut brokers = Brokers::new(NOW, config, BATCH_BYTES_MOST, seed);
         brokers.may_create = false;
-        Self { brokers, has_producer_id: false }
+        Self { brokers, has_producer_id: false, preparation: None }
     }
 
     /// Also asks for the user's rights, and for an egress's producer id.
@@ -39,6 +41,12 @@ impl Probe {
     pub fn with_rights(mut self) -> Self {
         self.brokers.with_rights = true;
         self
+    }
+
+    /// Also creates the egress's topic if it is missing, and otherwise asks for its settings.
+    #[must_use]
+    pub fn with_topic(self, wanted: NewTopic) -> Self {
+        Self { preparation: Some(Preparation::new(wanted)), ..self }
     }
 
     pub fn handle_input(&mut self, input: ConnectorInput) {
@@ -66,6 +74,9 @@ impl Probe {
                 }
             }
         }
+        if let Some(preparation) = &mut self.preparation {
+            preparation.advance(NOW, brokers);
+        }
         std::mem::take(&mut brokers.sockets.requests)
     }
 
@@ -77,6 +88,12 @@ impl Probe {
     /// Why a broker does not answer, or refuses the login. A missing topic is no failure.
     pub fn failure(&self) -> Option<&String> {
         self.brokers.failure()
+    }
+
+    /// Ends a probe [with a topic](Self::with_topic).
+    pub fn finish_topic(mut self) -> Result<PreparedTopic, String> {
+        let outcome = self.preparation.take().and_then(Preparation::finish);
+        outcome.unwrap_or_else(|| Err(self.finish().err().unwrap_or_else(|| "no broker answers".to_owned())))
     }
 
     /// An error names all that is wrong.

@@ -1,9 +1,11 @@
-//! The twelve requests that the connectors use, and their answers, on top of the crate `kafka-protocol`.
+//! The fourteen requests that FogFun sends to Kafka, and their answers, on top of the crate `kafka-protocol`.
 //!
 //! The five requests about partitions have one form of answer here, a list of [`Part`]s.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -37,6 +39,14 @@ pub(super) enum Request {
     FindCoordinator(String),
     /// Asks a group's coordinator for the rights that the user has on it.
     DescribeGroup(String),
+    CreateTopic {
+        name: SmolStr,
+        partitions: u16,
+        replicas: usize,
+        retention_ms: i64,
+    },
+    /// Asks for a topic's settings.
+    DescribeTopic(SmolStr),
     Partitions(Action, Vec<Part>),
 }
 
@@ -101,6 +111,10 @@ pub(super) enum Response {
     ProducerId(i64, i16),
     Coordinator(i32),
     GroupRights(Rights),
+    /// The broker's words, if it has not created a topic.
+    Refusal(Option<String>),
+    /// The name and value of each setting of a topic.
+    Settings(Vec<(String, String)>),
     Parts(Vec<Part>),
 }
 
@@ -119,6 +133,8 @@ pub(super) struct TopicMetadata {
     pub(super) id: u128,
     /// The leader of each partition, -1 if there is none, and its epoch.
     pub(super) leaders: Vec<(i32, i32)>,
+    /// The replicas of the partition that has the fewest.
+    pub(super) replicas: usize,
     pub(super) rights: Rights,
 }
 
@@ -168,6 +184,8 @@ impl Request {
             Self::DescribeGroup(_) => ("DescribeGroups", 15, 3, 5, 5),
             Self::SaslHandshake(_) => ("SaslHandshake", 17, 1, 1, 2),
             Self::ApiVersions => ("ApiVersions", 18, 0, 0, 3),
+            Self::CreateTopic { .. } => ("CreateTopics", 19, 2, 5, 5),
+            Self::DescribeTopic(_) => ("DescribeConfigs", 32, 1, 4, 4),
             Self::InitProducerId => ("InitProducerId", 22, 0, 4, 2),
             Self::SaslAuthenticate(_) => ("SaslAuthenticate", 36, 0, 2, 2),
         };
@@ -219,6 +237,30 @@ impl Request {
                 .with_groups(vec![GroupId(text(group))])
                 .with_include_authorized_operations(true)
                 .encode(out, version),
+            Self::CreateTopic { name, partitions, replicas, retention_ms } => {
+                let setting = |name, value: &str| {
+                    CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+                };
+                let retention = setting("retention.ms", &retention_ms.to_string());
+                let topic = CreatableTopic::default()
+                    .with_name(TopicName(text(name)))
+                    .with_num_partitions((*partitions).into())
+                    .with_replication_factor((*replicas).try_into().ok()?)
+                    .with_configs(vec![
+                        retention,
+                        setting("retention.bytes", "-1"),
+                        setting("cleanup.policy", "delete"),
+                    ]);
+                let request = kafka::CreateTopicsRequest::default().with_timeout_ms(CREATION_MS_MAX);
+                request.with_topics(vec![topic]).encode(out, version)
+            }
+            Self::DescribeTopic(name) => {
+                let topic = DescribeConfigsResource::default()
+                    .with_resource_type(TOPIC_RESOURCE)
+                    .with_resource_name(text(name))
+                    .with_configuration_keys(None);
+                kafka::DescribeConfigsRequest::default().with_resources(vec![topic]).encode(out, version)
+            }
             Self::Partitions(action, parts) => return action.encode(parts, version, out),
         }
         .ok()
@@ -234,6 +276,8 @@ impl Request {
             Self::Partitions(Action::OffsetCommit(_) | Action::OffsetFetch(_), _) => 4,
             Self::FindCoordinator(_) | Self::DescribeGroup(_) => 2,
             Self::InitProducerId => 1,
+            Self::CreateTopic { .. } => 3,
+            Self::DescribeTopic(_) => 2,
             Self::ApiVersions | Self::SaslHandshake(_) | Self::SaslAuthenticate(_) => i16::MAX,
         }
     }
@@ -280,6 +324,22 @@ impl Request {
                 throttle_ms = answer.throttle_time_ms;
                 let group = answer.groups.first()?;
                 (group.error_code, Response::GroupRights(Rights(group.authorized_operations)))
+            }
+            Self::CreateTopic { .. } => {
+                let answer = kafka::CreateTopicsResponse::decode(bytes, version).ok()?;
+                throttle_ms = answer.throttle_time_ms;
+                let topic = answer.topics.first()?;
+                let why = topic.error_message.as_ref().map(|why| why.as_str().to_owned());
+                (topic.error_code, Response::Refusal(why))
+            }
+            Self::DescribeTopic(_) => {
+                let answer = kafka::DescribeConfigsResponse::decode(bytes, version).ok()?;
+                throttle_ms = answer.throttle_time_ms;
+                let topic = answer.results.first()?;
+                let settings = topic.configs.iter().filter_map(|it| {
+                    Some((it.name.as_str().to_owned(), it.value.as_ref()?.as_str().to_owned()))
+                });
+                (topic.error_code, Response::Settings(settings.collect()))
             }
             Self::Partitions(action, _) => {
                 let mut parts = Vec::new();
@@ -474,6 +534,7 @@ fn metadata(answer: kafka::MetadataResponse, version: i16) -> Option<Response> {
             error: topic.error_code,
             id: topic.topic_id.as_u128(),
             leaders,
+            replicas: topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
             rights: Rights(topic.topic_authorized_operations),
         };
         topics.push((topic.name.as_ref()?.as_str().into(), metadata));
@@ -531,6 +592,9 @@ pub(super) fn describe(error: i16) -> String {
 
 /// How long a leader may wait for its replicas, in milliseconds. It is less than a channel waits.
 const REPLICATION_MS_MAX: i32 = 20_000;
+/// How long the controller may take to create a topic, in milliseconds. It is less than a probe waits.
+const CREATION_MS_MAX: i32 = 8_000;
+const TOPIC_RESOURCE: i8 = 2;
 
 #[cfg(test)]
 mod tests {

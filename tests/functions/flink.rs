@@ -152,6 +152,21 @@ fn the_files_are_written_and_the_users_changes_are_kept() {
 }
 
 #[test]
+fn the_files_of_another_attempt_come_from_the_nodes_module_with_all_remaining_steps() {
+    let node = started(true);
+    let directory = node.module_path().with_file_name("second");
+    let (code, text) = says(&node, &["flink", "files", "--again", directory.to_str().unwrap()]);
+    assert_eq!(code, 0, "{text}");
+    for step in ["its `serve`", "`name: home-2`", "Restart the node", "second/start.sh", "flink move"] {
+        assert!(text.contains(step), "{text}");
+    }
+    let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
+    assert!(read("flink-module.yaml").contains("home-2.in"));
+    assert!(read("start.sh").contains(node.module_path().to_str().unwrap()));
+    assert_eq!(says(&node, &["flink", "move", "--discard"]).0, 3);
+}
+
+#[test]
 fn a_move_waits_for_flink_until_it_is_cancelled() {
     let node = started(true);
     assert_eq!(says(&node, &["flink", "move", "--cancel"]).0, 3);

@@ -120,7 +120,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 ),
                 _ if session.flink.is_some() => (
                     AlarmKind::KafkaWaits,
-                    "Run create-topics.sh of `fogfun flink files`, or check the user's rights at Kafka. Nothing is lost.",
+                    "Run `fogfun flink files`, which creates the topics, or check the user's rights at Kafka. Nothing is lost.",
                 ),
                 _ => (
                     AlarmKind::KafkaWaits,

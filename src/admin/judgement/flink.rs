@@ -14,7 +14,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
     {
         let advice = match flink.step {
             FlinkStep::Check => {
-                "Check that create-topics.sh has run, and that Flink's job runs and reaches `serve`. Flink finds a late \
+                "Check that Flink's job runs and reaches `serve`, as start.sh arranges it. Flink finds a late \
                  `serve` only at its next attempt, which may take minutes; a restart of the job is quicker."
             }
             FlinkStep::Rest | FlinkStep::States | FlinkStep::Timers => {

@@ -34,16 +34,19 @@ pub(crate) enum FlinkCommand {
     Move(FlinkMove),
 }
 
-/// Write Flink's module and settings, a Compose file, and a script that creates the topics.
+/// Create Flink's topics, and write its module, its settings and a script that starts it.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "files", example = "{command_name} flink/ --data /var/lib/fogfun")]
 pub(crate) struct FlinkFiles {
     /// the directory for the files
     #[argh(positional)]
     pub(crate) directory: PathBuf,
-    /// the module file (default: the one built into this program, else module.yaml)
+    /// the module file (default: the running node's, else the one built into this program, else module.yaml)
     #[argh(positional)]
     pub(crate) module: Option<PathBuf>,
+    /// prepare another attempt under the next name, and list the steps that remain
+    #[argh(switch)]
+    pub(crate) again: bool,
     /// the URL at which Flink reaches `serve` (default: from the module, else http://functions:8000)
     #[argh(option)]
     pub(crate) functions: Option<String>,

@@ -220,7 +220,7 @@ pub(super) fn kafka(config: &KafkaConfig, probed: Result<Usable, String>) -> Fin
         Err(error) => {
             let advice = match config.name == GATEWAY {
                 true => {
-                    "run create-topics.sh of `fogfun flink files`, or correct module.yaml, or Kafka's listeners or rights"
+                    "run `fogfun flink files`, which creates the topics, or correct module.yaml, or Kafka's listeners or rights"
                 }
                 false => "correct module.yaml, or Kafka's listeners, topics or rights. The node waits for it",
             };

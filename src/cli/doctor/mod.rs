@@ -6,16 +6,14 @@ mod judge;
 
 use std::path::Path;
 
-use argh::FromArgs;
-
-use super::arguments::{Command, Doctor, Program};
+use super::arguments::Doctor;
 use super::finding::{Finding, Verdict};
 use super::{Exit, Failure, ask, listener, load, print};
 use crate::Module;
 use crate::admin::wording::{with_data, with_data_in};
 use crate::admin::{AdminRequest, FlinkStatus, Status};
 use crate::host::commands::examine;
-use crate::host::commands::launch::{Launch, as_node};
+use crate::host::commands::launch::as_node;
 use crate::host::commands::repair::{self, Condition};
 use crate::host::connections::kafka_probe;
 use crate::host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
@@ -177,10 +175,7 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Findin
 
 /// Loads the running node's module with its variables and board, and also returns the file's name.
 fn module_of_node(data: &Path) -> Option<Result<(Specification, String), Failure>> {
-    let launch = Launch::of_node(data)?;
-    let Command::Run(run) = Program::from_args(&["fogfun"], &launch.arguments()).ok()?.command else {
-        return None;
-    };
+    let (launch, run) = load::run_of_node(data)?;
     let path = launch.path(run.module.as_deref().unwrap_or(Path::new("module.yaml")));
     // The module may be built into the node's program.
     if run.module.is_none() && !path.exists() {

@@ -1,42 +1,28 @@
-# UNTESTED: no test of FogFun starts these images. Kafka is not part of this file.
+# Runs the parts of start.sh in containers. Run `./start.sh fetch` first. Kafka is not part of this file.
 # The URL `functions` in module.yaml must name the service `{host}`.
 name: {name}
 x-flink: &flink
-  image: apache/flink-statefun:3.3.0
+  image: ${JAVA_IMAGE:-eclipse-temurin:17-jre}
   restart: always
-  entrypoint:
-    - sh
-    - -c
-    - cat /opt/statefun/flink-conf.yaml /opt/statefun/ha.yaml >/opt/flink/conf/flink-conf.yaml && exec /docker-entry-point.sh
-  configs: [{source: ha, target: /opt/statefun/ha.yaml}]
-  volumes:
-    - ./flink-conf.yaml:/opt/statefun/flink-conf.yaml:ro
-    - ./flink-module.yaml:/opt/statefun/flink-module.yaml:ro
-    - state:/state
+  entrypoint: [sh, /flink/start.sh]
+  environment: {JOBMANAGER: jobmanager}
+  # The checkpoints are in this directory too.
+  volumes: [".:/flink"]
 services:
   jobmanager:
     <<: *flink
-    environment: {ROLE: master, MASTER_HOST: jobmanager}
+    command: [jobmanager]
     ports: ["127.0.0.1:8081:8081"]
+    # Makes Compose stop the JobManager first, so that the results of the last checkpoint are still committed.
+    depends_on: [taskmanager]
   taskmanager:
     <<: *flink
-    environment: {ROLE: worker, MASTER_HOST: jobmanager}
+    command: [taskmanager]
+    # Each has one slot, so keep this equal to `parallelism.default` in flink-conf.yaml.
     scale: 2
-  # Lets a JobManager that starts again continue from the last checkpoint.
-  zookeeper:
-    image: zookeeper:3.8
-    restart: always
-    volumes: ["zookeeper:/data", "zookeeper-log:/datalog"]
   {host}:
     image: ${APPLICATION:?the image of your application, with its module at /etc/fogfun/module.yaml}
     restart: always
     command: [serve, /etc/fogfun/module.yaml, --listen, "0.0.0.0:{port}"]
     healthcheck: {disable: true}
     tmpfs: [/tmp]
-configs:
-  ha:
-    content: |
-      high-availability: zookeeper
-      high-availability.zookeeper.quorum: zookeeper:2181
-      high-availability.storageDir: file:///state/ha
-volumes: {state: {}, zookeeper: {}, zookeeper-log: {}}

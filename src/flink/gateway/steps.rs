@@ -715,8 +715,9 @@ const FINDINGS_MAX: usize = 20;
 /// A finding of this length names no further states.
 const FINDING_BYTES: usize = 500;
 
-const BEGIN_ANEW: &str = "for another attempt change `name` in module.yaml, restart the node, run `fogfun flink \
-                          files` with a new directory, and start a new job";
+const BEGIN_ANEW: &str = "for another attempt run `fogfun flink files --again NEW-DIRECTORY`. It prepares new topics \
+                          and a new job, and lists what remains: change `name` in module.yaml, and restart the \
+                          node, Flink and `serve`";
 const WENT_BACK: &str = "the move has ended, because the node's data has gone back in time";
 const JOB_WENT_BACK: &str = "the move has ended, because Flink's job has gone back to an older checkpoint";
 const USED: &str = "this job or its topics have had another move, and that state must not be overwritten";
@@ -728,8 +729,8 @@ const OTHER_CLOCK: &str = "the time of `serve` is not this node's: check the clo
                            flink files` again, and restart Flink with its flink-module.yaml";
 const LEAVE_THEM: &str =
     "check that `serve` has the right code; if so, `fogfun flink move --yes` leaves these states behind";
-const NO_ANSWER: &str = "Flink has not answered for five minutes: check that create-topics.sh has run, that its job runs, and \
-                         that it reaches `serve`";
+const NO_ANSWER: &str = "Flink has not answered for five minutes: check that `fogfun flink files` finds its topics, \
+                         that its job runs, and that it reaches `serve`";
 const NO_REST: &str =
     "messages or operations still wait after five minutes without new records: see `fogfun status`";
 

@@ -9,7 +9,7 @@ use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::connector::moving::{FAILED, OPERATION};
 use crate::flink::files::tag_of;
 use crate::flink::parcel::{Parcel, key_of};
-use crate::flink::{DOOR, Deployment, Edge};
+use crate::flink::{DOOR, Deployment, Edge, topic_out};
 use crate::function::effects::{DelayedEffect, Effects};
 use crate::kafka::config::Role;
 use crate::kafka::producer_record;
@@ -38,6 +38,13 @@ impl Answer {
             deployment,
             response: Response::default(),
             dead_letters: Vec::new(),
+        }
+    }
+
+    /// Writes to the topic of the job with this name. Flink fails its job at any other.
+    pub(super) fn write_for(&mut self, name: &str) {
+        if let Edge::Node(_) = self.deployment.edge {
+            self.topic = topic_out(name);
         }
     }
 

@@ -1,20 +1,26 @@
 //! The files for Flink.
 
 use super::*;
-use crate::flink::files::{MODULE, files, offset_in};
+use crate::flink::files::{MODULE, Serving, files, offset_in};
 
 fn written(application: &Application) -> Vec<(&'static str, String)> {
+    written_for(application, "http://functions:8000/")
+}
+
+fn written_for(application: &Application, url: &str) -> Vec<(&'static str, String)> {
     let read = |_: &std::path::Path| Ok("a \"secret\"\n".to_owned());
-    files(&application.deployment().unwrap(), "http://functions:8000/", -7, &read).unwrap()
+    let serving =
+        Serving { url, program: "/bin/fogfun".as_ref(), module: Some("/it's/module.yaml".as_ref()) };
+    files(&application.deployment().unwrap(), &serving, -7, &read).unwrap()
 }
 
 #[test]
 fn m2_flink_reads_only_committed_parcels_and_writes_in_transactions() {
-    let [(MODULE, module), (_, settings), (_, compose), (_, topics)] = &written(&application(""))[..] else {
+    let [(MODULE, module), (_, settings), _, (_, topics), _] = &written(&application(""))[..] else {
         panic!()
     };
     for line in [
-        "functions: \"far/*\"\n  urlPathTemplate: \"http://functions:8000/namespaces-",
+        "functions: \"far/*\"\n  urlPathTemplate: \"http://functions:8000/fogfun-job.home/namespaces-",
         "autoOffsetResetPosition: earliest",
         "functions: \"fogfun/*\"",
         "- isolation.level: read_committed",
@@ -25,10 +31,45 @@ fn m2_flink_reads_only_committed_parcels_and_writes_in_transactions() {
         assert!(module.contains(line), "{line} is not in {module}");
     }
     assert_eq!(offset_in(module), Some(-7));
-    assert!(
-        settings.contains("\nexecution.checkpointing.interval: 1s\n") && compose.starts_with("# UNTESTED")
-    );
+    assert!(settings.contains("\nexecution.checkpointing.interval: 1s\n"));
     assert!(topics.contains("'home.in home.out'") && topics.contains("'kafka:9092'"));
+}
+
+#[test]
+fn the_start_script_opens_serve_to_other_machines_only_if_its_url_needs_that() {
+    for (url, listen) in [
+        ("http://127.0.0.1:9", "127.0.0.1:9"),
+        ("http://[::1]:9", "[::1]:9"),
+        ("http://localhost:9", "9"),
+        ("http://functions:9", "0.0.0.0:9"),
+    ] {
+        let (_, script) = written_for(&application(""), url).pop().unwrap();
+        let expected = format!("program='/bin/fogfun'\nmodule='/it'\\''s/module.yaml'\nlisten='{listen}'\n");
+        assert!(script.contains(&expected), "{script}");
+    }
+}
+
+#[test]
+fn each_attempt_gets_a_new_name_that_is_valid() {
+    use crate::flink::{is_name, next_name};
+    assert_eq!(["home", "home-2", "my-home-9"].map(next_name), ["home-2", "home-3", "my-home-10"]);
+    let longest = "a".repeat(64);
+    assert!(is_name(&next_name(&longest)) && next_name(&longest) != longest);
+}
+
+#[test]
+fn serve_answers_a_job_under_the_name_in_its_url() {
+    use crate::flink::parcel::{Hello, Parcel};
+    for (path, topic) in
+        [("/fogfun-job.home-2/x/0", "home-2.out"), ("/fogfun-job.A/x/0", "home.out"), ("/0", "home.out")]
+    {
+        let mut job = job::Job::new(application(""));
+        job.path = path.to_owned();
+        job.own_topic = topic.to_owned();
+        job.read("hello", &Parcel::Hello(Hello { number: 1, sent_ms: 2, claims: false }).encode());
+        job.run();
+        assert_eq!(job.commit()[0].0, topic);
+    }
 }
 
 #[test]

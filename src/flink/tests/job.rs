@@ -35,6 +35,8 @@ pub(super) struct Job {
     down_until_ms: u64,
     /// The path of its requests.
     pub(super) path: String,
+    /// The topic for which its module has an egress of FogFun's.
+    pub(super) own_topic: String,
     pub(super) state: State,
     checkpoint: State,
     /// The type of each state that a function has declared since the job started.
@@ -59,6 +61,7 @@ impl Job {
     pub(super) fn new(application: Arc<Application>) -> Self {
         let endpoint = application.flink_endpoint().unwrap();
         let far = Some(super::far(&[]));
+        let own_topic = application.deployment().unwrap().own_topic();
         Self {
             application,
             endpoint,
@@ -68,6 +71,7 @@ impl Job {
             restart_ms: 0,
             down_until_ms: 0,
             path: String::new(),
+            own_topic,
             state: State::default(),
             checkpoint: State::default(),
             declared: SmallMap::new(),
@@ -198,10 +202,7 @@ impl Job {
             let name = format!("{}/{}", text(egress, 1), text(egress, 2));
             let deployment = self.application.deployment().unwrap();
             let is_of_module = matches!(deployment.edge, Edge::Kafka(_)) && name == "test/out";
-            assert!(
-                is_of_module || name == format!("fogfun/{}", deployment.own_topic()),
-                "{name} is no egress"
-            );
+            assert!(is_of_module || name == format!("fogfun/{}", self.own_topic), "{name} is no egress");
             let record = KafkaRecord::decode(value(egress, 3).value).unwrap();
             let key = String::from_utf8(record.key.to_vec()).unwrap();
             self.written.push((record.topic.to_owned(), key, record.value.to_vec()));

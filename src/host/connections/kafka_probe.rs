@@ -12,7 +12,7 @@ use crate::host::connections::network::{open_peer, read_password};
 use crate::host::connections::stream::Stream;
 use crate::host::connections::timeout::timeout;
 use crate::kafka::config::KafkaConfig;
-use crate::kafka::{Probe, Usable};
+use crate::kafka::{NewTopic, PreparedTopic, Probe, Usable};
 use crate::small_map::SmallMap;
 
 /// Logs in at the brokers, and returns the probe once it has ended.
@@ -23,6 +23,11 @@ pub fn run(config: &Arc<KafkaConfig>) -> Probe {
 /// Logs in at the brokers, and checks the topics and the user's rights.
 pub fn examine(config: &Arc<KafkaConfig>) -> Result<Usable, String> {
     drive(Probe::new(Arc::clone(config), fastrand::u64(..)).with_rights()).finish()
+}
+
+/// Creates the topic of an egress if it is missing, and otherwise finds out how it is set up.
+pub fn prepare_topic(config: &Arc<KafkaConfig>, wanted: NewTopic) -> Result<PreparedTopic, String> {
+    drive(Probe::new(Arc::clone(config), fastrand::u64(..)).with_topic(wanted)).finish_topic()
 }
 
 fn drive(mut probe: Probe) -> Probe {

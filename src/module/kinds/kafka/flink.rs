@@ -2,7 +2,7 @@
 
 use super::cluster;
 use super::properties::Properties;
-use crate::flink::{FlinkConfig, Outline};
+use crate::flink::{FlinkConfig, Outline, is_name};
 use crate::module::declared::Declared;
 use crate::module::error::Report;
 use crate::module::fields::{self, Fields};
@@ -28,11 +28,9 @@ pub(in crate::module) fn read(spec: &Yaml, report: &mut Report) -> Option<Declar
     Some(Declared::new(config, spec, files))
 }
 
-/// Reads a name that suits a topic, an egress and a project of Compose.
 fn name(node: &Yaml, report: &mut Report) -> Option<String> {
     let name = fields::text(node, report)?;
-    let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-    if 64 < name.len() || name.starts_with('-') || !name.bytes().all(is_plain) {
+    if !is_name(name) {
         return report.reject(node.place, "this name may have 64 small letters, digits and `-`", None);
     }
     Some(name.to_owned())

@@ -1,0 +1,133 @@
+//! Creates a missing topic, or finds out how an existing one is set up, within a [probe](super::Probe).
+
+use embassy_time::Instant;
+
+use super::brokers::Brokers;
+use super::wire::{Request, Response, code, describe};
+
+/// A topic to create. It gets three replicas, or one on each broker if there are fewer.
+#[derive(Clone, Copy, Debug)]
+pub struct NewTopic {
+    pub partitions: u16,
+    pub retention_ms: i64,
+}
+
+/// A topic that exists now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PreparedTopic {
+    pub is_new: bool,
+    pub partitions: usize,
+    pub replicas: usize,
+    /// The replicas that a new topic gets in this cluster.
+    pub replicas_wanted: usize,
+    /// The name and value of each setting. It is empty for a new topic, and if the broker refuses to tell.
+    pub settings: Vec<(String, String)>,
+}
+
+/// Asks one broker after the other, because without KRaft only the controller creates topics.
+pub(super) struct Preparation {
+    wanted: NewTopic,
+    asked: Vec<i32>,
+    /// What the topic is, or will be, if the request in flight succeeds.
+    expected: Option<PreparedTopic>,
+    /// The outcome so far, and whether another broker could not change it.
+    outcome: Option<Result<PreparedTopic, String>>,
+    is_final: bool,
+}
+
+impl Preparation {
+    pub(super) fn new(wanted: NewTopic) -> Self {
+        Self { wanted, asked: Vec::new(), expected: None, outcome: None, is_final: false }
+    }
+
+    pub(super) fn advance(&mut self, now: Instant, brokers: &mut Brokers) {
+        loop {
+            if let Some((error, response)) = brokers.topic_reply.take() {
+                self.on_reply(error, response);
+            }
+            let Some((id, request)) = self.next_request(brokers) else { return };
+            self.asked.push(id);
+            brokers.ask(now, id, request);
+        }
+    }
+
+    /// `None` if no broker has answered.
+    pub(super) fn finish(self) -> Option<Result<PreparedTopic, String>> {
+        self.outcome
+    }
+
+    fn next_request(&mut self, brokers: &Brokers) -> Option<(i32, Request)> {
+        if self.is_final || self.expected.is_some() {
+            return None;
+        }
+        let (name, metadata) = brokers.topics.iter().next()?;
+        let mut channels = brokers.channels.range(0..);
+        let (&id, _) = channels.find(|(id, channel)| channel.is_free() && !self.asked.contains(id))?;
+        let replicas_wanted = brokers.channels.range(0..).count().min(REPLICAS);
+        let topic = PreparedTopic { replicas_wanted, ..PreparedTopic::default() };
+        let (topic, request) = match metadata.error {
+            0 => (
+                PreparedTopic { partitions: metadata.leaders.len(), replicas: metadata.replicas, ..topic },
+                Request::DescribeTopic(name.clone()),
+            ),
+            code::UNKNOWN_TOPIC => {
+                let NewTopic { partitions, retention_ms } = self.wanted;
+                let replicas = replicas_wanted;
+                (
+                    PreparedTopic { is_new: true, partitions: partitions.into(), replicas, ..topic },
+                    Request::CreateTopic { name: name.clone(), partitions, replicas, retention_ms },
+                )
+            }
+            error => {
+                self.outcome = Some(Err(describe(error)));
+                self.is_final = true;
+                return None;
+            }
+        };
+        self.expected = Some(topic);
+        Some((id, request))
+    }
+
+    fn on_reply(&mut self, error: i16, response: Option<Response>) {
+        let Some(topic) = self.expected.take() else { return };
+        self.is_final = ![code::NETWORK, NOT_CONTROLLER].contains(&error);
+        self.outcome = Some(match response {
+            Some(Response::Settings(settings)) => Ok(PreparedTopic { settings, ..topic }),
+            _ if error == 0 || !topic.is_new => Ok(topic),
+            Some(Response::Refusal(Some(why))) => Err(format!("{}: {}", describe(error), why.escape_debug())),
+            _ if error == code::NETWORK => {
+                Err("the broker has not answered the request to create it".to_owned())
+            }
+            _ => Err(describe(error)),
+        });
+    }
+}
+
+const REPLICAS: usize = 3;
+const NOT_CONTROLLER: i16 = 41;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after_reply(is_new: bool, error: i16, response: Option<Response>) -> Preparation {
+        let mut preparation = Preparation::new(NewTopic { partitions: 8, retention_ms: 1 });
+        preparation.expected = Some(PreparedTopic { is_new, ..PreparedTopic::default() });
+        preparation.on_reply(error, response);
+        preparation
+    }
+
+    #[test]
+    fn only_a_broker_that_is_away_or_no_controller_is_followed_by_another() {
+        for (error, is_final) in [(0, true), (29, true), (NOT_CONTROLLER, false), (code::NETWORK, false)] {
+            let preparation = after_reply(true, error, Some(Response::Refusal(None)));
+            assert_eq!(preparation.is_final, is_final, "{error}");
+            assert_eq!(preparation.finish().unwrap().is_ok(), error == 0);
+        }
+    }
+
+    #[test]
+    fn a_topic_whose_settings_are_secret_still_exists() {
+        assert_eq!(after_reply(false, 29, None).finish(), Some(Ok(PreparedTopic::default())));
+    }
+}
