@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import statistics
 import subprocess
@@ -14,11 +15,12 @@ import threading
 import time
 
 import pages
-from bed import PASSWORD, USER, Kafka, until
+from bed import JAVA, PASSWORD, USER, Kafka, until
 from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import ConfigResource
 from processes import Bed, Node, claim, kill
 
-from flink import Flink
+from flink import PYFLINK, Flink, jars
 
 HERE = pathlib.Path(__file__).resolve().parent
 EXAMPLES = HERE.parents[2] / "examples"
@@ -39,8 +41,6 @@ class Site:
         self.document = f"""kind: fogfun.flink.v1/cluster
 spec: {{name: {name}, address: "{kafka.address}", functions: "http://127.0.0.1:{self.port}"}}
 """
-        for topic in (f"{name}.in", f"{name}.out"):
-            kafka.create(topic, PARTITIONS)
 
     def start(self, module, *where, workers=1, has_checkpoints=True, is_timed=False):
         self.module, files = module, bed.directory / f"{self.name}-files"
@@ -310,10 +310,14 @@ spec: {{id: counting/out, address: "{kafka.address}", topic: out, format: text}}
         return [text for part in parts for text, _ in self.read(len(part))]
 
 
+def partitions_of(topic):
+    return until(f"{topic} exists", lambda: kafka.admin.list_topics(timeout=5).topics.get(topic)).partitions
+
+
 def reader_of(topic):
     settings = {"group.id": "reader", "enable.auto.commit": False, "fetch.queue.backoff.ms": 10}
     reader = Consumer(kafka.settings | settings | {"isolation.level": "read_committed"})
-    reader.assign([TopicPartition(topic, number, 0) for number in range(PARTITIONS)])
+    reader.assign([TopicPartition(topic, number, 0) for number in partitions_of(topic)])
     return reader
 
 
@@ -364,7 +368,6 @@ def python():
 
 def alone():
     site, counting = Site(), Counting()
-    kafka.create("counting-in.dead-letters", PARTITIONS)
     module = bed.write("alone.yaml", counting.module + counting.PROGRAM)
     site.start(module, "--functions", f"http://127.0.0.1:{site.port}")
     counting.count(range(100))
@@ -410,10 +413,10 @@ def refusals():
     site = Site()
     module = f"{counting.module}---\n{site.document}"
     node = start_node("node", module)
-    assert node.ask("doctor", "node.yaml").count("reached all brokers") == 4
-    assert "create-topics.sh" in node.ask("doctor", bed.write("new.yaml", module.replace("home", "new")))
-    claim("`doctor` finds Flink's topics, or says how to create them")
+    assert "creates the topics" in " ".join(node.ask("doctor", "node.yaml").split())
     site.start("node.yaml", "--data", "node")
+    assert node.ask("doctor", "node.yaml").count("reached all brokers") == 4
+    claim("`doctor` finds Flink's topics, or says how to create them")
     before = node.ask("snapshot", "create", ".").strip()
     assert move("node")[1] == 0
     after = node.ask("snapshot", "create", ".").strip()
@@ -446,6 +449,133 @@ def refusals():
     files = bed.run(program, "flink", "files", "again", "before.yaml", "--data", "before")
     assert "has had its move" in files.stdout, files
     claim("a node with a snapshot from before the move says so")
+
+
+class Script:
+    """Runs the start.sh in `directory`, on free ports and with little memory."""
+
+    def __init__(self, directory):
+        self.directory, self.process = directory, None
+        (directory / "lib").mkdir()
+        (directory / "lib/bin").symlink_to(PYFLINK / "bin")
+        for jar in jars():
+            (directory / "lib" / jar.name).symlink_to(jar)
+        self.set("rest.port", bed.port())
+        self.set("jobmanager.rpc.port", bed.port())
+        self.set("taskmanager.memory.process.size", "1200m")
+        self.set("akka.ask.timeout", "120 s")
+        self.set("cluster.registration.error-delay", 500)
+        os.environ["JAVA_TOOL_OPTIONS"] = " ".join(JAVA[1:] + QUICK_START)
+
+    def set(self, key, value):
+        with (self.directory / "flink-conf.yaml").open("a") as settings:
+            settings.write(f"{key}: {value}\n")
+
+    def start(self, *options):
+        self.process = bed.start("start", self.directory / "start.sh", *options)
+
+    def stop(self):
+        """Returns the newest complete checkpoint."""
+        if self.process:
+            self.process.terminate()
+            self.process.wait()
+        complete = self.directory.glob("checkpoints/*/chk-*/_metadata")
+        return max(complete, key=lambda file: file.stat().st_mtime, default=self.directory).parent
+
+
+def restarts():
+    site, counting = Site(), Counting()
+    node = start_node("node", f"{counting.module}{counting.PROGRAM}---\n{site.document}")
+    counting.count(range(20))
+    early = bed.start("early", program, "flink", "move", "--data", "node")
+    until("the node misses its topics", lambda: node.sessions()["fogfun/flink"].get("problems"))
+    assert move("node", "--cancel")[1] == 0 and early.wait() == 1
+    written = bed.run(program, "flink", "files", "files", "--data", "node")
+    print(written.stdout + written.stderr, end="")
+    (described,) = kafka.admin.describe_configs([ConfigResource("topic", "home.in")]).values()
+    assert len(partitions_of("home.in")) == 8 and described.result()["retention.ms"].value == "2592000000"
+    claim("an early move creates no topic, and `flink files` creates them for the node's module")
+    script = Script(bed.directory / "files")
+    try:
+        script.start()
+        assert move("node")[1] == 0
+        counting.count(range(20))
+        claim("start.sh runs Flink and `serve`, and the application moves")
+        older = script.stop()
+        rescale(script, counting, node, older)
+        go_back(script, counting, node, older)
+        trim(script, counting, node)
+        lose_state(script, counting, node)
+    finally:
+        script.stop()
+
+
+def rescale(script, counting, node, checkpoint):
+    checkpoint.with_name("chk-999999").mkdir()
+    script.set("parallelism.default", 3)
+    script.start()
+    for _ in range(3):
+        counting.count(range(20))
+        time.sleep(6)
+    assert node.ask("status").startswith("All is well")
+    claim(
+        "after a stop, start.sh passes over an incomplete checkpoint, and the counts go on with three tasks"
+    )
+
+
+def go_back(script, counting, node, older):
+    right = script.stop()
+    say("The job starts from an older checkpoint.")
+    script.start("--from", older)
+    until("the node holds the results", lambda: gateway(node)["has_restarted"], pause=0.5)
+    repeats = counting.reader.consume(1_000, 3)
+    assert len(repeats) <= 20 and "older checkpoint" in node.ask("status"), len(repeats)
+    claim(f"M7: the node holds the results back; {len(repeats)} of 60 have come again")
+    counting.write("0", "held")
+    assert counting.reader.poll(5) is None
+    script.stop()
+    assert move("node", "--discard")[1] == 0
+    script.start("--from", right)
+    assert [text for text, _ in counting.read(1)] == ["held"]
+    counting.count(range(20))
+    claim("after `--discard`, the job from the right checkpoint delivers each result once")
+
+
+def trim(script, counting, node):
+    time.sleep(6)
+    script.stop()
+    say("Kafka deletes records while Flink is down.")
+    for key in range(20):
+        counting.write(str(key), "lost")
+    time.sleep(8)
+    ends = [TopicPartition("home.in", number, -1) for number in partitions_of("home.in")]
+    for deletion in kafka.admin.delete_records(ends).values():
+        deletion.result()
+    script.start()
+    counting.count(range(20))
+    until("the node reports a gap", lambda: "skipped records" in node.ask("status"), pause=0.5)
+    assert "accepted" in node.ask("doctor", "--accept")
+    until("all is well", lambda: node.ask("status").startswith("All is well"), pause=0.5)
+    claim("M8: the node reports the records that Flink has skipped, until `doctor --accept`")
+
+
+def lose_state(script, counting, node):
+    script.stop()
+    say("The checkpoints are lost.")
+    shutil.rmtree(script.directory / "checkpoints")
+    script.start()
+    until("the node holds the results", lambda: gateway(node)["has_restarted"], pause=0.5)
+    if not gateway(node)["has_lost_state"]:
+        # A repeated mark has come before the first hello.
+        text, code = move("node")
+        assert code == 1 and "state is lost too" in text
+        move("node", "--yes")
+        until("the node knows of the loss", lambda: gateway(node)["has_lost_state"], pause=0.5)
+    text, code = move("node")
+    assert code == 1 and "has lost its state" in text
+    assert move("node", "--yes")[1] == 0
+    until("all is well", lambda: node.ask("status").startswith("All is well"), pause=0.5)
+    claim("M7: the node says that the state is lost, and goes on without it only after `--yes`")
 
 
 def boards():
@@ -543,7 +673,7 @@ def stay():
     site, files = Site(), bed.directory / "files"
     print(f"Add this to module.yaml, and start the node:\n\n---\n{site.document}")
     print(f"Then run `flink files {files}`, and `serve --listen {site.port}`.", flush=True)
-    while not (files / "create-topics.sh").exists():
+    while not (files / "start.sh").exists():
         time.sleep(0.5)
     first = (files / "flink-conf.yaml").read_text()
     flink = Flink(bed, files / "flink-module.yaml", first, options=QUICK_START)
@@ -552,11 +682,12 @@ def stay():
     flink.manager.wait()
 
 
-TRIALS = {it.__name__: it for it in (fridge, python, alone, guarded, refusals, boards, bench, stay)}
+TRIALS = {it.__name__: it for it in (fridge, python, alone, guarded, refusals, restarts, boards, bench, stay)}
 TRIALS |= {"payment": lambda: own_run("payment"), "rides": lambda: own_run("rides", "6", "2", "8")}
 program = sys.argv[2]
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 with Bed() as bed:
-    kafka = Kafka(bed, tls=sys.argv[1] == "guarded")
+    settings = "auto.create.topics.enable=true" if sys.argv[1] == "restarts" else ""
+    kafka = Kafka(bed, tls=sys.argv[1] == "guarded", more=settings)
     TRIALS[sys.argv[1]]()
     say("Done.")

@@ -8,10 +8,17 @@ import urllib.request
 from bed import JAVA, TOOLS
 from processes import kill
 
+PYFLINK = pathlib.Path(sysconfig.get_path("purelib"), "pyflink")
 JOB = "org.apache.flink.statefun.flink.core.StatefulFunctionsJob"
 # StateFun's own entry point insists on paths under /opt.
 MANAGER = "org.apache.flink.container.entrypoint.StandaloneApplicationClusterEntryPoint"
 WORKER = "org.apache.flink.runtime.taskexecutor.TaskManagerRunner"
+
+
+def jars():
+    """StateFun's jars, and then Flink's."""
+    own = [jar for name in ("flink-dist", "flink-shaded", "log4j") for jar in PYFLINK.glob(f"lib/{name}*")]
+    return [*TOOLS.glob("statefun/*.jar"), *own]
 
 
 class Flink:
@@ -45,15 +52,13 @@ class Flink:
         }
         lines = "".join(f"{name}: {value}\n" for name, value in settings.items())
         (self.directory / "flink-conf.yaml").write_text(first + lines)
-        libraries = pathlib.Path(sysconfig.get_path("purelib"), "pyflink/lib")
-        jars = [jar for name in ("flink-dist", "flink-shaded", "log4j") for jar in libraries.glob(f"{name}*")]
         packages = ("util", "lang", "util.concurrent.atomic")
         self.java = [*JAVA, *options, *(f"--add-opens=java.base/java.{it}=ALL-UNNAMED" for it in packages)]
         self.java += [
             "--add-exports=java.base/sun.net.util=ALL-UNNAMED",
             f"-Djava.io.tmpdir={self.directory}",
         ]
-        self.java += ["-Dlog4j2.level=WARN", "-cp", ":".join(map(str, [TOOLS / "statefun/*", *jars]))]
+        self.java += ["-Dlog4j2.level=WARN", "-cp", ":".join(map(str, jars()))]
         job = ["--configDir", self.directory, "--job-classname", JOB]
         self.manager = bed.start("jobmanager", *self.java, "-Xmx256m", MANAGER, *job)
         self.workers = [self.start_worker() for _ in range(workers)]
