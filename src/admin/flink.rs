@@ -41,6 +41,10 @@ pub struct FlinkStatus {
     pub unanswered: u64,
     /// Whether the job whose results are held back is known to lack the application's state.
     pub has_lost_state: bool,
+    /// Whether the job whose results are held back has gone on without computing the discarded ones again.
+    pub lacks_discarded: bool,
+    /// Whether results were discarded, and no job has answered since.
+    pub awaits_start: bool,
 }
 
 impl FlinkStatus {
@@ -62,7 +66,13 @@ impl FlinkStatus {
 
     /// What has happened to a job that [has restarted](Self::has_restarted), and what the operator can do.
     pub fn restart_words(&self) -> (&'static str, &'static str) {
-        if self.has_lost_state { (STATE_LOST, AFTER_LOSS) } else { (WENT_BACK, AFTER_GOING_BACK) }
+        if self.has_lost_state {
+            (STATE_LOST, AFTER_LOSS)
+        } else if self.lacks_discarded {
+            (NOT_RETURNED, AFTER_NOT_RETURNING)
+        } else {
+            (WENT_BACK, AFTER_GOING_BACK)
+        }
     }
 
     /// The step and its progress, for a person.
@@ -71,6 +81,7 @@ impl FlinkStatus {
         match (&self.step, self.round_trip_ms) {
             _ if self.is_outdated => "moved, and held".to_owned(),
             _ if self.has_restarted => "moved, and its results are held".to_owned(),
+            _ if self.awaits_start => "moved, and waits for its job to start".to_owned(),
             (FlinkStep::Here, _) if !self.lagging_boards.is_empty() => {
                 format!("not moved, and cannot move while {}", self.lagging_boards.join(", "))
             }
@@ -80,6 +91,8 @@ impl FlinkStatus {
             (FlinkStep::Rest, _) => {
                 format!("step 2 of 4, ingresses closed, messages that must run first: {messages}")
             }
+            (FlinkStep::States, _) if *states == 0 => "step 3 of 4, preparing to send the states".to_owned(),
+            (FlinkStep::Timers, _) if *timers == 0 => "step 4 of 4, looking for timers".to_owned(),
             (FlinkStep::States, _) => {
                 format!("step 3 of 4, states sent: {states}, receipts awaited: {awaited}")
             }
@@ -106,10 +119,17 @@ const WENT_BACK: &str =
     "Flink's job has started from an older checkpoint or from none, so its results are held back";
 const AFTER_GOING_BACK: &str = "They repeat old ones, and if Kafka has deleted the records since that checkpoint, \
     state is lost too. Stop the job, run `fogfun flink move --discard`, and start the job from its last checkpoint \
-    before this restart. Or deliver the repeats with `fogfun flink move --yes`. See docs/reference/flink.md.";
+    before this restart; `start.sh --from` lists the checkpoints. Or deliver the repeats with \
+    `fogfun flink move --yes`. See docs/reference/flink.md.";
 const STATE_LOST: &str =
     "Flink's job has started without its checkpoint and has lost its state, so its results are held back";
 const AFTER_LOSS: &str = "They are wrong, because Kafka no longer has the records that would rebuild state and \
     timers. Stop the job, run `fogfun flink move --discard`, and start the job from its last checkpoint before \
-    this restart. Only if no checkpoint is left, go on without the state: `fogfun flink move --yes`. See \
-    docs/reference/flink.md.";
+    this restart; `start.sh --from` lists the checkpoints. Only if no checkpoint is left, go on without the \
+    state: `fogfun flink move --yes`. See docs/reference/flink.md.";
+const NOT_RETURNED: &str =
+    "Flink's job has not computed the discarded results again, so its new results are held back";
+const AFTER_NOT_RETURNING: &str = "Most likely the wrong job was continued, as start.sh does without `--from`. \
+    Stop the job, run `fogfun flink move --discard` again, and start the job from its last checkpoint before the \
+    first wrong start; `start.sh --from` lists the checkpoints. Or go on without the discarded results: \
+    `fogfun flink move --yes`. See docs/reference/flink.md.";

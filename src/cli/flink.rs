@@ -168,8 +168,8 @@ fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Fail
     give(data, order::COMMIT)?;
     print(
         "The held results are discarded. Now start the job from its last checkpoint before the wrong start, as \
-         with `start.sh --from CHECKPOINT`. Do that even if the job has returned to it already: its results since \
-         then were discarded too, and come again only that way.",
+         with `start.sh --from CHECKPOINT`. `start.sh --from` alone lists the checkpoints. Start it that way even \
+         if the job has returned to that checkpoint already: its results since then were discarded too.",
     );
     Ok(Exit::Done)
 }

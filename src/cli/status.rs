@@ -172,12 +172,10 @@ fn waiting(status: &Status) -> String {
     let is_for_others = status.sessions().any(|session| session.peer.is_some() && 0 < session.outbox_entries)
         || status.workers.iter().flat_map(|worker| &worker.stopped).any(Stopped::includes_listener)
         || status.node.serving && 0 < status.sum(|worker| worker.records_without_session);
+    // The lag of held results also counts the answers to marks and hellos, and Kafka's transaction markers.
+    let reading = status.sessions().filter(|it| !it.flink.as_ref().is_some_and(|flink| flink.has_restarted));
     let kinds = [
-        (
-            status.sessions().filter_map(|session| session.lag).fold(0, u64::saturating_add),
-            "record",
-            " in Kafka",
-        ),
+        (reading.filter_map(|session| session.lag).fold(0, u64::saturating_add), "record", " in Kafka"),
         (status.listener().map_or(0, |listener| listener.unacknowledged), "record", " to acknowledge"),
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
         (results, "result", if is_for_others { " to send" } else { " for a broker" }),

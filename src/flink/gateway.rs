@@ -146,7 +146,7 @@ impl Gateway {
         self.skip_until.take_if(|until| *until <= now || !self.steps.may_discard());
         if self.skip_until.is_some() && self.kafka.as_mut().is_some_and(Pair::skip_to_ends) {
             self.skip_until = None;
-            self.steps.on_discarded(now);
+            self.steps.on_discarded();
         }
     }
 

@@ -8,9 +8,14 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
     let mut needs = Vec::new();
     // A Kafka that is away has an alarm of its own, which names the cause.
     let has_kafka = status.sessions().any(|session| session.flink.is_some() && session.is_connected());
-    if let Some(since) = flink
+    let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
+    let patience_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
+    if flink.awaits_start {
+        let text = "The held results are discarded, and Flink's job has not answered since".to_owned();
+        needs.push(Need::new(AlarmKind::FlinkSilent, text, AFTER_DISCARD));
+    } else if let Some(since) = flink
         .silent_since_ms
-        .filter(|since| has_kafka && !flink.has_restarted && FlinkStatus::SILENT_MS <= clock.age_ms(*since))
+        .filter(|since| has_kafka && !flink.has_restarted && patience_ms <= clock.age_ms(*since))
     {
         let advice = match flink.step {
             FlinkStep::Check => {
@@ -65,6 +70,10 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
     needs
 }
 
+/// How long a move waits for Flink's first answer without an alarm (chosen: twice a start on two cores).
+const START_MS: u64 = 90_000;
+const AFTER_DISCARD: &str = "Unless the job is starting already, run `start.sh --from CHECKPOINT` with its last \
+    checkpoint before the wrong start. `start.sh --from` alone lists the checkpoints.";
 const BEHIND: &str = "Messages wait in Kafka. If this lasts, look for a slow function, or add TaskManagers.";
 
 #[cfg(test)]
@@ -74,8 +83,12 @@ mod tests {
     use crate::admin::judgement::{AlarmKind, Judgement, judge};
 
     fn judged(connection: &str, flink: Value) -> Judgement {
+        judged_at(60_000, connection, flink)
+    }
+
+    fn judged_at(runtime_ms: u64, connection: &str, flink: Value) -> Judgement {
         let session = json!({ "name": "fogfun/flink", "connection": connection, "flink": flink });
-        let node = json!({ "serving": true, "runtime_ms": 60_000 });
+        let node = json!({ "serving": true, "runtime_ms": runtime_ms });
         judge(&json!({ "node": node, "workers": [{ "sessions": [session] }] }).into(), 0)
     }
 
@@ -112,6 +125,28 @@ mod tests {
         let flink = json!({ "step": "moved", "has_restarted": true, "has_lost_state": true });
         let need = judged("connected", flink).needs.remove(0);
         assert!(need.text.contains("has lost its state") && need.advice.contains("--discard"));
+    }
+
+    #[test]
+    fn a_move_gives_flink_time_to_start() {
+        let flink = json!({ "step": "check", "silent_since_ms": 0 });
+        assert!(kinds("connected", flink.clone()).is_empty());
+        assert_eq!(judged_at(90_000, "connected", flink).needs[0].kind, AlarmKind::FlinkSilent);
+    }
+
+    #[test]
+    fn after_a_discard_the_remaining_step_is_named() {
+        let flink = json!({ "step": "moved", "awaits_start": true, "silent_since_ms": 0 });
+        assert_eq!(kinds("connected", flink.clone()), ["flink-silent"]);
+        assert!(judged("connected", flink).needs[0].advice.contains("start.sh --from CHECKPOINT"));
+    }
+
+    #[test]
+    fn missing_results_are_reported_with_both_ways_on() {
+        let flink = json!({ "step": "moved", "has_restarted": true, "lacks_discarded": true });
+        let need = judged("connected", flink).needs.remove(0);
+        assert!(need.text.contains("discarded results"));
+        assert!(need.advice.contains("--discard") && need.advice.contains("--yes"));
     }
 
     #[test]

@@ -29,6 +29,7 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
     let mut url = "http://functions:8000".to_owned();
     let mut offset_ms = 0;
     let mut steps = vec![start_step(directory)];
+    let mut has_left = false;
     if let Edge::Node(config) = &deployment.edge {
         url.clone_from(&config.functions);
         let status = active(data).map_err(|Failure(exit, text)| {
@@ -39,6 +40,7 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
         check_directory(directory, &deployment)?;
         offset_ms = clock_offset(&status, data, directory)?;
         steps = next_steps(flink, &deployment.name, arguments);
+        has_left = flink.has_left();
     } else if *again {
         return Err(Failure::usage("--again prepares a move, but the module has no document for Flink"));
     } else {
@@ -47,6 +49,9 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
     let url = functions.as_deref().unwrap_or(&url);
     let texts = source.read(|| source.texts(&deployment, url, offset_ms))?;
     let missing = source.read(|| prepare_topics(&deployment))?;
+    if has_left && texts.iter().all(|(name, text)| stays_as_it_is(directory, name, text)) {
+        steps.clear();
+    }
     for (name, text) in texts {
         write_file(directory, name, &text)?;
     }
@@ -160,6 +165,12 @@ fn prepare_topics(deployment: &Deployment) -> Result<Vec<String>, Failure> {
     Ok(missing)
 }
 
+/// Only Flink's module is ever replaced.
+fn stays_as_it_is(directory: &Path, name: &str, text: &str) -> bool {
+    let path = directory.join(name);
+    if name == MODULE { read_small_text(&path).is_ok_and(|before| before == text) } else { path.exists() }
+}
+
 fn write_file(directory: &Path, name: &str, text: &str) -> Result<(), Failure> {
     let path = directory.join(name);
     if name != MODULE && path.exists() {
@@ -221,7 +232,7 @@ fn print_advice(deployment: &Deployment, url: &str, missing: &[String], steps: &
     if !missing.is_empty() {
         print(&format!("The topics {} must exist: see create-topics.sh.", missing.join(", ")));
     }
-    print("Next:");
+    print(if steps.is_empty() { "No file has changed, so Flink can keep running." } else { "Next:" });
     steps.iter().zip(1..).for_each(|(step, number)| print(&format!("{number}. {step}")));
 }
 

@@ -5,6 +5,7 @@
 #   start.sh                runs `serve`, a JobManager and a TaskManager, until Ctrl-C or until one of them ends
 #   start.sh PART           runs one of them: serve, jobmanager or taskmanager
 #   start.sh --from DIR     begins with this checkpoint instead of the newest; `jobmanager` takes it too
+#   start.sh --from         lists the last checkpoint of each start, with its time
 #
 # Flink has no login, so it listens only on 127.0.0.1. For several machines, set JOBMANAGER on each to the host
 # name of the JobManager. Flink then listens on all interfaces.
@@ -26,7 +27,7 @@ fail() {
 }
 
 usage() {
-    sed -n '4,7s/^# *//p' "$self" >&2
+    sed -n '4,8s/^# *//p' "$self" >&2
     exit 2
 }
 
@@ -70,8 +71,9 @@ checkpoints_url() {
     esac
 }
 
+# Prints the last checkpoint of each start, newest first. Each start has a directory of its own.
 # Flink writes `_metadata` last. So a directory without that file is incomplete, even if it is the newest.
-newest_checkpoint() {
+last_checkpoints() {
     case $checkpoints in
         file:*) directory=${checkpoints#file:} ;;
         *) fail "cannot look for checkpoints in $checkpoints: use a directory, or Flink's high availability" ;;
@@ -80,7 +82,25 @@ newest_checkpoint() {
     { mkdir -p "$directory" && [ -r "$directory" ] && [ -w "$directory" ]; } ||
         fail "cannot use $directory: see state.checkpoints.dir in flink-conf.yaml"
     # shellcheck disable=SC2012 # Only ls sorts by time everywhere.
-    ls -t "$directory"/*/chk-*/_metadata 2>/dev/null | sed -n '1s|/_metadata$||p'
+    ls -t "$directory"/*/chk-*/_metadata 2>/dev/null | sed 's|/_metadata$||' | awk -F/ '!seen[$(NF - 1)]++'
+}
+
+newest_checkpoint() {
+    found=$(last_checkpoints) || exit
+    echo "$found" | sed -n 1p
+}
+
+list_checkpoints() {
+    checkpoints=$(checkpoints_url)
+    found=$(last_checkpoints)
+    [ -n "$found" ] || fail "there is no complete checkpoint in $checkpoints"
+    echo "The last checkpoint of each start, newest first:"
+    echo "$found" | while IFS= read -r checkpoint; do
+        echo "  $(date -r "$checkpoint/_metadata" '+%Y-%m-%d %H:%M:%S %Z')  $checkpoint"
+    done
+    echo "After a wrong start, take the newest one from before that start, and run: $self --from CHECKPOINT"
+    # No job has started, which a service with an empty variable behind `--from` must not take for success.
+    exit 2
 }
 
 # Of several lines with one key, Flink takes the last.
@@ -186,7 +206,10 @@ while [ $# != 0 ]; do
     case $1 in
         fetch | serve | jobmanager | taskmanager) part=$1 ;;
         --from)
-            [ $# != 1 ] || usage
+            if [ $# = 1 ]; then
+                part=list
+                break
+            fi
             shift
             [ -f "$1/_metadata" ] || fail "$1 is no complete checkpoint: it lacks the file _metadata"
             from=$(cd "$1" && pwd)
@@ -201,5 +224,6 @@ case $part in
     serve) serve ;;
     jobmanager) jobmanager ;;
     taskmanager) taskmanager ;;
+    list) list_checkpoints ;;
     all) all ;;
 esac

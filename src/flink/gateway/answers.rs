@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use crate::flink::parcel::Hello;
 
-/// The times of three hellos.
+/// The times of four hellos.
 #[derive(Default, Encode, Decode)]
 pub(super) struct Answers {
     /// The last hello that was sent.
@@ -19,6 +19,9 @@ pub(super) struct Answers {
     claimed_ms: Option<u64>,
     #[n(2)]
     answered_ms: Option<u64>,
+    /// The last hello that had been answered when results were last discarded.
+    #[n(3)]
+    before_discard_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +59,15 @@ impl Answers {
     pub(super) fn continue_from(&mut self, hello: &Hello) {
         self.claimed_ms.get_or_insert(hello.sent_ms);
         self.answered_ms = Some(hello.sent_ms);
+    }
+
+    pub(super) fn on_discarded(&mut self) {
+        self.before_discard_ms = self.answered_ms;
+    }
+
+    /// Forgets the answers of a wrong job, since the right one will give them again.
+    pub(super) fn forget_since_discard(&mut self) {
+        self.answered_ms = self.before_discard_ms;
     }
 
     pub(super) fn is_last(&self, hello: &Hello) -> bool {

@@ -5,6 +5,7 @@
 //! the receipts              7 8 9   fine
 //!                           7 9     M8: Kafka has deleted records before Flink read them
 //!                           7 8 7   M7: the job has gone back to an older checkpoint
+//!                           7 | 9   M9: after the discard at |, the job has not returned to its checkpoint
 //! ```
 //! Hellos cannot do this: they use one partition, and Kafka trims each partition at its own time. A mark
 //! travels as a trial for the door, which every version of `serve` answers with a receipt under the same key.
@@ -25,6 +26,9 @@ pub(super) struct Marks {
     /// The highest round that each partition has answered.
     #[n(2)]
     answered: Vec<u64>,
+    /// The first round after the last discard. A partition has caught up once it has answered this one.
+    #[n(3)]
+    after_discard: Option<u64>,
     /// When the last round left. `None` makes the next one due at once.
     #[cbor(skip)]
     sent_at: Option<Instant>,
@@ -39,6 +43,8 @@ pub(super) enum Mark {
     Repeated,
     /// An earlier mark of its partition is missing.
     AfterGap,
+    /// An earlier mark of its partition was discarded, and the job has not answered it again.
+    AfterDiscarded,
 }
 
 impl Marks {
@@ -75,14 +81,37 @@ impl Marks {
         let partition = usize::try_from(trial >> ROUND_BITS).unwrap_or(usize::MAX);
         let Some(answered) = self.answered.get_mut(partition) else { return Mark::InOrder };
         let before = *answered;
+        let is_returning = self.after_discard.is_some_and(|first| before < first);
+        let has_gap = self.checked_from.max(before + 1) < round;
+        if has_gap && is_returning {
+            // This answer does not count, because the right job will go on behind `before`.
+            return Mark::AfterDiscarded;
+        }
         *answered = before.max(round);
-        if self.checked_from.max(before + 1) < round {
+        if has_gap {
             Mark::AfterGap
-        } else if round <= before && self.checked_from <= before {
+        } else if round <= before && self.checked_from <= before && !is_returning {
             Mark::Repeated
         } else {
             Mark::InOrder
         }
+    }
+
+    /// Makes a round due at once.
+    pub(super) fn hasten(&mut self) {
+        self.sent_at = None;
+    }
+
+    /// Expects the discarded answers again. Until a partition has caught up, its marks may also repeat: the
+    /// wrong job may have answered a new one before the hold.
+    pub(super) fn on_discarded(&mut self) {
+        self.after_discard = Some(self.sent + 1);
+        self.hasten();
+    }
+
+    /// Whether a partition has yet to catch up with the last discard.
+    pub(super) fn is_returning(&self) -> bool {
+        self.after_discard.is_some_and(|first| self.answered.iter().any(|round| *round < first))
     }
 
     /// Leaves the rounds so far unchecked, and makes a new one due. Its number is at least the time, and so
@@ -90,7 +119,8 @@ impl Marks {
     pub(super) fn begin_anew(&mut self, now: Instant) {
         self.sent = self.answered.iter().copied().fold(self.sent.max(now.as_millis()), u64::max);
         self.checked_from = self.sent + 1;
-        self.sent_at = None;
+        self.after_discard = None;
+        self.hasten();
     }
 }
 
@@ -161,6 +191,18 @@ mod tests {
         let new = four_rounds(&mut marks);
         let judged = [old[0], old[3], new[0], old[3]].map(|trial| marks.judge(trial));
         assert_eq!(judged, [InOrder, InOrder, InOrder, Repeated]);
+    }
+
+    #[test]
+    fn after_a_discard_a_mark_may_repeat_but_none_may_be_missing() {
+        let mut marks = Marks::default();
+        let old = four_rounds(&mut marks);
+        marks.judge(old[0]);
+        marks.on_discarded();
+        let new = four_rounds(&mut marks);
+        assert_eq!([old[2], new[0]].map(|trial| marks.judge(trial)), [AfterDiscarded; 2]);
+        assert_eq!(old.map(|trial| marks.judge(trial)), [InOrder; 4]);
+        assert_eq!([new[0], old[3], new[2]].map(|trial| marks.judge(trial)), [InOrder, Repeated, AfterGap]);
     }
 
     #[test]

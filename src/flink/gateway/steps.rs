@@ -11,6 +11,7 @@
 //! - A move leaves the check only while every board could go on with it.
 //! - M4: no waiting message moves. All of them have run on the node before the first state leaves.
 //! - M7: once a hello or a mark is answered again, no result passes until the operator has decided.
+//! - M9: the same holds once a job goes on behind a mark whose answer was discarded.
 
 use std::sync::Arc;
 
@@ -113,6 +114,10 @@ struct Progress {
     /// When a mark has shown that Flink has skipped records, until the operator accepts that.
     #[n(16)]
     gap_ms: Option<u64>,
+    /// Whether the results are held because the job has not computed the discarded ones again.
+    #[n(17)]
+    #[cbor(default)]
+    lacks_discarded: bool,
 }
 
 /// Marks the value of [`PHASE_KEY`] in data that has gone back in time. `None` if no move had begun.
@@ -267,6 +272,7 @@ impl Move {
                 self.progress.is_held = false;
                 self.progress.released_ms = Some(now.as_millis());
                 self.progress.is_outdated = false;
+                self.progress.lacks_discarded = false;
                 self.progress.marks.begin_anew(now);
                 self.is_dirty = true;
                 self.hellos.hasten();
@@ -281,12 +287,15 @@ impl Move {
         self.progress.step == Step::Moved && self.progress.is_held && !self.is_outdated()
     }
 
-    /// Ends the hold. The next job must go on behind the last hello that was answered before it.
-    pub(super) fn on_discarded(&mut self, now: Instant) {
+    /// Ends the hold. The next job must go on behind the last hello and marks that were answered before it.
+    pub(super) fn on_discarded(&mut self) {
         self.progress.is_held = false;
         self.progress.has_lost_state = false;
-        self.progress.marks.begin_anew(now);
+        self.progress.lacks_discarded = false;
+        self.progress.answers.on_discarded();
+        self.progress.marks.on_discarded();
         self.is_dirty = true;
+        self.hellos.heard = None;
         self.hellos.hasten();
     }
 
@@ -399,6 +408,11 @@ impl Move {
                 self.progress.released_ms = None;
                 self.hold();
             }
+            Mark::AfterDiscarded => {
+                self.progress.lacks_discarded = true;
+                self.progress.answers.forget_since_discard();
+                self.hold();
+            }
             Mark::AfterGap => {
                 self.is_gap_new |= self.progress.gap_ms.is_none();
                 self.progress.gap_ms.get_or_insert(now.as_millis());
@@ -469,6 +483,8 @@ impl Move {
     fn hold(&mut self) {
         if self.has_left() && self.progress.released_ms.is_none() {
             self.progress.is_held = true;
+            // M9: a job that has read these marks cannot go on unnoticed after a discard.
+            self.progress.marks.hasten();
             self.is_dirty = true;
         }
     }
@@ -691,6 +707,10 @@ impl Move {
             is_renamed: self.name() != self.config.name,
             has_restarted: self.progress.is_held,
             has_lost_state: self.progress.is_held && self.progress.has_lost_state,
+            lacks_discarded: self.progress.lacks_discarded,
+            awaits_start: self.progress.marks.is_returning()
+                && self.hellos.heard.is_none()
+                && !self.is_held(),
             is_outdated: self.is_outdated(),
             has_missed_move: self.has_missed_move && !self.has_left(),
             lagging_boards: self.lagging.clone().filter(|_| !self.has_begun()).unwrap_or_default(),
@@ -755,6 +775,8 @@ mod tests {
         let mut progress = Progress { step: Step::Moved, name: "home".to_owned(), ..Progress::default() };
         progress.marks.send(Instant::MIN, 8);
         progress.gap_ms = Some(1);
+        progress.marks.on_discarded();
+        progress.lacks_discarded = true;
         let released: Released = minicbor::decode(&minicbor::to_vec(&progress).unwrap()).unwrap();
         assert_eq!(released, Released { step: 5, name: "home".to_owned(), is_outdated: false });
 

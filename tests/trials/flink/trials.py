@@ -533,12 +533,29 @@ def go_back(script, counting, node, older):
     claim(f"M7: the node holds the results back; {len(repeats)} of 60 have come again")
     counting.write("0", "held")
     assert counting.reader.poll(5) is None
+    assert "in Kafka on this node" not in " ".join(node.ask("status").split())
     script.stop()
     assert move("node", "--discard")[1] == 0
+    assert "start.sh --from" in " ".join(node.ask("status").split())
+    say("The wrong job is continued.")
+    script.start()
+    until("the node holds the results again", lambda: gateway(node)["lacks_discarded"], pause=0.5)
+    text, code = move("node")
+    assert code == 1 and "discarded results" in text and counting.reader.poll(1) is None
+    claim("M9: the node notices that the discarded results have not come again")
+    script.stop()
+    assert move("node", "--discard")[1] == 0
+    listed = bed.run(script.directory / "start.sh", "--from").stdout
+    print(listed, end="")
+    assert listed.splitlines()[3].endswith(str(right)), right
+    claim("`start.sh --from` lists the right checkpoint behind those of the two wrong starts")
     script.start("--from", right)
     assert [text for text, _ in counting.read(1)] == ["held"]
     counting.count(range(20))
+    until("all is well", lambda: node.ask("status").startswith("All is well"), pause=0.5)
     claim("after `--discard`, the job from the right checkpoint delivers each result once")
+    assert "can keep running" in bed.run(program, "flink", "files", "files", "--data", "node").stdout
+    claim("`flink files` asks for no restart if no file has changed")
 
 
 def trim(script, counting, node):

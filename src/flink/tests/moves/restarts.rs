@@ -1,8 +1,10 @@
-//! A job that goes back, loses its state or skips records after the move (M7, M8).
+//! A job that goes back, loses its state or skips records after the move (M7 to M9).
 
 use super::{Job, Rig, application};
 use crate::admin::KAFKA_GAP;
 use crate::flink::order;
+use crate::flink::parcel::Parcel;
+use crate::flink::tests::job::State;
 use crate::kafka::pair::partition_of;
 
 /// A moved application whose job has answered everything.
@@ -19,6 +21,26 @@ fn lose_state(rig: &mut Rig) {
     let offsets = rig.job.state.offsets;
     rig.job = Job::new(application(""));
     rig.job.state.offsets = offsets;
+}
+
+/// Lets a job from an older checkpoint compute results that are held. Returns the right checkpoint.
+fn go_back(rig: &mut Rig) -> (State, u64) {
+    let older = rig.job.state.clone();
+    rig.pass(40_000);
+    let right = (rig.job.state.clone(), rig.job.now_ms);
+    rig.job.state = older;
+    rig.until(|status| status.has_restarted);
+    rig.count_all();
+    rig.pass(3_000);
+    right
+}
+
+fn stop_and_discard(rig: &mut Rig) {
+    rig.stops_at = |_| true;
+    rig.pass(1_000);
+    rig.order(order::DISCARD);
+    assert!(rig.until(|status| !status.has_restarted).awaits_start);
+    rig.pass(1_000);
 }
 
 pub(super) fn has_gap(rig: &mut Rig) -> bool {
@@ -70,6 +92,57 @@ fn m7_discarded_results_come_once_from_the_right_checkpoint() {
         rig.assert_balanced();
         assert!(!rig.status().has_restarted && !has_gap(&mut rig));
     }
+}
+
+#[test]
+fn m9_a_wrong_job_that_goes_on_after_a_discard_is_held_until_the_right_one_starts() {
+    let mut rig = settled();
+    let right = go_back(&mut rig);
+    for _ in 0..2 {
+        stop_and_discard(&mut rig);
+        rig.simulation.crash_now();
+        rig.pass(5_000);
+        // The answer to a hello comes before the mark that shows the gap.
+        rig.stops_at = |parcel| matches!(parcel, Parcel::States(_));
+        rig.pass(2_000);
+        rig.stops_at = |_| false;
+        assert!(rig.until(|status| status.has_restarted).lacks_discarded);
+    }
+    stop_and_discard(&mut rig);
+    (rig.job.state, rig.job.now_ms) = right;
+    rig.stops_at = |_| false;
+    rig.assert_balanced();
+    rig.pass(40_000);
+    let status = rig.status();
+    assert!(!status.has_restarted && !status.awaits_start && !has_gap(&mut rig), "{status:?}");
+}
+
+#[test]
+fn m9_the_operator_can_go_on_without_the_discarded_results() {
+    let mut rig = settled();
+    go_back(&mut rig);
+    stop_and_discard(&mut rig);
+    rig.stops_at = |_| false;
+    assert!(rig.until(|status| status.has_restarted).lacks_discarded);
+    rig.order(order::MOVE_ANYWAY);
+    rig.count_all();
+    rig.pass(70_000);
+    let status = rig.status();
+    assert!(!status.has_restarted && !status.lacks_discarded && !has_gap(&mut rig), "{status:?}");
+    assert_eq!(rig.results()["0"].len() as i64, rig.counts["0"] - 1);
+}
+
+#[test]
+fn m9_a_round_of_marks_follows_a_hold_even_without_records() {
+    let mut rig = settled();
+    let older = rig.job.state.clone();
+    rig.pass(40_000);
+    rig.job.state = older;
+    rig.until(|status| status.has_restarted);
+    rig.pass(3_000);
+    stop_and_discard(&mut rig);
+    rig.stops_at = |_| false;
+    assert!(rig.until(|status| status.has_restarted).lacks_discarded);
 }
 
 #[test]
