@@ -160,7 +160,7 @@ impl AdmittedUsers {
         }
     }
 
-    /// Forgets the users whom `users` lacks or has with another password, and returns their names.
+    /// Forgets each user that is missing in `users` or has another password there. Returns their names.
     pub(crate) fn take_revoked(&mut self, users: &Users) -> Vec<String> {
         let revoked = self.0.extract_if(.., |user| users.user(&user.name) != Some(user));
         revoked.map(|user| user.name).collect()

@@ -73,7 +73,7 @@ impl Logins {
         spawn_thread("logins", body).map(|_| logins).map_err(no_thread)
     }
 
-    /// Returns a function that names the admitted users whom a later version of the file no longer admits.
+    /// Returns a function that compares the admitted users with the file, and names the revoked ones.
     pub(super) fn revoker(&self) -> impl Fn(&Users) -> Vec<String> + use<> {
         let admitted = Arc::clone(&self.admitted);
         move |users| admitted.lock().unwrap_or_else(PoisonError::into_inner).take_revoked(users)
