@@ -21,6 +21,7 @@ pub use ids::{
 };
 pub use listener::{ClientStatus, ListenerStatus, ListenerTrouble};
 pub use migration::{Action, MIGRATION_ID, Migration, MigrationCounts, MigrationStatus};
+pub use platform::Platform;
 pub use schedules::ScheduleStatus;
 pub use states::{ClockState, ConnectionStatus, FlinkStep, FullGroup, IntakeLimit, ProgramState};
 pub use status::Status;
@@ -40,6 +41,7 @@ mod lenient;
 mod listener;
 pub mod metrics;
 mod migration;
+mod platform;
 mod read;
 pub mod reasons;
 mod schedules;

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::reasons::{Exclusion, LinkFailure};
 use super::{
     ClockState, ConnectorStatus, DeadLetterSummary, FaultKind, FunctionStatus, ListenerStatus,
-    MigrationStatus, NodeStatus, ProgramState, UnusedStates, WorkerStatus, lenient,
+    MigrationStatus, NodeStatus, Platform, ProgramState, UnusedStates, WorkerStatus, lenient,
 };
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -140,6 +140,7 @@ const ACTIVE_ONLY: &[&str] = &[
 pub struct HostStatus {
     pub version: String,
     pub pid: u64,
+    pub platform: Platform,
     pub board_workers: u64,
     pub identity: String,
     pub damaged_entries: u64,

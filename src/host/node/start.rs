@@ -37,6 +37,7 @@ use crate::host::operator::admin;
 use crate::host::process::clock::{Clock, proven_wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
+use crate::host::process::platform::platform;
 use crate::host::process::signals::Reload;
 use crate::host::process::{allocator, failpoint, no_thread, runtime};
 use crate::host::storage::base::{DATA, LmdbBase, LmdbReader};
@@ -512,6 +513,7 @@ pub(in crate::host) fn about(recovered: &Recovered, board: &module::BoardProfile
     HostStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id().into(),
+        platform: platform(),
         board_workers: board.workers.into(),
         identity: format!("{:016x}", recovered.identity),
         damaged_entries: recovered.damaged_entries,

@@ -15,6 +15,7 @@ pub mod logger;
 pub(super) mod names;
 pub mod notify;
 pub(crate) mod panics;
+pub mod platform;
 pub(super) mod runtime;
 pub mod sensors;
 pub mod signals;
