@@ -99,6 +99,8 @@ pub enum AdminRequest {
     DeadLetterRetry { letters: DeadLetterFilter },
     /// Deletes dead letters.
     DeadLetterDrop { letters: DeadLetterFilter },
+    /// Makes a dead letter of the result that has been failing longest at an egress.
+    DeadLetterAdd { egress: String },
     /// Counts the messages that wait for a function type, or for one of its ids.
     MessageCount { function_type: String, id: Option<String> },
     /// Deletes as many of these waiting messages as one epoch holds, per address the oldest first.
@@ -138,7 +140,7 @@ impl AdminRequest {
             Self::MessageSend { .. } => false,
             Self::Snapshot | Self::MessageDrop { .. } | Self::Trigger { .. } => false,
             Self::AcceptDegraded | Self::Recover | Self::AddBoards | Self::RemoveBoards { .. } => false,
-            Self::DeadLetterRetry { .. } | Self::DeadLetterDrop { .. } => false,
+            Self::DeadLetterRetry { .. } | Self::DeadLetterDrop { .. } | Self::DeadLetterAdd { .. } => false,
         }
     }
 }

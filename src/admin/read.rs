@@ -187,6 +187,7 @@ mod tests {
                     group: Some(text("0f")),
                 },
             },
+            AdminRequest::DeadLetterAdd { egress: text("a/web") },
             AdminRequest::MessageCount { function_type: text("a/b"), id: None },
             AdminRequest::MessageDrop { function_type: text("a/b"), id: Some(text("1")) },
             AdminRequest::MessageSend {

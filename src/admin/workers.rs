@@ -31,6 +31,7 @@ impl AdminRequest {
             | Self::StateDelete { id, .. }
             | Self::MessageSend { id, .. }
             | Self::Trigger { ingress: id, .. }
+            | Self::DeadLetterAdd { egress: id }
             | Self::Why { id: Some(id), .. }
             | Self::StateList { states: StateFilter { id: Some(id), .. }, .. }
             | Self::IdList { ids: StateFilter { id: Some(id), .. }, .. } => Some(id),

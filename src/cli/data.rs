@@ -87,6 +87,7 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
             DlqCommand::List(list) => (&mut list.data, Use::Keeps),
             DlqCommand::Show(show) => (&mut show.data, Use::Keeps),
             DlqCommand::Retry(retry) => (&mut retry.data, Use::Keeps),
+            DlqCommand::Add(add) => (&mut add.data, Use::Keeps),
             DlqCommand::Drop(drop) => (&mut drop.data, Use::Destroys),
         },
         Command::Messages(messages) => match &mut messages.command {

@@ -1,11 +1,11 @@
-//! The command `dlq list|show|retry|drop`.
+//! The command `dlq list|show|retry|drop|add`.
 //!
 //! A key or an address is retried or dropped at once. Filter options may match more dead letters than the
 //! operator expects, so without `--yes` the command only counts them.
 
 use std::path::Path;
 
-use super::arguments::{DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
+use super::arguments::{DlqAdd, DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
 use super::{Exit, Failure, ask, decode, print};
 use crate::admin::sentences::cause_first;
 use crate::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
@@ -17,6 +17,7 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
         DlqCommand::Show(show) => show_letter(show),
         DlqCommand::Retry(retry) => retry_letters(retry),
         DlqCommand::Drop(drop) => drop_letters(drop),
+        DlqCommand::Add(add) => add_letter(add),
     }
 }
 
@@ -89,6 +90,15 @@ fn drop_letters(drop: DlqDrop) -> Result<Exit, Failure> {
         Some(_) => ask::done(&drop.data, &AdminRequest::DeadLetterDrop { letters }, "dropped"),
         None => Ok(Exit::Done),
     }
+}
+
+fn add_letter(DlqAdd { egress, data }: DlqAdd) -> Result<Exit, Failure> {
+    if ask::count(&data, &AdminRequest::DeadLetterAdd { egress: egress.clone() })? == 0 {
+        let text = format!("not found: no result of `{egress}` is failing at an HTTP server");
+        return Err(Failure(Exit::NotFound, text));
+    }
+    print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
+    Ok(Exit::Done)
 }
 
 fn filter(

@@ -137,6 +137,19 @@ impl<T> Ledger<T> {
         Some(Committed { entries: from..cut.entries, passed: cut.passed })
     }
 
+    /// Removes the first entry if it is durable, and returns it with its number. Its stored copy stays until
+    /// [`delete`](Self::delete).
+    pub fn take_durable(&mut self) -> Option<(u64, T)> {
+        let number = self.first;
+        if self.committed <= number {
+            return None;
+        }
+        let entry = self.entries.pop_front()?;
+        shrink(&mut self.entries);
+        self.first += 1;
+        Some((number, entry))
+    }
+
     /// Restarts the numbering, and deletes the stored entries of this incarnation. Returns all entries.
     pub fn start_over(&mut self, incarnation: u64, is_stored: impl Fn(&T) -> bool) -> VecDeque<T> {
         let entries = std::mem::take(&mut self.entries);

@@ -42,7 +42,7 @@ use crate::remote::config::Served;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
-use crate::value::TypeName;
+use crate::value::{Address, TypeName};
 use io::{ConnectorInput, Parcel, SessionStart};
 
 pub use leftover::{KeptKeys, Leftover, Retired};
@@ -89,6 +89,12 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// Whether the connector needs [readings of the wall clock](io::Notice::Clock).
     fn follows_clock(&self) -> bool {
+        false
+    }
+
+    /// Whether the egress keeps only the order of each sender. The worker then bounds each sender's
+    /// [part of the outbox](Connector::queue_of), and lets other senders pass one that has reached the bound.
+    fn orders_by_sender(&self) -> bool {
         false
     }
 
@@ -226,6 +232,16 @@ pub trait Connector {
         0
     }
 
+    /// One sender's records in the outbox, if it [orders by sender](ConnectorConfig::orders_by_sender).
+    fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
+        SenderQueue::default()
+    }
+
+    /// Makes a dead letter of the record that has been failing longest. Returns whether there is one.
+    fn set_aside(&mut self, port: &mut dyn Port) -> bool {
+        false
+    }
+
     /// The entry under `sessions` in `status`. `general` has what the worker knows of every connector.
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         Some(general)
@@ -240,6 +256,14 @@ pub struct Outgoing<'a> {
     pub message_id: MessageId,
     /// If false, a record that must not be lost gets [`SendError::NoRoom`].
     pub has_room: bool,
+}
+
+/// The records of one sender in an outbox.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct SenderQueue {
+    pub bytes: usize,
+    /// Whether the last attempt has finished a record. False before the first attempt has ended.
+    pub is_moving: bool,
 }
 
 #[derive(Debug)]

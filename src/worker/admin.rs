@@ -105,6 +105,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             AdminRequest::DeadLetterRetry { letters } => self.retry_dead_letters(now, &letters),
             AdminRequest::DeadLetterDrop { letters } => self.drop_dead_letters(now, &letters),
+            AdminRequest::DeadLetterAdd { egress } => {
+                Ok(AdminReply::Done { count: self.set_aside(now, &egress)? })
+            }
             AdminRequest::MessageCount { function_type, id } => {
                 let mailboxes = self.mailboxes(&function_type, id.as_deref())?;
                 Ok(AdminReply::Done { count: mailboxes.iter().map(|(_, count)| count).sum() })

@@ -19,7 +19,8 @@ use super::io::ConnectorIndex;
 use crate::admin::{ConnectionStatus, ConnectorStatus, Stopped, WorkerStatus};
 use crate::connector::moving::Phase;
 use crate::connector::{
-    Condition, Connector, ConnectorConfig, ConnectorRole, KeptKeys, MemoryUse, MessageId, Residence, Stored,
+    Condition, Connector, ConnectorConfig, ConnectorRole, KeptKeys, MemoryUse, MessageId, Residence,
+    SenderQueue, Stored,
 };
 use crate::function::router::Router;
 use crate::state::epoch::Epoch;
@@ -31,6 +32,7 @@ use crate::value::{Address, TypeName};
 
 mod backlog;
 mod drive;
+mod held;
 mod listings;
 mod moving;
 mod outflow;
@@ -38,6 +40,7 @@ mod records;
 mod stored;
 
 use backlog::Backlog;
+use held::{Allowance, Room};
 use listings::Listings;
 use moving::Moving;
 pub(super) use moving::{relayed_timer, stand_in};
@@ -63,13 +66,16 @@ pub(super) struct Connectors {
     moving: Moving,
     /// Whether the module has an exchange, on any worker.
     has_exchange: bool,
+    /// Set if a read of a backlog has moved no record, so that no commit prompts the next read.
+    next_read: Option<Instant>,
 }
 
 /// One connector of the module, and what the worker keeps for it.
 struct Slot {
     config: Arc<dyn ConnectorConfig>,
-    /// The config's role and posted types, copied because each record needs them.
+    /// The config's role, order and posted types, copied because each record needs them.
     role: ConnectorRole,
+    orders_by_sender: bool,
     posted_types: &'static [&'static str],
     /// `None` if the connector runs on every worker.
     home: Option<Home>,
@@ -103,6 +109,7 @@ impl Connectors {
             Slot {
                 config: Arc::clone(config),
                 role: config.role(),
+                orders_by_sender: config.orders_by_sender(),
                 posted_types: config.posted_types(),
                 home: address.map(|address| Home { group: address.key_group(), address }),
                 flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
@@ -129,6 +136,7 @@ impl Connectors {
             listings: Listings::default(),
             moving: Moving::new(find(ConnectorRole::Gateway)),
             has_exchange: find(ConnectorRole::Exchange).is_some(),
+            next_read: None,
         }
     }
 
@@ -142,7 +150,7 @@ impl Connectors {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let own = self.open.iter().filter_map(|&index| self.slots[index].connector.as_ref()?.poll_timeout());
-        own.chain(self.listings.poll_timeout()).chain(self.moving.poll_timeout()).min()
+        own.chain(self.listings.poll_timeout()).chain(self.moving.poll_timeout()).chain(self.next_read).min()
     }
 
     pub(super) fn owes_page(&self) -> bool {
@@ -309,6 +317,30 @@ impl Connectors {
         self.slots[index].current_condition().bytes.outbox <= outboxes_bytes / self.egress_count()
     }
 
+    /// Whether a new value of this sender must enter the backlog, even if those of others need not.
+    fn holds_back(&self, index: usize, sender: Option<&Address>, outboxes_bytes: usize) -> bool {
+        let slot = &self.slots[index];
+        let queue = slot.queue_of(sender);
+        let is_trusted = queue.is_moving || !slot.condition.is_away;
+        let allowance = if is_trusted { Allowance::Moving } else { Allowance::Still };
+        slot.backlog.held.contains(sender)
+            || allowance.room(queue, outboxes_bytes / self.egress_count()) == Room::Used
+    }
+
+    /// The room in an outbox for a sender's records from the backlog.
+    fn room_of(&self, index: usize, sender: Option<&Address>, outboxes_bytes: usize) -> Room {
+        let queue = self.slots[index].queue_of(sender);
+        let is_trusted = queue.is_moving && self.has_outbox_room(index, outboxes_bytes);
+        let allowance = if is_trusted { Allowance::Moving } else { Allowance::Still };
+        allowance.room(queue, outboxes_bytes / self.egress_count())
+    }
+
+    /// Where the next read for the held senders of a backlog begins, if one of them needs records.
+    fn held_due(&self, index: usize, outboxes_bytes: usize) -> Option<u64> {
+        let is_due = |sender: Option<&Address>| self.room_of(index, sender, outboxes_bytes) == Room::Half;
+        self.slots[index].backlog.held.first_of(is_due)
+    }
+
     /// The number of egresses that share the bounds of outboxes and backlogs; at least 1.
     fn egress_count(&self) -> usize {
         let stores = |slot: &&Slot| slot.home.is_some() && !slot.is_ingress();
@@ -333,6 +365,10 @@ impl Slot {
         caller.is_none()
             && argument.value.is_some()
             && self.posted_types.contains(&argument.typename.as_str())
+    }
+
+    fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
+        self.connector.as_ref().map(|connector| connector.queue_of(sender)).unwrap_or_default()
     }
 
     fn is_named(&self, name: &str) -> bool {

@@ -341,7 +341,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Must precede the replay of a shared log. A new leader's first fold may end within that log, because
     /// the board began it as a follower, or because a checkpoint lies there.
     pub fn expect_short_fold(&mut self) {
-        self.passes.recovery.expect_short_fold();
+        self.passes.recovery.expect_short_fold(&self.config.application.connectors());
     }
 
     /// Replays one log record. Must be called in log order. Ignores keys that other workers own.

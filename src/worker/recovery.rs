@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
 
+use crate::connector::ConnectorConfig;
 use crate::connector::moving::FENCE_KEY;
 use crate::small_map::SmallMap;
 use crate::state::key::{Key, Kind, address_of, group_of, kind_prefix};
@@ -35,9 +37,11 @@ use super::{REPLAYED, SESSION_TYPE};
 #[derive(Default, Debug)]
 pub(crate) struct Recovery {
     /// Whether a fold may end within the replayed log. The base then gets keys that later records delete.
-    /// That matters only for delayed messages: mailboxes and backlogs are read from their first live entry
-    /// on, and all other kinds are read during the start or keep every delete.
+    /// That matters only for delayed messages and `backlogs_with_gaps`: mailboxes and other backlogs are read
+    /// from their first live entry on, and all other kinds are read during the start or keep every delete.
     expects_short_fold: bool,
+    /// If a short fold is expected, the egresses whose records leave their backlog out of order.
+    backlogs_with_gaps: Vec<String>,
     /// The base's keys of [`READ_WHOLE`]; read at the first delete.
     in_base: Option<BTreeSet<Vec<u8>>>,
     /// For each key group, a key range in which the base is known to have no delayed message. There may be a
@@ -61,8 +65,10 @@ pub(super) struct Unfinished {
 }
 
 impl Recovery {
-    pub(super) fn expect_short_fold(&mut self) {
+    pub(super) fn expect_short_fold(&mut self, module: &[Arc<dyn ConnectorConfig>]) {
         self.expects_short_fold = true;
+        let with_gaps = module.iter().filter(|config| config.orders_by_sender());
+        self.backlogs_with_gaps = with_gaps.map(|config| config.home_id().to_owned()).collect();
     }
 
     /// Merges the replayed log with the pending work in the base, and queues the addresses with messages.
@@ -178,8 +184,9 @@ impl Recovery {
         bytes: &[u8],
     ) -> Result<bool, BaseError> {
         match key {
-            Key::Mailbox { function_type, .. } if *function_type == SESSION_TYPE.as_str() => {
-                return storage.base().get(bytes, &mut Vec::new());
+            Key::Mailbox { id, function_type, .. } if *function_type == SESSION_TYPE.as_str() => {
+                let has_gaps = self.backlogs_with_gaps.iter().any(|name| name == id);
+                return Ok(has_gaps || storage.base().get(bytes, &mut Vec::new())?);
             }
             Key::Mailbox { .. } | Key::Counter { .. } | Key::State { .. } | Key::Announced { .. } => {
                 return Ok(false);

@@ -185,13 +185,16 @@ fn a_wrong_token_holds_the_results_and_never_shows_although_the_server_echoes_it
     let url = format!("http://127.0.0.1:{}/${{HOOK}}?p=inquery", server.port);
     let mut counting =
         Counting::new(&format!("url: '{url}', headers: {{Authorization: 'Bearer {{file:token}}'}}"));
-    counting.node.write_file("token", "infile\n");
+    let token = counting.node.write_file("token", "infile\n");
     counting.node.start_with(&[("HOOK", "invariable")]);
     counting.node.wait_ready();
     counting.send("a", "bad");
     counting.send("a", "good");
     counting.wait_for_status("401 Unauthorized: who is POST /***?p=*** Bearer ***?");
     let mut shown = counting.output(&["status", "--json"]) + &counting.output(&["status", "--all"]);
+
+    std::fs::remove_file(token).unwrap();
+    counting.wait_for_status("token` cannot be read: No such file");
 
     counting.node.write_file("token", "right\n");
     wait_until("the results leave", PATIENCE, || server.requests().iter().any(|it| it.body == "2 good"));
@@ -200,6 +203,22 @@ fn a_wrong_token_holds_the_results_and_never_shows_although_the_server_echoes_it
     for secret in ["infile", "invariable", "inquery"] {
         assert!(!shown.contains(secret), "{secret}: {shown}");
     }
+}
+
+#[test]
+fn the_operator_sets_a_failing_result_aside_and_the_list_names_its_sender() {
+    let server =
+        Server::start(|request| response(if request.body == "1 poison" { 500 } else { 200 }, "", ""));
+    let counting = Counting::start(&format!("url: 'http://127.0.0.1:{}/'", server.port));
+    let add = || counting.output(&["dlq", "add", "counting/out"]);
+    assert!(add().contains("no result of `counting/out` is failing"));
+    counting.send("a", "poison");
+    counting.send("a", "good");
+    wait_until("the result is repeated", PATIENCE, || 2 <= server.requests().len());
+    assert!(add().starts_with("set aside: 1"));
+    wait_until("the next result leaves", PATIENCE, || server.requests().iter().any(|it| it.body == "2 good"));
+    let list = counting.output(&["dlq", "list"]);
+    assert!(list.contains("(from counting/count/a)"), "{list}");
 }
 
 #[test]

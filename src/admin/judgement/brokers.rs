@@ -116,7 +116,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 ),
                 AlarmKind::HttpFailing => (
                     AlarmKind::HttpFailing,
-                    "Look for the cause in the server's log. The node tries again by itself, and nothing is lost.",
+                    "Look for the cause in the server's log. The node tries again by itself, and nothing is lost. If the server will never take this result, `fogfun dlq add` with the name above sets it aside.",
                 ),
                 _ if session.flink.is_some() => (
                     AlarmKind::KafkaWaits,

@@ -163,6 +163,7 @@ pub(crate) enum DlqCommand {
     Show(DlqShow),
     Retry(DlqRetry),
     Drop(DlqDrop),
+    Add(DlqAdd),
 }
 
 /// List dead letters, oldest first for each id.
@@ -258,6 +259,18 @@ pub(crate) struct DlqDrop {
     /// apply the filters; without this switch the command only counts the matches
     #[argh(switch)]
     pub(crate) yes: bool,
+    /// the data directory (default: data)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+}
+
+/// Set aside the result that has been failing longest at an HTTP egress, so that later ones can leave.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "add", example = "{command_name} example/notify")]
+pub(crate) struct DlqAdd {
+    /// the id of the egress
+    #[argh(positional)]
+    pub(crate) egress: String,
     /// the data directory (default: data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,

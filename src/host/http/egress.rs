@@ -205,15 +205,20 @@ impl Egress {
     /// Prints a request as `dev` prints a record: a label, the place, and the payload.
     fn show(&self, request: &Request, url: &Url, response: Option<&Response<Bytes>>, mask: &Mask) {
         let EgressConfig { method, url: template, .. } = &*self.config;
-        let body = match request.format {
-            _ if method == Method::GET => String::new(),
-            BodyFormat::Single(Format::Raw) => request.body.escape_ascii().to_string(),
-            _ => String::from_utf8_lossy(&request.body).into_owned(),
-        };
+        let body = shown_body(method, request);
         let status = response.map_or("no answer".to_owned(), |response| response.status().to_string());
         let place = format!("{}{}", template.origin(), mask.quote(&url.path));
         let line = format!("http {method} {place} {} -> {status}", mask.quote(&body));
         let _terminal_closed = writeln!(std::io::stdout(), "{line}");
+    }
+}
+
+/// Escapes the bytes of a raw body, so that the framing of a typed value shows.
+fn shown_body(method: &Method, request: &Request) -> String {
+    match request.format {
+        _ if method == Method::GET => String::new(),
+        BodyFormat::Single(Format::Raw) => request.body.escape_ascii().to_string(),
+        _ => String::from_utf8_lossy(&request.body).into_owned(),
     }
 }
 
@@ -235,3 +240,19 @@ const ANSWER_BYTES_MAX: usize = 16 * 1024;
 const REDIRECTS_MAX: usize = 5;
 /// Secret files are read again after this time, and after each failure.
 const SECRETS_AGE_MAX: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dev_shows_the_bytes_that_the_server_gets() {
+        let shown = |method, format, body: &'static str| {
+            let format = BodyFormat::Single(format);
+            shown_body(&method, &Request { number: 0, caller: None, key: None, format, body: body.into() })
+        };
+        assert_eq!(shown(Method::POST, Format::Raw, "\n\x08on & off"), r"\n\x08on & off");
+        assert_eq!(shown(Method::POST, Format::Text, "Küche"), "Küche");
+        assert_eq!(shown(Method::GET, Format::Raw, "on"), "");
+    }
+}

@@ -7,8 +7,11 @@
 //! Some servers also answer 400 to a wrong path or a missing parameter, which would make a dead letter of
 //! every point. So an empty batch follows a point that is refused alone. If it gets the same answer, the
 //! settings are at fault, and the point waits. Otherwise the point becomes a dead letter.
+//!
+//! A server may also take an empty batch and refuse every point. So after a long run of dead letters, the
+//! test is a copy of the newest point instead, and the refused point waits until the server takes that copy.
 
-use super::lanes::Verdict;
+use super::lanes::{REFUSALS_MAX, Verdict};
 use super::outcome::{Cause, Failure, Outcome};
 
 #[derive(Debug)]
@@ -18,17 +21,21 @@ pub(super) struct Batches {
     sent: usize,
     /// The refusal of a single point, which the next request puts to the test.
     refusal: Option<Failure>,
+    /// The number of points that the server has refused since it last took one.
+    refused: usize,
 }
 
 impl Batches {
-    pub(super) const NEW: Self = Self { points_max: POINTS_MAX, sent: 0, refusal: None };
+    pub(super) const NEW: Self = Self { points_max: POINTS_MAX, sent: 0, refusal: None, refused: 0 };
 
     /// Returns the body of the next request, which has the first of the waiting `lines`.
-    pub(super) fn form<'a>(&mut self, lines: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-        let points_max = if self.refusal.is_some() { 0 } else { self.points_max };
-        let mut body = Vec::new();
+    pub(super) fn form<'a>(&mut self, mut lines: impl DoubleEndedIterator<Item = &'a [u8]>) -> Vec<u8> {
         self.sent = 0;
-        for line in lines.take(points_max) {
+        if self.refusal.is_some() {
+            return lines.next_back().filter(|_| self.refuses_all()).unwrap_or_default().to_vec();
+        }
+        let mut body = Vec::new();
+        for line in lines.take(self.points_max) {
             if 0 < self.sent && BYTES_MAX < body.len() + line.len() {
                 break;
             }
@@ -41,14 +48,22 @@ impl Batches {
     /// Judges the outcome of the last request.
     pub(super) fn judge(&mut self, outcome: Outcome) -> Verdict {
         if let Some(refusal) = self.refusal.take() {
-            return judge_empty(refusal, outcome);
+            let verdict = if self.refuses_all() {
+                self.judge_newest(refusal, outcome)
+            } else {
+                judge_empty(refusal, outcome)
+            };
+            self.refused += usize::from(matches!(verdict, Verdict::Dead(..)));
+            return verdict;
         }
         let Outcome::Failed(failure) = outcome else {
             self.points_max = (2 * self.points_max).min(POINTS_MAX);
+            self.refused = 0;
             return Verdict::Taken(self.sent);
         };
         // A batch without an answer is halved too: a slow link may need longer than the timeout for it.
-        if matches!(failure.cause, Cause::Refused | Cause::Unanswered) {
+        // So is one with a 5xx, until a point that causes it is alone and the operator can set it aside.
+        if matches!(failure.cause, Cause::Refused | Cause::Unanswered | Cause::Failing) {
             self.points_max = self.sent.div_ceil(2);
         }
         match failure.cause {
@@ -63,6 +78,26 @@ impl Batches {
 
     pub(super) fn sent(&self) -> usize {
         self.sent
+    }
+
+    /// The first point has left in another way, so a test would blame the next one.
+    pub(super) fn forget_refusal(&mut self) {
+        self.refusal = None;
+    }
+
+    fn refuses_all(&self) -> bool {
+        REFUSALS_MAX <= self.refused
+    }
+
+    fn judge_newest(&mut self, refusal: Failure, outcome: Outcome) -> Verdict {
+        match outcome {
+            Outcome::Taken => {
+                self.refused = 0;
+                Verdict::Dead(1, refusal)
+            }
+            Outcome::Failed(failure) if failure.cause == Cause::Refused => Verdict::after_refusals(refusal),
+            Outcome::Failed(failure) => Verdict::Wait(failure),
+        }
     }
 }
 

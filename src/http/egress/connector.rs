@@ -10,30 +10,32 @@ use embassy_time::Instant;
 
 use super::batches::Batches;
 use super::config::{BodyFormat, EgressConfig};
-use super::lanes::{Circumstances, Lanes, Verdict};
-use super::outcome::{Answered, Cause, Failure};
+use super::lanes::{Circumstances, Lanes, Numbered, Verdict};
+use super::outcome::{Answered, Cause, Failure, Outcome};
 use super::point_times::PointTimes;
 use super::record::{Record, Sender};
 use super::request::Request;
+use super::tally::Tally;
 use crate::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use crate::connector::io::{ConnectorInput, Notice, Parcel};
 use crate::connector::ledger::Ledger;
-use crate::connector::{Condition, Connector, MemoryUse, Outgoing, Port, Reason, SendError, Stored};
+use crate::connector::{
+    Condition, Connector, MemoryUse, Outgoing, Port, Reason, SendError, SenderQueue, Stored,
+};
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::key::{Direction, HTTP_OUTBOX, Key};
+use crate::value::Address;
 
 pub(super) struct Egress {
     config: Arc<EgressConfig>,
     circumstances: Circumstances,
-    /// Numbers, stores and deletes the records. An entry is `None` once its record is in a lane.
-    outbox: Ledger<Option<Box<Record>>>,
-    /// The number and size of the unfinished records.
-    count: u64,
-    bytes: usize,
+    /// Numbers, stores and deletes the records.
+    outbox: Ledger<Box<Record>>,
+    tally: Tally,
     /// The number of records that have left the outbox as dead letters since the start.
     refused: u64,
-    /// Whether the last value has found no room, so that all senders wait on storage.
+    /// Whether the last value has found no room and no record has finished since, so that all senders wait.
     is_full: bool,
     lanes: Lanes,
     batches: Batches,
@@ -56,8 +58,7 @@ struct Stop {
 impl Egress {
     pub(super) fn new(now: Instant, config: Arc<EgressConfig>, stored: Stored) -> Self {
         let mut lanes = Lanes::new();
-        let mut count = 0;
-        let mut bytes = 0;
+        let mut tally = Tally::default();
         let mut next = 0;
         let mut times = None;
         let mut of_other_kind = 0;
@@ -70,8 +71,7 @@ impl Egress {
                         of_other_kind += 1;
                         continue;
                     };
-                    count += 1;
-                    bytes += record.memory_bytes();
+                    tally.add(&record);
                     lanes.push(number, Box::new(record));
                 }
                 Some(Key::Outbox { .. }) => of_other_kind += 1,
@@ -83,8 +83,7 @@ impl Egress {
             circumstances: Circumstances { varies_by_record: config.varies_by_record(), recovered: next },
             config,
             outbox: Ledger::new(Direction::Out, next),
-            count,
-            bytes,
+            tally,
             refused: 0,
             is_full: false,
             lanes,
@@ -98,31 +97,40 @@ impl Egress {
     }
 
     fn on_committed(&mut self, epoch: Epoch) {
-        while let Some(committed) = self.outbox.pop_committed(epoch) {
-            for number in committed.entries {
-                let Some(record) = self.outbox.entry_mut(number).and_then(Option::take) else {
-                    unreachable!("a record is committed once")
-                };
+        while self.outbox.pop_committed(epoch).is_some() {
+            while let Some((number, record)) = self.outbox.take_durable() {
                 self.lanes.push(number, record);
             }
         }
-        self.outbox.remove_while(Option::is_none);
     }
 
     fn on_answer(&mut self, Answered { number, outcome }: Answered, port: &mut dyn Port) {
-        let verdict = match self.lanes.sender_of(number) {
-            Some(Sender::Points) => self.batches.judge(outcome),
-            Some(Sender::Caller(_)) => self.lanes.judge(number, outcome, &self.circumstances),
-            None => unreachable!("the shell answers each request once"),
+        // The operator may have set the record aside meanwhile.
+        let Some(sender) = self.lanes.sender_of(number) else { return };
+        let verdict = match (sender, outcome) {
+            (Sender::Points, outcome) => self.batches.judge(outcome),
+            (Sender::Caller(_), Outcome::Failed(Failure { cause: Cause::SeeOther, text, .. })) => {
+                port.event("http-see-other", &format!("{text}. The result counts as delivered"));
+                Verdict::Taken(1)
+            }
+            (Sender::Caller(_), outcome) => self.lanes.judge(number, outcome, &self.circumstances),
         };
         if let Verdict::Wait(failure) = &verdict {
             port.event("http-retry", &failure.text);
+            self.tally.on_failure(sender);
         }
-        for (finished, record) in self.lanes.end(self.now, number, &verdict) {
-            self.outbox.delete([(HTTP_OUTBOX, finished)]);
-            self.count -= 1;
-            self.bytes -= record.memory_bytes();
-            if let Verdict::Dead(_, Failure { cause, text, .. }) = &verdict {
+        let finished = self.lanes.end(self.now, number, &verdict);
+        let refusal = if let Verdict::Dead(_, failure) = &verdict { Some(failure) } else { None };
+        self.finish(finished, refusal, port);
+    }
+
+    /// Deletes records. With a `refusal` they become dead letters.
+    fn finish(&mut self, records: Vec<Numbered>, refusal: Option<&Failure>, port: &mut dyn Port) {
+        for (number, record) in records {
+            self.outbox.delete([(HTTP_OUTBOX, number)]);
+            self.tally.finish(&record);
+            self.is_full = false;
+            if let Some(Failure { cause, text, .. }) = refusal {
                 let kind = if *cause == Cause::Unfit { "not-publishable" } else { "refused" };
                 port.dead_letter(record.into_letter(), Reason::new(kind, text));
                 self.refused += 1;
@@ -158,6 +166,9 @@ impl Egress {
                     format!("the results of {caller} fill the memory, and all results")
                 }
                 (Sender::Caller(Some(caller)), 1) => format!("the results of {caller}"),
+                (Sender::Caller(_), senders @ 2..) if self.is_full => {
+                    format!("the results of {senders} senders fill the memory, and all results")
+                }
                 _ => "results".to_owned(),
             };
             let text = format!("{whose} for {} wait, because {}", self.config.url.origin(), oldest.last.text);
@@ -217,15 +228,14 @@ impl Connector for Egress {
             let new_time_ms = record.time_ms.filter(|_| envelope.time_ms().is_none());
             return Err(new_time_ms.map_or(SendError::NoRoom, |time_ms| SendError::NoRoomAt { time_ms }));
         }
-        self.count += 1;
-        self.bytes += record.memory_bytes();
-        self.outbox.push(Some(Box::new(record)));
+        self.tally.add(&record);
+        self.outbox.push(Box::new(record));
         Ok(())
     }
 
     fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
-        self.outbox.cut(epoch, (self.config.name.as_str(), HTTP_OUTBOX), frame, |entry| {
-            entry.as_ref().map(|record| |out: &mut Vec<u8>| record.encode(out))
+        self.outbox.cut(epoch, (self.config.name.as_str(), HTTP_OUTBOX), frame, |record| {
+            Some(|out: &mut Vec<u8>| record.encode(out))
         });
         if let Some(encode) = self.times.cut() {
             frame.put(&times_key(&self.config), encode);
@@ -233,9 +243,9 @@ impl Connector for Egress {
     }
 
     fn condition(&self) -> Condition {
-        let bytes = self.bytes + self.outbox.memory_bytes() + self.lanes.memory_bytes();
+        let bytes = self.tally.memory_bytes() + self.outbox.memory_bytes() + self.lanes.memory_bytes();
         let is_away = self.lanes.is_failing();
-        let has_work = 0 < self.lanes.in_flight() || 0 < self.count && !is_away && self.may_start();
+        let has_work = 0 < self.lanes.in_flight() || 0 < self.tally.count() && !is_away && self.may_start();
         Condition {
             bytes: MemoryUse { all: bytes, held: 0, outbox: bytes },
             is_dirty: self.outbox.is_dirty() || self.outbox.has_deletes(),
@@ -246,7 +256,19 @@ impl Connector for Egress {
     }
 
     fn unsent(&self) -> u64 {
-        self.count
+        self.tally.count()
+    }
+
+    fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
+        self.tally.queue_of(&Sender::Caller(sender.cloned()))
+    }
+
+    fn set_aside(&mut self, port: &mut dyn Port) -> bool {
+        let Some((finished, failure)) = self.lanes.give_up() else { return false };
+        let text = format!("the operator has set it aside, because {}", failure.text);
+        self.batches.forget_refusal();
+        self.finish(finished, Some(&Failure { text, ..failure }), port);
+        true
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {

@@ -89,6 +89,14 @@ pub(super) enum Verdict {
     Wait(Failure),
 }
 
+impl Verdict {
+    /// Holds a record that the server has refused after [`REFUSALS_MAX`] others.
+    pub(super) fn after_refusals(refusal: Failure) -> Self {
+        let text = format!("{}. It has refused the last {REFUSALS_MAX} results too", refusal.text);
+        Self::Wait(Failure { cause: Cause::Denied, text, ..refusal })
+    }
+}
+
 /// What the lanes cannot know of a single record.
 pub(super) struct Circumstances {
     /// Whether other senders have other URLs or headers.
@@ -157,10 +165,7 @@ impl Lanes {
         let lane = &self.lanes[&attempt.sender];
         let trouble = lane.trouble.as_deref();
         let is_final = match failure.cause {
-            Cause::Refused if REFUSALS_MAX <= self.refused => {
-                let text = format!("{}. It has refused the last {REFUSALS_MAX} results too", failure.text);
-                return Verdict::Wait(Failure { cause: Cause::Denied, text, ..failure });
-            }
+            Cause::Refused if REFUSALS_MAX <= self.refused => return Verdict::after_refusals(failure),
             Cause::Refused | Cause::Unfit => true,
             Cause::Missing => {
                 circumstances.varies_by_record && lane.missing_at.is_some_and(|taken| taken < attempt.taken)
@@ -204,13 +209,31 @@ impl Lanes {
         };
         self.pace.on_progress();
         self.unreachable = None;
+        self.finish(attempt.sender, count)
+    }
+
+    /// Removes the record that has been failing longest, and forgets its request if one is in flight. Returns
+    /// the record and its last failure.
+    pub(super) fn give_up(&mut self) -> Option<(Vec<Numbered>, Failure)> {
+        let (sender, trouble) = self.troubles().min_by_key(|(_, trouble)| trouble.since)?;
+        let sender = sender.clone();
+        let failure = trouble.last.clone();
+        self.ready.retain(|ready| *ready != sender);
+        self.resting.retain(|(_, resting)| *resting != sender);
+        self.in_flight.retain(|_, attempt| attempt.sender != sender);
+        Some((self.finish(sender, 1), failure))
+    }
+
+    /// Removes the first records of a lane that is in none of the three places.
+    fn finish(&mut self, sender: Sender, count: usize) -> Vec<Numbered> {
+        let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("the sender has a lane") };
         self.troubled -= usize::from(lane.trouble.take().is_some());
         let finished = lane.records.drain(..count).collect();
         shrink(&mut lane.records);
         if lane.records.is_empty() {
-            self.lanes.remove(&attempt.sender);
+            self.lanes.remove(&sender);
         } else {
-            self.ready.push_back(attempt.sender);
+            self.ready.push_back(sender);
         }
         finished
     }
@@ -277,7 +300,7 @@ const REST: Backoff = Backoff::millis(250, 30_000);
 const CONFLICTS_MAX: u32 = 8;
 /// The single records that a server may refuse in a row before the egress holds the rest. Chosen: half of
 /// the dead letters that a node keeps of one group.
-const REFUSALS_MAX: usize = 500;
+pub(super) const REFUSALS_MAX: usize = 500;
 /// Approximate bytes of a lane, with its entries in the map and in a queue.
 const LANE_BYTES: usize = 2 * size_of::<(Sender, Lane)>() + size_of::<Sender>();
 /// Approximate bytes of a [`Trouble`], with its quote.

@@ -8,6 +8,7 @@
 //! | part | decides |
 //! |---|---|
 //! | `connector` | what is stored, and when a record is finished |
+//! | `tally` | how much memory each sender takes, by which the worker holds one back |
 //! | `lanes`, `pace` | which sender has its turn, and how long failures make it wait |
 //! | `batches`, `influx`, `point_times` | the lines of `format: influx`, their times, and their requests |
 //! | `request`, `template` | the URL and the headers of a request |
@@ -16,7 +17,7 @@
 //! Invariants:
 //! - A request carries only committed records, and a sender has at most one request in flight.
 //! - The key and the body of a request depend only on the stored record.
-//! - A record is deleted only with a 2xx answer, or in the frame that stores its dead letter.
+//! - A record is deleted only when the server has taken it, or in the frame that stores its dead letter.
 //! - The connector never sees a secret from a file, and the texts that it gets from the shell are masked.
 //!
 //! docs/internals/protocols/http-egress.md has the crash schedules.
@@ -32,6 +33,7 @@ mod pace;
 mod point_times;
 mod record;
 mod request;
+mod tally;
 mod template;
 
 use std::sync::Arc;
@@ -62,6 +64,10 @@ impl ConnectorConfig for EgressConfig {
 
     fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
         Box::new(connector::Egress::new(now, self, opening.stored))
+    }
+
+    fn orders_by_sender(&self) -> bool {
+        self.format != BodyFormat::Influx
     }
 
     fn follows_clock(&self) -> bool {

@@ -43,13 +43,16 @@ pub(crate) enum Cause {
     Busy,
     /// 408, 425 or another 5xx.
     Failing,
-    /// 401, a redirect, or any status without a cause of its own: the egress's settings are wrong.
+    /// 303, unless it leads to a login: the server has carried out the request (RFC 9110, 15.4.4).
+    SeeOther,
+    /// 401, most redirects, or any status without a cause of its own: the egress's settings are wrong.
     Denied,
     /// 403, 404 or 410, which may concern all URLs of the egress or only this one.
     Missing,
     /// 409. A server that honours the key answers so while it still works on an earlier attempt.
     Conflict,
-    /// 400, 413, 414, 415, 422 or 431: the server will never take this record.
+    /// 400, 413, 414, 415, 422 or 431: the server will never take this record. Also a 302 that leads to no
+    /// login, because the server may have carried out the request, and would do so at each repeat.
     Refused,
     /// No request can carry the record.
     Unfit,
@@ -67,7 +70,8 @@ impl Outcome {
             return Self::Taken;
         }
         let headers = response.headers();
-        let detail = match header(headers, &LOCATION).filter(|_| status.is_redirection()) {
+        let location = header(headers, &LOCATION).filter(|_| status.is_redirection());
+        let detail = match location {
             // A query may carry a secret of the server, such as a signed login.
             Some(location) => format!("to {}", location.split('?').next().unwrap_or_default()),
             None => String::from_utf8_lossy(response.body()).into_owned(),
@@ -77,12 +81,14 @@ impl Outcome {
             quote if quote.is_empty() => format!("the server answers {}", line.trim_end()),
             quote => format!("the server answers {}: {quote}", line.trim_end()),
         };
-        let text = match status.as_u16() {
-            301 | 307 | 308 => format!("{text}. {NOT_FOLLOWED}"),
-            302 | 303 => format!("{text}. {NO_PROOF}"),
-            _ => text,
+        let (cause, text) = match (status.as_u16(), location) {
+            (301 | 307 | 308, _) => (Cause::Denied, format!("{text}. {NOT_FOLLOWED}")),
+            (302 | 303, Some(to)) if is_login(to) => (Cause::Denied, format!("{text}. {LOGIN}")),
+            (302, Some(_)) => (Cause::Refused, format!("{text}. {NO_PROOF}")),
+            (303, Some(_)) => (Cause::SeeOther, text),
+            _ => (Cause::of(status), text),
         };
-        Self::Failed(Failure { cause: Cause::of(status), text, retry_after: retry_after(headers, unix_ms) })
+        Self::Failed(Failure { cause, text, retry_after: retry_after(headers, unix_ms) })
     }
 
     /// Judges an attempt that ended without a response.
@@ -109,8 +115,20 @@ impl Cause {
 
     /// Whether the failure lasts until the operator changes the egress or the server.
     pub(crate) fn needs_operator(self) -> bool {
-        matches!(self, Self::Denied | Self::Missing)
+        matches!(self, Self::Denied | Self::Missing | Self::SeeOther)
     }
+}
+
+/// Whether the target of a redirect has a word for a login, or a path in its query to which it returns.
+fn is_login(location: &str) -> bool {
+    let location = location.to_ascii_lowercase();
+    let query = location.split_once('?').map_or("", |(_, query)| query);
+    let joined = location.replace(['-', '_'], "");
+    let mut words = location.split(|letter: char| !letter.is_ascii_alphabetic());
+    query.contains('/')
+        || query.contains("%2f")
+        || LOGIN_PARTS.iter().any(|part| joined.contains(part))
+        || words.any(|word| LOGIN_WORDS.contains(&word))
 }
 
 /// Reads seconds or a date. A date is compared with the server's own clock, if the response has that.
@@ -132,8 +150,11 @@ fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 }
 
 const NOT_FOLLOWED: &str = "The node follows at most five redirects, and none to another server";
-const NO_PROOF: &str =
-    "That is no proof of delivery, so the node repeats the request, and the server may act on it each time";
+const NO_PROOF: &str = "That does not say whether the server has carried out the request";
+const LOGIN: &str = "That looks like a login page";
+const LOGIN_PARTS: [&str; 6] = ["authenticat", "authoriz", "login", "logon", "oauth", "signin"];
+/// These count only as whole words, because they are parts of many others.
+const LOGIN_WORDS: [&str; 6] = ["auth", "oidc", "saml", "session", "sessions", "sso"];
 /// The longest pause that a server can ask for. Chosen: one wrong answer must not stop an egress for days.
 const RETRY_AFTER_SECONDS_MAX: u64 = 3_600;
 
@@ -157,8 +178,19 @@ mod tests {
         assert_eq!(failure(401, &[], "no topsecret\n").text, "the server answers 401 Unauthorized: no ***");
         assert_eq!(failure(599, &[], "").text, "the server answers 599");
         let moved = failure(302, &[("location", "https://b/topsecret?session=1")], "");
-        assert_eq!(moved.text, format!("the server answers 302 Found: to https://b/***. {NO_PROOF}"));
-        assert_eq!(moved.cause, Cause::Denied);
+        assert_eq!(moved.text, format!("the server answers 302 Found: to https://b/***. {LOGIN}"));
+    }
+
+    #[test]
+    fn a_302_or_303_is_repeated_only_if_it_leads_to_a_login() {
+        let causes = |to| [302, 303].map(|status| failure(status, &[("location", to)], "").cause);
+        for to in ["/done", "/authors/7", "https://b/thanks?id=7", "/"] {
+            assert_eq!(causes(to), [Cause::Refused, Cause::SeeOther], "{to}");
+        }
+        for to in ["/Login.aspx", "/users/sign_in", "https://sso.b/", "/anmelden?ziel=%2Fhook", "/?next=/a"] {
+            assert_eq!(causes(to), [Cause::Denied; 2], "{to}");
+        }
+        assert_eq!(failure(303, &[], "").cause, Cause::Denied);
     }
 
     #[test]

@@ -10,14 +10,16 @@
 //! egress that damage keeps closed stores all its records there.
 //!
 //! Invariants:
-//! - While a backlog has records, new ones queue behind them. Records that may be lost never enter it.
+//! - While a backlog has records, new ones queue behind them, unless those are of other senders that are
+//!   [held back](super::held). Records that may be lost never enter it.
 //! - One epoch deletes a record from the backlog and puts it into the outbox.
 //! - A backlog drains into a full log if folds fail. The log then exceeds its bound by the backlog's records.
 //! - A full backlog pauses the worker. While the peer is connected, a backlog counts as full as soon as it
 //!   grows, so functions cannot outrun a slow peer.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
+use super::held::HeldSenders;
 use crate::state::key::{Key, Kind, address_prefix};
 use crate::state::value::{Envelope, decode_envelope, encode_envelope};
 use crate::store::{BaseError, BaseRead};
@@ -33,8 +35,11 @@ pub(super) struct Backlog {
     bytes: u64,
     /// The lowest value of `bytes` since the peer was last away.
     bytes_min: u64,
-    /// A lower bound of the arrival numbers. Below it, the base may still hold records that have left.
+    /// The number of records in the line, which are those that no read has passed over.
+    in_line: u64,
+    /// A lower bound of the line's arrival numbers. Below it, the base may still hold records that have left.
     first: u64,
+    pub(super) held: HeldSenders,
 }
 
 /// A record that was read from a backlog.
@@ -50,7 +55,7 @@ impl Backlog {
     /// Measures the backlog of an address at a start, without loading it.
     pub(super) fn recover(storage: &Storage<impl BaseRead>, of: &Address) -> Result<Self, BaseError> {
         let mut backlog = Self::default();
-        Self::default().scan(storage, of, &mut |arrival, bytes, _| {
+        scan(storage, of, 0, &mut |arrival, bytes, _| {
             backlog.add(arrival, bytes);
             ControlFlow::Continue(())
         })?;
@@ -80,30 +85,64 @@ impl Backlog {
         value.shrink_to_fit();
         self.add(arrival, key.len() + value.len());
         storage.write(key, Some(value));
+        if self.in_line == 1 && self.held.contains(envelope.caller.as_ref()) {
+            self.pass_over(envelope.caller.as_ref(), arrival);
+        }
     }
 
-    /// Reads the oldest records, until moving them takes `room` bytes.
-    pub(super) fn read_page(
-        &self,
+    /// Reads the oldest records of the line, until moving them takes `room` bytes.
+    pub(super) fn read_line(
+        &mut self,
         storage: &Storage<impl BaseRead>,
         of: &Address,
-        mut room: usize,
+        room: usize,
     ) -> Result<Vec<Waiting>, BaseError> {
-        let mut page = Vec::new();
-        self.scan(storage, of, &mut |arrival, bytes, value| {
-            page.push(Waiting { arrival, bytes, envelope: decode_envelope(value) });
-            room = room.saturating_sub(bytes + MOVED_BYTES);
-            if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
+        let page = read_page(storage, of, self.first..u64::MAX, room)?;
+        if page.is_empty() {
+            self.in_line = 0;
+        }
         Ok(page)
     }
 
-    /// Notes that the oldest record has left. The caller deletes its key.
+    /// Begins a read for the held senders. The page may also have records that have left.
+    pub(super) fn read_held(
+        &mut self,
+        storage: &Storage<impl BaseRead>,
+        of: &Address,
+        from: u64,
+        room: usize,
+    ) -> Result<Vec<Waiting>, BaseError> {
+        self.held.begin_read(from);
+        read_page(storage, of, from..self.first, room)
+    }
+
+    /// Ends a read for the held senders. `last` is the arrival number of its last record.
+    pub(super) fn end_held(&mut self, last: Option<u64>) {
+        self.held.end_read(last.map_or(self.first, |last| last + 1), self.first);
+    }
+
+    /// Leaves the first record of the line where it is, and holds its sender back.
+    pub(super) fn pass_over(&mut self, sender: Option<&Address>, arrival: u64) {
+        self.held.hold(sender, arrival);
+        self.leave_line(arrival);
+    }
+
+    /// Forgets the records that are counted although no read can find them. Returns their number.
+    pub(super) fn take_lost(&mut self) -> u64 {
+        if self.has_line() || !self.held.is_empty() { 0 } else { std::mem::take(self).records }
+    }
+
+    /// Notes that a record has left. The caller deletes its key.
     pub(super) fn remove(&mut self, record: &Waiting) {
-        self.first = record.arrival + 1;
+        if self.first <= record.arrival {
+            self.leave_line(record.arrival);
+        }
         // Damaged storage may return other records than were counted.
         self.records = self.records.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(record.bytes as u64);
+        if self.is_empty() {
+            self.held = HeldSenders::default();
+        }
     }
 
     /// Returns whether the backlog exceeds `bytes_max`, or has grown by more than `growth_max` bytes while it
@@ -117,6 +156,10 @@ impl Backlog {
         self.records == 0
     }
 
+    pub(super) fn has_line(&self) -> bool {
+        0 < self.in_line
+    }
+
     pub(super) fn records(&self) -> u64 {
         self.records
     }
@@ -127,27 +170,55 @@ impl Backlog {
 
     fn add(&mut self, arrival: u64, bytes: usize) {
         if self.is_empty() {
-            *self = Self { first: arrival, ..Self::default() };
+            *self = Self::default();
         }
+        if !self.has_line() {
+            self.first = arrival;
+        }
+        self.in_line += 1;
         self.records += 1;
         self.bytes += bytes as u64;
     }
 
-    /// Visits the arrival number, stored size and value of each record.
-    fn scan(
-        &self,
-        storage: &Storage<impl BaseRead>,
-        of: &Address,
-        visit: &mut dyn FnMut(u64, usize, &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), BaseError> {
-        let prefix = address_prefix(Kind::Mailbox, of, None);
-        // Arrival numbers begin at 1. The extra byte starts the seek after the previous record.
-        let after = [&prefix[..], &self.first.saturating_sub(1).to_be_bytes(), &[0]].concat();
-        storage.scan(&prefix, &after, &mut |key, value| match Key::decode(key) {
-            Some(Key::Mailbox { arrival, .. }) => visit(arrival, key.len() + value.len(), value),
-            _ => ControlFlow::Continue(()),
-        })
+    fn leave_line(&mut self, arrival: u64) {
+        self.first = arrival + 1;
+        self.in_line = self.in_line.saturating_sub(1);
     }
+}
+
+/// Reads the records with these arrival numbers, until moving them takes `room` bytes.
+fn read_page(
+    storage: &Storage<impl BaseRead>,
+    of: &Address,
+    arrivals: Range<u64>,
+    mut room: usize,
+) -> Result<Vec<Waiting>, BaseError> {
+    let mut page = Vec::new();
+    scan(storage, of, arrivals.start, &mut |arrival, bytes, value| {
+        if arrivals.end <= arrival {
+            return ControlFlow::Break(());
+        }
+        page.push(Waiting { arrival, bytes, envelope: decode_envelope(value) });
+        room = room.saturating_sub(bytes + MOVED_BYTES);
+        if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(page)
+}
+
+/// Visits the arrival number, stored size and value of each record, beginning with the number `first`.
+fn scan(
+    storage: &Storage<impl BaseRead>,
+    of: &Address,
+    first: u64,
+    visit: &mut dyn FnMut(u64, usize, &[u8]) -> ControlFlow<()>,
+) -> Result<(), BaseError> {
+    let prefix = address_prefix(Kind::Mailbox, of, None);
+    // Arrival numbers begin at 1. The extra byte starts the seek after the previous record.
+    let after = [&prefix[..], &first.saturating_sub(1).to_be_bytes(), &[0]].concat();
+    storage.scan(&prefix, &after, &mut |key, value| match Key::decode(key) {
+        Some(Key::Mailbox { arrival, .. }) => visit(arrival, key.len() + value.len(), value),
+        _ => ControlFlow::Continue(()),
+    })
 }
 
 /// Approximate bytes that moving a record takes beyond its stored size: an outbox entry and a delete.

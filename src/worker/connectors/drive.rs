@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 
 use super::StoredSessions;
-use super::backlog::{Backlog, MOVED_BYTES};
+use super::backlog::{Backlog, MOVED_BYTES, Waiting};
+use super::held::Room;
 use super::listings::Parts;
 
 use super::records::{Via, WorkerPort};
@@ -266,6 +267,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             .is_some()
     }
 
+    /// Has an egress make a dead letter of the result that has been failing longest. Returns their number.
+    pub(in crate::worker) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
+        let Some(index) = self.connectors.find(egress) else {
+            return Err(format!("the egress `{egress}` does not run: `fogfun status` names those that fail"));
+        };
+        let mut is_found = false;
+        self.drive(now, ConnectorIndex(index), |connector, port| is_found = connector.set_aside(port));
+        Ok(is_found.into())
+    }
+
     /// Flushes the connectors that have taken values.
     pub(in crate::worker) fn flush_connectors(&mut self, now: Instant) {
         let mut next = 0;
@@ -377,7 +388,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn queue_value(&mut self, now: Instant, index: usize, arrival: u64, envelope: Envelope) -> bool {
         let slot = &self.connectors.slots[index];
         let is_ingress = slot.is_ingress();
-        let must_wait = !slot.backlog.is_empty() || slot.condition.is_closed;
+        let must_wait = slot.backlog.has_line() || slot.condition.is_closed;
         // A value returns to a connector that is being called. Or a stop must end such a circle.
         if slot.connector.is_none()
             || is_ingress && (must_wait || self.lifecycle.is_stopping())
@@ -392,9 +403,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.pass_to_ingress(now, index, Via::Peer, &envelope);
             return false;
         }
-        let has_room = !must_wait
-            && (!slot.condition.is_away
-                || self.connectors.has_outbox_room(index, self.account.share(Share::Outboxes)));
+        let outboxes_bytes = self.account.share(Share::Outboxes);
+        if slot.orders_by_sender
+            && self.connectors.holds_back(index, envelope.caller.as_ref(), outboxes_bytes)
+        {
+            self.push_backlog(index, arrival, &envelope);
+            return true;
+        }
+        let has_room =
+            !must_wait && (!slot.condition.is_away || self.connectors.has_outbox_room(index, outboxes_bytes));
         self.send_value(now, index, arrival, envelope, has_room)
     }
 
@@ -493,6 +510,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Moves a page of each backlog to its outbox if there is room, and checks the backlogs' bounds.
     pub(in crate::worker) fn advance_backlogs(&mut self, now: Instant) {
         let mut is_any_full = false;
+        self.connectors.next_read = None;
         for index in 0..self.connectors.slots.len() {
             if self.connectors.slots[index].backlog.is_empty() {
                 continue;
@@ -502,7 +520,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 && is_sound
                 && !self.connectors.slots[index].condition.is_closed
                 && !self.connectors.is_closed_by_move(index)
-                && self.connectors.has_outbox_room(index, self.account.share(Share::Outboxes))
                 && self.has_room_to_refill(self.connectors.slots[index].condition.bytes.outbox)
                 && let Err(error) = unless_damaged(self.refill_outbox(now, index))
             {
@@ -521,40 +538,93 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.account.set_backlog_full(is_any_full);
     }
 
+    /// Reads a page for the held senders, and then one of the line unless they need more.
     fn refill_outbox(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
-        let slot = &mut self.connectors.slots[index];
-        let address = slot.home().address.clone();
-        let is_ingress = slot.is_ingress();
-        let page = slot.backlog.read_page(&self.storage, &address, self.account.page_bytes())?;
-        if page.is_empty() {
-            let lost = std::mem::take(&mut slot.backlog).records();
-            let reason = format!("storage has lost {lost} records");
-            self.outputs.event("backlog-damaged", EventText::about(address.id(), &reason));
+        let outboxes_bytes = self.account.share(Share::Outboxes);
+        let records = self.connectors.slots[index].backlog.records();
+        let held_due = self.connectors.held_due(index, outboxes_bytes);
+        if let Some(from) = held_due {
+            self.refill_from_held(now, index, from)?;
         }
-        for record in page {
-            self.epochs.mark_dirty(now);
-            self.epochs.add_dirty(record.bytes + MOVED_BYTES);
-            self.connectors.slots[index].backlog.remove(&record);
-            // Reads begin behind the record, so its delete needs no memory until the next fold.
-            let key = key_of(&address, record.arrival);
-            let arrival = record.arrival;
-            match key.to_vec() {
-                bytes if self.storage.overlay().shadows(&bytes) => self.storage.write(bytes, None),
-                _ => self.epochs.delete(&key),
-            }
-            match record.envelope {
-                Some(envelope) if is_ingress => {
-                    let via = Via::Backlog { time_ms: envelope.time_ms() };
-                    self.pass_to_ingress(now, index, via, &envelope);
-                }
-                Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
-                None => self.outputs.event(
-                    "backlog-damaged",
-                    EventText::about(address.id(), &format!("storage has damaged record {arrival}")),
-                ),
-            }
+        let is_line_due = self.connectors.slots[index].backlog.has_line()
+            && self.connectors.has_outbox_room(index, outboxes_bytes)
+            && self.connectors.held_due(index, outboxes_bytes).is_none();
+        if is_line_due {
+            self.refill_from_line(now, index)?;
+        } else if held_due.is_none() {
+            return Ok(());
+        }
+        let slot = &mut self.connectors.slots[index];
+        if let lost @ 1.. = slot.backlog.take_lost() {
+            let reason = format!("storage has lost {lost} records");
+            self.outputs.event("backlog-damaged", EventText::about(slot.home().address.id(), &reason));
+        }
+        if slot.orders_by_sender && slot.backlog.records() == records {
+            self.connectors.next_read = Some(now);
         }
         self.flush_connectors(now);
         Ok(())
+    }
+
+    fn refill_from_held(&mut self, now: Instant, index: usize, from: u64) -> Result<(), BaseError> {
+        let slot = &mut self.connectors.slots[index];
+        let address = slot.home().address.clone();
+        let page = slot.backlog.read_held(&self.storage, &address, from, self.account.page_bytes())?;
+        let last = page.last().map(|record| record.arrival);
+        for record in page {
+            // A damaged record names no sender. It counts as lost when no sender is held back any more.
+            let Some(envelope) = &record.envelope else { continue };
+            let sender = envelope.caller.as_ref();
+            let room = self.connectors.room_of(index, sender, self.account.share(Share::Outboxes));
+            if self.connectors.slots[index].backlog.held.take(sender, record.arrival, room) {
+                self.move_to_outbox(now, index, &address, record);
+            }
+        }
+        self.connectors.slots[index].backlog.end_held(last);
+        Ok(())
+    }
+
+    fn refill_from_line(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        let outboxes_bytes = self.account.share(Share::Outboxes);
+        let slot = &mut self.connectors.slots[index];
+        let address = slot.home().address.clone();
+        for record in slot.backlog.read_line(&self.storage, &address, self.account.page_bytes())? {
+            let slot = &self.connectors.slots[index];
+            if let Some(envelope) = record.envelope.as_ref().filter(|_| slot.orders_by_sender)
+                && let sender = envelope.caller.as_ref()
+                && (slot.backlog.held.contains(sender)
+                    || self.connectors.room_of(index, sender, outboxes_bytes) == Room::Used)
+            {
+                self.connectors.slots[index].backlog.pass_over(sender, record.arrival);
+            } else {
+                self.move_to_outbox(now, index, &address, record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes a record of a backlog, and passes it to its connector.
+    fn move_to_outbox(&mut self, now: Instant, index: usize, address: &Address, record: Waiting) {
+        self.epochs.mark_dirty(now);
+        self.epochs.add_dirty(record.bytes + MOVED_BYTES);
+        self.connectors.slots[index].backlog.remove(&record);
+        // No later read takes the record, so its delete needs no memory until the next fold.
+        let key = key_of(address, record.arrival);
+        let arrival = record.arrival;
+        match key.to_vec() {
+            bytes if self.storage.overlay().shadows(&bytes) => self.storage.write(bytes, None),
+            _ => self.epochs.delete(&key),
+        }
+        match record.envelope {
+            Some(envelope) if self.connectors.slots[index].is_ingress() => {
+                let via = Via::Backlog { time_ms: envelope.time_ms() };
+                self.pass_to_ingress(now, index, via, &envelope);
+            }
+            Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
+            None => self.outputs.event(
+                "backlog-damaged",
+                EventText::about(address.id(), &format!("storage has damaged record {arrival}")),
+            ),
+        }
     }
 }

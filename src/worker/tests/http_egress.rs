@@ -1,6 +1,8 @@
-//! The HTTP egress in a worker, without sockets. The numbers H1 to H9 are those of the crash schedules in
+//! The HTTP egress in a worker, without sockets. The numbers H1 to H13 are those of the crash schedules in
 //! docs/internals/protocols/http-egress.md.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +15,7 @@ use crate::admin::{AdminReply, AdminRequest, ConnectorStatus, DeadLetterFilter, 
 use crate::connector::io::{ClockSource, Notice, Parcel, WallClock};
 use crate::http::egress::{Answered, Cause, EgressConfig, Mask, Outcome, REQUESTS_MAX, Request};
 use crate::module::{Module, Specification};
+use crate::state::key::Key;
 use crate::value::TypeName;
 use crate::worker::WorkerLimits;
 use crate::worker::io::{Broadcast, ConnectorIndex, ShellRequest, WorkerInput};
@@ -36,6 +39,19 @@ impl Rig {
     fn with(limits: WorkerLimits, spec: &str) -> Self {
         let mut rig = Self { bench: Bench::new(1, limits, forwarding()), session: ConnectorIndex(0) };
         rig.restart_with(spec);
+        rig
+    }
+
+    /// The egress's share of memory holds about 300 results.
+    fn small() -> Self {
+        Self::with(WorkerLimits { memory_bytes: 1024 * 1024, ..limits() }, PER_ID)
+    }
+
+    /// The sender `stuck` has 2,000 results, most of them in the base, and the first one has failed.
+    fn with_stuck_sender() -> Self {
+        let mut rig = Self::small();
+        rig.flood("stuck", 0..2_000);
+        rig.serve_all_but("stuck", 0);
         rig
     }
 
@@ -66,6 +82,15 @@ impl Rig {
         self.send(records);
         self.bench.commit();
         self.requests()
+    }
+
+    /// Has an id send these numbers, with commits and folds.
+    fn flood(&mut self, id: &str, range: Range<usize>) {
+        for texts in numbers(range).chunks(100) {
+            self.send(&texts.iter().map(|text| (id, text.as_str())).collect::<Vec<_>>());
+            self.bench.commit();
+            self.bench.fold();
+        }
     }
 
     fn requests(&mut self) -> Vec<Request> {
@@ -108,6 +133,19 @@ impl Rig {
             }
         }
         answered
+    }
+
+    /// Answers 500 to one id and 200 to the others, whose requests it returns.
+    fn serve_all_but(&mut self, id: &str, seconds: u64) -> Vec<Request> {
+        let open = self.requests();
+        let mut answered =
+            self.serve(open, seconds, |request| status(if is_of(request, id) { 500 } else { 200 }));
+        answered.retain(|request| !is_of(request, id));
+        answered
+    }
+
+    fn set_aside(&mut self) -> AdminReply {
+        self.bench.ask_all(AdminRequest::DeadLetterAdd { egress: WEB.to_string() })
     }
 
     fn status(&mut self) -> ConnectorStatus {
@@ -162,6 +200,14 @@ fn bodies(requests: &[Request]) -> Vec<&str> {
 
 fn is_of(request: &Request, id: &str) -> bool {
     request.caller.as_ref().unwrap().id() == id
+}
+
+fn has_text(request: &Request, text: &str) -> bool {
+    std::str::from_utf8(&request.body).unwrap().contains(text)
+}
+
+fn numbers(range: Range<usize>) -> Vec<String> {
+    range.map(|number| number.to_string()).collect()
 }
 
 fn point(value: usize) -> String {
@@ -317,8 +363,9 @@ fn the_results_of_other_senders_fill_no_memory_behind_a_stuck_one() {
     let stuck = rig.commit(&[("stuck", "x")]);
     rig.end(&stuck[0], status(500));
     rig.wait(10);
+    let ids = numbers(0..10);
     for round in 0..400 {
-        let open = rig.commit(&[("a", "x"); 10]);
+        let open = rig.commit(&ids.iter().map(|id| (id.as_str(), "x")).collect::<Vec<_>>());
         assert_eq!(rig.serve(open, 0, |_| status(200)).len(), 10, "round {round}");
         if round % 20 == 0 {
             rig.bench.fold();
@@ -424,7 +471,7 @@ fn one_bad_point_does_not_lose_its_batch() {
     let mut rig = Rig::new(INFLUX);
     let points: Vec<_> = (0..100).map(point).collect();
     let open = rig.commit(&points.iter().map(|point| ("a", point.as_str())).collect::<Vec<_>>());
-    let is_bad = |request: &Request| bodies(std::slice::from_ref(request))[0].contains("v=37 ");
+    let is_bad = |request: &Request| has_text(request, "v=37 ");
     let mut requests = rig.serve(open, 1, |request| status(if is_bad(request) { 400 } else { 204 }));
     assert!(requests.len() < 30, "{}", requests.len());
     requests.retain(|request| !is_bad(request));
@@ -460,7 +507,7 @@ fn points_that_wait_on_storage_keep_the_time_at_which_they_were_sent() {
         rig.commit(&[("a", &point(value))]);
     }
     rig.bench.fold();
-    assert!(0 < rig.bench.stored(|key| matches!(key, crate::state::key::Key::Mailbox { .. })));
+    assert!(0 < rig.bench.stored(|key| matches!(key, Key::Mailbox { .. })));
     rig.show_clock(NOON_MS + 86_400_000);
     let requests = rig.serve(Vec::new(), 20, |_| status(204));
     assert_eq!(
@@ -474,4 +521,175 @@ fn a_value_that_is_no_point_is_a_dead_letter_at_once() {
     let mut rig = Rig::new(INFLUX);
     assert_eq!(rig.commit(&[("a", "21.5")]), []);
     assert!(rig.dead_letters()[0].contains("needs a JSON object"));
+}
+
+#[test]
+fn a_sender_that_hangs_or_fails_with_many_results_holds_up_no_other() {
+    let mut rig = Rig::small();
+    rig.flood("stuck", 0..2_000);
+    let hanging = rig.requests();
+    let open = rig.commit(&[("good", "during the hang")]);
+    assert_eq!(bodies(&open), ["during the hang"]);
+    rig.end(&open[0], status(200));
+    rig.end(&hanging[0], failed(Cause::Unanswered));
+    for round in 1..4 {
+        rig.flood("stuck", 2_000 * round..2_000 * (round + 1));
+        rig.flood("good", 0..300);
+        assert_eq!(bodies(&rig.serve_all_but("stuck", 5)), numbers(0..300));
+    }
+    assert_eq!(rig.status().outbox_entries, 8_000);
+    assert!(rig.bench.status(0).intake_closed.is_none());
+    assert!(rig.alarms()[0].starts_with("http-failing test/web: the results of test/a/stuck for"));
+}
+
+#[test]
+fn dozens_of_stuck_senders_hold_up_no_other_and_then_all_catch_up() {
+    let mut rig = Rig::small();
+    let ids: Vec<_> = (0..30).map(|id| format!("stuck {id}")).collect();
+    let answer = |request: &Request| status(if is_of(request, "good") { 200 } else { 500 });
+    for id in &ids {
+        rig.flood(id, 0..1);
+        let open = rig.requests();
+        rig.serve(open, 2, answer);
+        rig.flood(id, 1..50);
+    }
+    let open = rig.commit(&[("good", "x")]);
+    assert!(rig.serve(open, 40, answer).iter().any(|request| is_of(request, "good")));
+    let taken = rig.serve_all_but("good", 40);
+    for id in &ids {
+        let own: Vec<_> = taken.iter().filter(|request| is_of(request, id)).cloned().collect();
+        assert_eq!(bodies(&own), numbers(0..50), "{id}");
+    }
+    assert_eq!(rig.status().outbox_entries, 0);
+}
+
+#[test]
+fn the_alarm_says_when_stuck_results_fill_the_memory() {
+    for (senders, bytes, whose) in [(1, 30_000, "test/a/0"), (30, 1_000, "30 senders")] {
+        let mut rig = Rig::with(WorkerLimits { memory_bytes: 256 * 1024, ..limits() }, PER_ID);
+        (0..senders).for_each(|id| rig.send(&[(&id.to_string(), &"x".repeat(bytes))]));
+        let open = rig.commit(&[]);
+        rig.serve(open, 40, |_| status(500));
+        rig.commit(&[("good", "x")]);
+        let alarm = format!(
+            "http-failing test/web: the results of {whose} fill the memory, and all results for http://web \
+             wait, because the server answers 500 Internal Server Error: why"
+        );
+        assert_eq!(rig.alarms(), [alarm]);
+    }
+}
+
+#[test]
+fn h10_a_restart_keeps_the_order_of_a_held_sender_and_the_others_go_on() {
+    let mut rig = Rig::with_stuck_sender();
+    for round in 0..3 {
+        rig.bench.restart(1);
+        rig.flood("stuck", 2_000 + round..2_001 + round);
+        rig.flood("good", 0..20);
+        assert_eq!(bodies(&rig.serve_all_but("stuck", 5)), numbers(0..20));
+        rig.bench.commit();
+    }
+    assert_eq!(bodies(&rig.serve_all_but("good", 20)), numbers(0..2_003));
+    assert_eq!(rig.status().outbox_entries, 0);
+}
+
+#[test]
+fn h11_results_that_leave_the_middle_of_a_backlog_have_one_key_each_through_crashes() {
+    let mut rig = Rig::with_stuck_sender();
+    rig.flood("good", 0..300);
+    let mut taken = Vec::new();
+    for steps in 0..20 {
+        for _ in 0..steps {
+            rig.bench.commit();
+            rig.bench.pass_time(Duration::from_millis(1));
+            taken.extend(rig.serve_all_but("stuck", 0));
+        }
+        rig.bench.restart(1);
+    }
+    let mut keys = BTreeSet::new();
+    taken.retain(|request| keys.insert(request.key.clone()));
+    assert_eq!(bodies(&taken), numbers(0..300));
+}
+
+#[test]
+fn h12_a_fold_that_ends_within_the_log_of_a_new_leader_brings_no_result_back() {
+    let mut rig = Rig::with_stuck_sender();
+    let in_base = |rig: &Rig| rig.bench.stored(|key| matches!(key, Key::Mailbox { .. }));
+    let of_stuck = in_base(&rig);
+    let open = rig.commit(&[("good", "x"); 20]);
+    let fold_end = rig.bench.log_records();
+    let answered = rig.serve(open, 3, |request| status(if is_of(request, "good") { 200 } else { 500 }));
+    assert_eq!(answered.iter().filter(|request| is_of(request, "good")).count(), 20);
+    rig.bench.commit();
+
+    rig.bench.is_shared = true;
+    rig.bench.restart(1);
+    rig.bench.fold_first(fold_end);
+    assert!(of_stuck < in_base(&rig));
+    assert_eq!(rig.serve_all_but("stuck", 5), []);
+    assert_eq!(rig.status().outbox_entries, 2_000);
+}
+
+#[test]
+fn h13_the_operator_sets_aside_the_result_that_fails_longest_even_in_flight() {
+    let mut rig = Rig::new(PER_ID);
+    let first = rig.commit(&[("a", "poison"), ("a", "next")]);
+    assert_eq!(rig.set_aside(), AdminReply::Done { count: 0 }, "nothing has failed yet");
+    rig.end(&first[0], status(500));
+    let again = rig.wait(1_000);
+    let other = rig.commit(&[("b", "younger")]).pop().or_else(|| rig.wait(1_000).pop()).unwrap();
+    rig.wait(1);
+    rig.end(&other, status(500));
+    assert_eq!(rig.set_aside(), AdminReply::Done { count: 1 });
+    rig.end(&again[0], status(200));
+    rig.bench.commit();
+    rig.bench.restart(1);
+    assert_eq!(bodies(&rig.requests()), ["next", "younger"]);
+    assert_eq!(
+        rig.dead_letters(),
+        ["the operator has set it aside, because the server answers 500 Internal Server Error: why"]
+    );
+}
+
+#[test]
+fn the_operator_sets_aside_only_the_point_that_makes_its_server_fail() {
+    let mut rig = Rig::new(INFLUX);
+    let open = rig.commit(&[("a", &point(0)), ("a", &point(1)), ("a", &point(2))]);
+    let answer = |request: &Request| status(if has_text(request, "v=1 ") { 500 } else { 204 });
+    rig.serve(open, 10, answer);
+    assert_eq!(rig.set_aside(), AdminReply::Done { count: 1 });
+    let open = rig.requests();
+    assert_eq!(bodies(&rig.serve(open, 2, answer)), [line(2, 2)]);
+    assert_eq!(bodies(&rig.retry_dead_letters()), [line(1, 1)]);
+}
+
+#[test]
+fn a_server_that_refuses_every_point_does_not_use_up_a_backlog() {
+    let mut rig = Rig::new(INFLUX);
+    let bad = point(1);
+    let open = rig.commit(&[("a", bad.as_str()); 600]);
+    let answer = |request: &Request| status(if has_text(request, "v=1 ") { 400 } else { 204 });
+    rig.serve(open, 10, answer);
+    assert_eq!(rig.status().outbox_entries, 100);
+    let alarms = rig.alarms();
+    assert!(alarms.iter().any(|it| it.starts_with("http-held") && it.contains("the last 500")), "{alarms:?}");
+
+    let open = rig.commit(&[("b", &point(2))]);
+    rig.serve(open, 70, answer);
+    let status = rig.status();
+    assert_eq!((status.outbox_entries, status.published), (0, 1), "a good point ends the hold");
+}
+
+#[test]
+fn a_302_or_303_makes_the_server_act_once_and_a_login_page_loses_nothing() {
+    let cases = [(303, "/done", 0, 0), (302, "/done", 2, 0), (303, "/login", 0, 2), (302, "/login", 0, 2)];
+    for (code, to, dead, held) in cases {
+        let mut rig = Rig::new(PER_ID);
+        let open = rig.commit(&[("a", "1"), ("a", "2")]);
+        let requests =
+            rig.serve(open, 10, |_| answer(Response::builder().status(code).header("location", to), ""));
+        assert_eq!((rig.dead_letters().len(), rig.status().outbox_entries), (dead, held), "{code} {to}");
+        assert_eq!(bodies(&requests) == ["1", "2"], held == 0, "{code} {to}");
+        assert_eq!(rig.bench.counter(0, "http-see-other"), if dead == 0 && held == 0 { 2 } else { 0 });
+    }
 }

@@ -1,0 +1,56 @@
+//! The number and size of the unfinished records, in all and for each sender.
+//!
+//! Invariant: the tally counts a record from its entry into the outbox, before its commit, until it is
+//! finished. A sender is listed only while it has records.
+
+use std::collections::BTreeMap;
+
+use super::record::{Record, Sender};
+use crate::connector::SenderQueue;
+
+#[derive(Default)]
+pub(super) struct Tally {
+    count: u64,
+    bytes: usize,
+    senders: BTreeMap<Sender, SenderQueue>,
+}
+
+impl Tally {
+    pub(super) fn add(&mut self, record: &Record) {
+        let bytes = record.memory_bytes();
+        self.count += 1;
+        self.bytes += bytes;
+        self.senders.entry(record.sender()).or_default().bytes += bytes;
+    }
+
+    pub(super) fn finish(&mut self, record: &Record) {
+        let bytes = record.memory_bytes();
+        self.count -= 1;
+        self.bytes -= bytes;
+        let sender = record.sender();
+        let Some(queue) = self.senders.get_mut(&sender) else { unreachable!("the record was added") };
+        queue.bytes -= bytes;
+        queue.is_moving = true;
+        if queue.bytes == 0 {
+            self.senders.remove(&sender);
+        }
+    }
+
+    pub(super) fn on_failure(&mut self, sender: &Sender) {
+        if let Some(queue) = self.senders.get_mut(sender) {
+            queue.is_moving = false;
+        }
+    }
+
+    pub(super) fn queue_of(&self, sender: &Sender) -> SenderQueue {
+        self.senders.get(sender).copied().unwrap_or_default()
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes + self.senders.len() * 2 * size_of::<(Sender, SenderQueue)>()
+    }
+}

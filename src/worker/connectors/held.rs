@@ -1,0 +1,115 @@
+//! The senders whose records a backlog holds back, so that the records of other senders can pass them.
+//!
+//! ```text
+//! backlog   a · a · · b a · b │ c a d b c        a, b: held back     ·: has left
+//!           ▲         ▲       │ ▲
+//!           a's first b's     │ the line, which is read in order
+//! ```
+//! A read of the line passes over a record if its sender has its [`Allowance`] in the outbox, or is held back
+//! already. When half of the allowance is free again, a read begins at that sender's first record. It also
+//! serves the other held senders that it meets, so senders that recover together share their reads.
+//!
+//! Invariants:
+//! - All records of a held sender from its first one on are in the backlog. The base may still have records
+//!   that have left, but only before that one.
+//! - Every record before the line belongs to a held sender.
+//! - The line is read only while every held sender uses half of its allowance, and the outbox is within its
+//!   share. That bounds the number of held senders to about twice [`STILL_PARTS`].
+//!
+//! Nothing of this is stored. After a start, the whole backlog is the line.
+
+use std::collections::BTreeMap;
+
+use crate::connector::SenderQueue;
+use crate::value::Address;
+
+/// The key `None` stands for the routers.
+#[derive(Default, Debug)]
+pub(super) struct HeldSenders(BTreeMap<Option<Address>, Held>);
+
+#[derive(Debug)]
+struct Held {
+    /// A lower bound of the arrival numbers of the sender's records.
+    first: u64,
+    /// Whether the current read has left out none of the sender's records.
+    is_served: bool,
+}
+
+impl HeldSenders {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, sender: Option<&Address>) -> bool {
+        !self.is_empty() && self.0.contains_key(&sender.cloned())
+    }
+
+    pub(super) fn hold(&mut self, sender: Option<&Address>, arrival: u64) {
+        self.0.entry(sender.cloned()).or_insert(Held { first: arrival, is_served: false });
+    }
+
+    /// The lowest arrival number that the senders which `are_due` may have.
+    pub(super) fn first_of(&self, are_due: impl Fn(Option<&Address>) -> bool) -> Option<u64> {
+        self.0.iter().filter(|(sender, _)| are_due(sender.as_ref())).map(|(_, held)| held.first).min()
+    }
+
+    pub(super) fn begin_read(&mut self, from: u64) {
+        for held in self.0.values_mut() {
+            held.is_served = from <= held.first;
+        }
+    }
+
+    /// Returns whether a record that the read has met leaves. If not, the sender's later ones stay too.
+    pub(super) fn take(&mut self, sender: Option<&Address>, arrival: u64, room: Room) -> bool {
+        let held = self.0.get_mut(&sender.cloned());
+        let Some(held) = held.filter(|held| held.is_served && held.first <= arrival) else { return false };
+        held.first = arrival;
+        held.is_served = room != Room::Used;
+        held.is_served
+    }
+
+    /// The read has met all records below `end`. Releases the senders that have none left before the line.
+    pub(super) fn end_read(&mut self, end: u64, line: u64) {
+        for held in self.0.values_mut().filter(|held| held.is_served) {
+            held.first = held.first.max(end);
+        }
+        self.0.retain(|_, held| held.first < line);
+    }
+}
+
+/// The part of an egress's share of memory that one sender may take.
+#[derive(Clone, Copy)]
+pub(super) enum Allowance {
+    /// For a sender whose records leave. It lets a burst pass without a detour over storage.
+    Moving,
+    /// For a sender that fails, or may do so.
+    Still,
+}
+
+/// How much of its allowance a sender has left.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Room {
+    Half,
+    Little,
+    Used,
+}
+
+impl Allowance {
+    /// A sender without records always has room, however large its next one is.
+    pub(super) fn room(self, queue: SenderQueue, share_bytes: usize) -> Room {
+        let bytes_max = match self {
+            Self::Moving => share_bytes / MOVING_PARTS,
+            Self::Still => share_bytes / STILL_PARTS,
+        };
+        match queue.bytes {
+            bytes if bytes <= bytes_max / 2 => Room::Half,
+            bytes if bytes <= bytes_max => Room::Little,
+            _ => Room::Used,
+        }
+    }
+}
+
+/// Chosen: three senders that get stuck at full speed leave room for the others.
+const MOVING_PARTS: usize = 4;
+/// About this many stuck senders fill the share. Chosen: each still has some dozens of small records.
+const STILL_PARTS: usize = 64;
