@@ -43,6 +43,7 @@ use intake::of_intake;
 use programs::of_programs;
 
 use crate::small_map::SmallMap;
+use crate::value::percent::percent_encoded;
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
@@ -431,19 +432,6 @@ fn short_with_remedy(error: &str) -> String {
         Some((end, _)) if end < remedy_start => format!("{}…{}", &error[..end], &error[remedy_start..]),
         _ => error.to_owned(),
     }
-}
-
-/// Encodes an id as one segment of a URL's path.
-pub(crate) fn percent_encoded(id: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~');
-    id.bytes().fold(String::new(), |mut encoded, byte| {
-        if is_plain(byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-        encoded
-    })
 }
 
 #[cfg(test)]

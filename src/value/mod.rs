@@ -35,6 +35,7 @@ pub mod key_group;
 pub mod message;
 mod own;
 pub mod payload;
+pub(crate) mod percent;
 #[doc(hidden)]
 pub mod protobuf;
 pub(crate) mod suggest;

@@ -11,13 +11,13 @@ use hyper::{Method, Request, Response, StatusCode};
 use md5::{Digest, Md5};
 use ring::{digest, hmac};
 
-use crate::admin::judgement::percent_encoded;
 use crate::backoff::Backoff;
 use crate::host::http::client::ask_once;
 use crate::host::process::clock::{utc, wall_ms};
 use crate::http::Whole;
 use crate::remote::url::Url;
 use crate::value::credentials::{Secret, TlsFiles};
+use crate::value::percent::percent_encoded;
 
 pub struct Bucket {
     site: RefCell<Site>,

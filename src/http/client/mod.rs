@@ -8,7 +8,7 @@ mod request;
 
 pub(crate) use self::body::Partial;
 pub(crate) use self::redirect::redirect;
-pub(crate) use self::request::Headers;
+pub(crate) use self::request::{Headers, is_reserved_header};
 
 use crate::remote::call::CallFailure;
 

@@ -59,6 +59,12 @@ impl Headers {
     }
 }
 
+/// Whether module.yaml may not set the header with this lower-case name, for an endpoint or an egress.
+pub(crate) fn is_reserved_header(name: &str) -> bool {
+    FRAMING_HEADERS.contains(&name)
+        || ["accept-encoding", "content-encoding", "host", "keep-alive", "trailer"].contains(&name)
+}
+
 /// The headers that StateFun's `async` transport sends.
 const STATEFUN_HEADERS: [(&str, &str); 4] = [
     ("content-type", "application/octet-stream"),

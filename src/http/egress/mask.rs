@@ -3,8 +3,9 @@
 //! A server may echo the URL or a header, with its punctuation escaped in any way. So the mask hides each
 //! secret as a whole, and also each of its longer runs of letters and digits.
 
-use super::template::{Template, percent_encode};
+use super::template::Template;
 use crate::value::credentials::Secret;
+use crate::value::percent::percent_encoded;
 
 /// The texts that an egress never shows.
 pub(crate) struct Mask(Vec<String>);
@@ -13,8 +14,7 @@ impl Mask {
     pub(crate) fn new<'a>(secrets: impl Iterator<Item = &'a Secret>) -> Self {
         let mut hidden = Vec::new();
         for Secret(secret) in secrets {
-            let mut encoded = String::new();
-            percent_encode(secret.as_bytes(), b"", &mut encoded);
+            let encoded = percent_encoded(secret);
             let runs = secret.split(|letter: char| !letter.is_ascii_alphanumeric());
             let all = runs.chain([secret.as_str(), &encoded]);
             hidden.extend(all.filter(|text| is_worth_hiding(text)).map(str::to_owned));

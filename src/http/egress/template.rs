@@ -11,6 +11,7 @@ use crate::limits::HEADER_BYTES_MAX;
 use crate::remote::url::{Server, Url};
 use crate::value::Address;
 use crate::value::credentials::Secret;
+use crate::value::percent::percent_encode;
 
 /// A URL with placeholders in its path and query.
 #[derive(Clone, Debug)]
@@ -219,20 +220,6 @@ fn check_segments(path: &str) -> Result<(), String> {
         return Err("`.` and `..` cannot be a segment of a URL's path".to_owned());
     }
     Ok(())
-}
-
-/// Appends `bytes` to a URL. Only letters, digits, `-._~` and the bytes in `kept` stay as they are.
-pub(super) fn percent_encode(bytes: &[u8], kept: &[u8], out: &mut String) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    for &byte in bytes {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept.contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.extend(
-                [b'%', DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]].map(char::from),
-            );
-        }
-    }
 }
 
 const FILE: &str = "file:";

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use super::{program, transport};
+use crate::http::client::is_reserved_header;
 use crate::limits::{BATCH_INVOCATIONS_MAX, ENDPOINT_HEADERS_MAX, FUNCTION_TYPE_BYTES_MAX};
 use crate::module::RESERVED_NAMESPACE;
 use crate::module::declared::{Declared, FileUse, NamedFile};
@@ -230,7 +231,7 @@ fn header_name(node: &Yaml, earlier: &[(String, Secret)], report: &mut Report) -
     if !name.bytes().all(is_token) {
         return report.reject(node.place, format!("`{text}` is not a valid header name"), None);
     }
-    if PROTOCOL_HEADERS.contains(&name.as_str()) {
+    if is_reserved_header(&name) || ["accept", "content-type"].contains(&name.as_str()) {
         return report.reject(
             node.place,
             format!("`{text}` is set by FogFun and cannot be overridden"),
@@ -246,23 +247,6 @@ fn header_name(node: &Yaml, earlier: &[(String, Secret)], report: &mut Report) -
 fn is_of_tls(used_as: FileUse) -> bool {
     !matches!(used_as, FileUse::Header(_) | FileUse::Password)
 }
-
-/// Headers that the client sets itself, or that control the connection.
-const PROTOCOL_HEADERS: [&str; 13] = [
-    "accept",
-    "accept-encoding",
-    "connection",
-    "content-encoding",
-    "content-length",
-    "content-type",
-    "expect",
-    "host",
-    "keep-alive",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-];
 
 /// StateFun's default of `maxNumBatchRequests`.
 const BATCH_INVOCATIONS: u32 = 1_000;

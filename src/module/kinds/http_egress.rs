@@ -12,6 +12,7 @@ use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 
 use super::mqtt;
 use crate::connector::ConnectorConfig;
+use crate::http::client::is_reserved_header;
 use crate::http::egress::{BodyFormat, EgressConfig, Template, UrlTemplate, secrets_in};
 use crate::limits::{ENDPOINT_HEADERS_MAX, HEADER_BYTES_MAX};
 use crate::module::declared::{Declared, FileUse, NamedFile};
@@ -115,7 +116,9 @@ fn headers(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<
 fn header_name(entry: &Entry, earlier: &[(HeaderName, Template)], report: &mut Report) -> Option<HeaderName> {
     let fault = match HeaderName::try_from(&entry.key) {
         Err(_) => "is not a valid header name",
-        Ok(name) if OWN_HEADERS.contains(&name.as_str()) => "is set by FogFun and cannot be overridden",
+        Ok(name) if is_reserved_header(name.as_str()) || name == "idempotency-key" => {
+            "is set by FogFun and cannot be overridden"
+        }
         Ok(name) if earlier.iter().any(|(earlier, _)| *earlier == name) => "appears twice",
         Ok(name) => return Some(name),
     };
@@ -149,22 +152,6 @@ const METHODS: [(&str, &Method); 5] = [
     ("PATCH", &Method::PATCH),
     ("DELETE", &Method::DELETE),
     ("GET", &Method::GET),
-];
-
-/// The headers that the egress sets itself, or that control the connection.
-const OWN_HEADERS: [&str; 12] = [
-    "accept-encoding",
-    "connection",
-    "content-encoding",
-    "content-length",
-    "expect",
-    "host",
-    "idempotency-key",
-    "keep-alive",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
 ];
 
 const TIMEOUT: Duration = Duration::from_secs(30);
