@@ -29,12 +29,17 @@ def write_with_python(binaries: list[Binary], directory: Path) -> Path:
     """The base of the Dockerfile that `fogfun new` writes."""
 
     def layers(binary: Binary) -> list[bytes]:
-        modules = python_module(f"{PYTHON}/fogfun") | sdk.files(f"{PYTHON}/statefun", "licenses")
-        # With this file, pip does not look for a `fogfun` that requirements.txt names.
-        modules[f"{PYTHON}/{wheel.INFO}/METADATA"] = wheel.metadata()
-        return [system(binary.architecture.debian, binary.time).layer, _own_layer(binary, modules)]
+        return [system(binary.architecture.debian, binary.time).layer, _own_layer(binary, python_modules())]
 
     return _write("fogfun-python", binaries, directory, layers)
+
+
+def python_modules() -> Files:
+    """The modules `fogfun` and `statefun`, where Debian's Python finds them."""
+    modules = python_module(f"{PYTHON}/fogfun") | sdk.files(f"{PYTHON}/statefun", "licenses")
+    # With this file, pip does not look for a `fogfun` that requirements.txt names.
+    modules[f"{PYTHON}/{wheel.INFO}/METADATA"] = wheel.metadata()
+    return modules
 
 
 def bundled_with_python(binaries: list[Binary]) -> list[sbom.Component]:
@@ -56,12 +61,12 @@ def _write(name: str, binaries: list[Binary], directory: Path, layers: Callable[
     manifests, for_docker = [], []
     for binary in binaries:
         image = _add_image(layout, name, binary, layers(binary))
-        manifests.append(_add_document(layout, "manifest", image) | {"platform": _platform(binary)})
+        manifests.append(add_document(layout, "manifest", image) | {"platform": _platform(binary)})
         # Docker's classic store reads only manifest.json, where a name stands for one architecture.
         tags = [binary.architecture.oci["architecture"], *(["latest"] if len(binaries) == 1 else [])]
         paths = {"Config": _path(image["config"]), "Layers": [_path(layer) for layer in image["layers"]]}
         for_docker.append(paths | {"RepoTags": [f"{name}:{tag}" for tag in tags]})
-    index = _add_document(layout, "index", {"manifests": manifests})
+    index = add_document(layout, "index", {"manifests": manifests})
     index["annotations"] = {
         "org.opencontainers.image.ref.name": VERSION,
         "io.containerd.image.name": f"docker.io/library/{name}:latest",
@@ -74,7 +79,7 @@ def _write(name: str, binaries: list[Binary], directory: Path, layers: Callable[
 
 
 def _own_layer(binary: Binary, more: Files) -> bytes:
-    settings = _settings()
+    settings = container_settings()
     files = {"fogfun": binary.content} | more | sbom.licences(binary.architecture.triple, "licenses")
     user = int(settings["User"].split(":")[0])
     return tar(files, binary.time, {volume.lstrip("/"): user for volume in settings["Volumes"]})
@@ -82,17 +87,17 @@ def _own_layer(binary: Binary, more: Files) -> bytes:
 
 def _add_image(layout: Files, name: str, binary: Binary, contents: list[bytes]) -> Json:
     """Stores layers and configuration, and returns the fields of the manifest."""
-    settings = _settings()
+    settings = container_settings()
     settings["Labels"] = {
         "org.opencontainers.image.version": binary.version,
         "org.opencontainers.image.description": CRATE["description"],
     }
-    layers = [_add_blob(layout, "layer.v1.tar+gzip", gzipped(content)) for content in contents]
+    layers = [add_blob(layout, "layer.v1.tar+gzip", gzipped(content)) for content in contents]
     size = sum(layer["size"] for layer in layers)
     check_size(f"the image {name} for {binary.architecture.debian}", size, BYTES_MAX[name])
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{sha256(content)}" for content in contents]}
     config = {**_platform(binary), "created": binary.time.isoformat(), "config": settings, "rootfs": rootfs}
-    return {"config": _add_blob(layout, "config.v1+json", json.dumps(config).encode()), "layers": layers}
+    return {"config": add_blob(layout, "config.v1+json", json.dumps(config).encode()), "layers": layers}
 
 
 def _platform(binary: Binary) -> Json:
@@ -103,7 +108,7 @@ def _path(descriptor: Json) -> str:
     return f"blobs/{descriptor['digest'].replace(':', '/')}"
 
 
-def _settings() -> Json:
+def container_settings() -> Json:
     """Translates cross/Dockerfile, so that this image and those of cross/image behave alike."""
     lines = dict(re.findall(r"^([A-Z]+) (.*)", (ROOT / "cross/Dockerfile").read_text("utf-8"), re.MULTILINE))
     options, command = lines.pop("HEALTHCHECK").split(" CMD ")
@@ -140,12 +145,12 @@ def _glibc_package(binary: Binary) -> str:
     return f"libc6-{binary.architecture.debian}-cross"
 
 
-def _add_document(layout: Files, kind: str, fields: Json) -> Json:
+def add_document(layout: Files, kind: str, fields: Json) -> Json:
     document = {"schemaVersion": 2, "mediaType": f"{MEDIA_TYPE}{kind}.v1+json", **fields}
-    return _add_blob(layout, f"{kind}.v1+json", json.dumps(document).encode())
+    return add_blob(layout, f"{kind}.v1+json", json.dumps(document).encode())
 
 
-def _add_blob(layout: Files, kind: str, content: bytes) -> Json:
+def add_blob(layout: Files, kind: str, content: bytes) -> Json:
     """Stores a blob and returns its descriptor."""
     digest = sha256(content)
     layout[f"blobs/sha256/{digest}"] = content

@@ -1,4 +1,4 @@
-"""Reads the `console` blocks of the guide, for trials that follow a page."""
+"""Reads the code blocks of the guide, for trials that follow a page."""
 
 import re
 from dataclasses import dataclass
@@ -16,12 +16,17 @@ class Command:
 
 def commands(page: str, heading: str, number: int) -> list[Command]:
     """The commands of that `console` block of the section, counted from 1."""
-    text = (GUIDE / page).read_text(encoding="utf-8")
-    section = text.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
-    blocks = re.findall(r"^```console\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
-    assert number <= len(blocks), f'{page} has no block {number} under "{heading}"'
     found = []
-    for command in re.split(r"^\$ ", blocks[number - 1], flags=re.MULTILINE)[1:]:
+    for command in re.split(r"^\$ ", block(page, heading, "console", number), flags=re.MULTILINE)[1:]:
         line, *shown = command.replace("\\\n", "").splitlines()
         found.append(Command(line, shown))
     return found
+
+
+def block(page: str, heading: str, language: str, number: int) -> str:
+    """The text of that block among the section's blocks in this language, counted from 1."""
+    text = (GUIDE / page).read_text(encoding="utf-8")
+    section = text.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    blocks = re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
+    assert number <= len(blocks), f'{page} has no block {number} under "{heading}"'
+    return blocks[number - 1]

@@ -1,8 +1,8 @@
-"""The MQTT clients of swarm_listener.py, which know all boards: swarm_devices.py AUTHORITY GUESTS ADDRESS…
+"""MQTT clients that know all boards: swarm_devices.py AUTHORITY GUESTS PORT TLS_PORT ADDRESS…
 
 GUESTS is a list of names with commas. Each guest has a client, which knocks when its name arrives on stdin.
 One more client prints each greeting with its time. All clients have QoS 2 and a persistent session. They
-differ in their first board, their version of MQTT, and whether they use TLS.
+differ in their first board, their version of MQTT, and whether they use TLS. They end with stdin.
 """
 
 import asyncio
@@ -33,16 +33,15 @@ class Roamer(Device):
         super().__init__(name, topic, deliver, level=level, qos=2)
         self.heard_at = 0.0
 
-    async def roam(self, addresses: list[str], tls: ssl.SSLContext | None) -> None:
+    async def roam(self, addresses: list[str], port: int, tls: ssl.SSLContext | None) -> None:
         for address in itertools.cycle(addresses):
             self.ended = asyncio.get_running_loop().create_future()
             with contextlib.suppress(OSError):
-                await self.connect(address, tls)
+                await self.connect(address, port, tls)
                 await self.watch()
             await asyncio.sleep(0.1)
 
-    async def connect(self, address: str, tls: ssl.SSLContext | None) -> None:
-        port = 8883 if tls else 1883
+    async def connect(self, address: str, port: int, tls: ssl.SSLContext | None) -> None:
         stream = await asyncio.to_thread(socket.create_connection, (address, port), CONNECT_SECONDS_MAX)
         options = {"ssl": tls, "server_hostname": address, "ssl_handshake_timeout": SILENCE_SECONDS_MAX}
         await asyncio.get_running_loop().create_connection(
@@ -85,7 +84,7 @@ async def knock(house: Roamer, guests: dict[str, Roamer]) -> None:
         guests[name].publish(f"door/{name}", "knock")
 
 
-async def main(authority: str, names: str, *addresses: str) -> None:
+async def main(authority: str, names: str, port: str, tls_port: str, *addresses: str) -> None:
     # There is a thread for each client that connects, and one for stdin.
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(len(names.split(",")) + 2))
     tls = ssl.create_default_context(cafile=authority)
@@ -96,8 +95,13 @@ async def main(authority: str, names: str, *addresses: str) -> None:
     tasks = [knock(house, guests)]
     for number, device in enumerate([house, *guests.values()]):
         first = number % len(addresses)
-        tasks.append(device.roam([*addresses[first:], *addresses[:first]], None if number % 2 else tls))
-    await asyncio.gather(*tasks)
+        rotated = [*addresses[first:], *addresses[:first]]
+        if number % 2:
+            tasks.append(device.roam(rotated, int(port), None))
+        else:
+            tasks.append(device.roam(rotated, int(tls_port), tls))
+    ended, _ = await asyncio.wait(map(asyncio.create_task, tasks), return_when=asyncio.FIRST_COMPLETED)
+    ended.pop().result()
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from engines import Engine, Lan, run, wait_until
+from engines import Engine, Host, Lan, run, wait_until
 from swarm import (
     CONFINED,
     GUESTS,
@@ -99,13 +99,15 @@ class Visitor:
 class RoamingGuests(Guests):
     """Guests whose clients are those of swarm_devices.py."""
 
-    def __init__(self, lan: Lan, authority: Path, directory: Path) -> None:
+    ports = PORTS
+    knocks_per_second = KNOCKS_PER_SECOND
+
+    def __init__(self, switch: Host, addresses: list[str], authority: Path, directory: Path) -> None:
         self.heard_path = directory / "heard"
         self.knocks = collections.defaultdict(list)
         self.is_away = threading.Event()
-        addresses = [engine.address for engine in lan.engines]
         program = (sys.executable, "-B", ROOT / "tests/trials/swarm_devices.py")
-        command = lan.switch.client(*program, authority, ",".join(GUESTS), *addresses)
+        command = switch.client(*program, authority, ",".join(GUESTS), *map(str, self.ports), *addresses)
         with self.heard_path.open("w") as heard:
             self.devices = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=heard, text=True, bufsize=1
@@ -117,7 +119,7 @@ class RoamingGuests(Guests):
             for guest in GUESTS:
                 self.knocks[guest].append(time.time())
                 self.devices.stdin.write(f"{guest}\n")
-                time.sleep(1 / KNOCKS_PER_SECOND)
+                time.sleep(1 / self.knocks_per_second)
 
 
 class ListenerEvents(Events):
@@ -221,7 +223,8 @@ def count_through_events(
     stack.deploy()
     wait_until("a board serves", stack.serving, 180)
     wait_until("all boards have everything", stack.is_whole, 120)
-    guests = RoamingGuests(lan, visitor.authority, directory)
+    addresses = [engine.address for engine in lan.engines]
+    guests = RoamingGuests(lan.switch, addresses, visitor.authority, directory)
     for engine in lan.engines:
         check_board(stack, visitor, engine)
     claim("each board takes clients with and without TLS, and applies users and access list")
