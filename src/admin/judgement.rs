@@ -173,6 +173,11 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(progress::of_progress(status, &clock, &needs));
     }
     listener::mention_qos_0(status, &mut needs);
+    if node.platform.is_contained() {
+        for need in &mut needs {
+            need.command.take_if(|command| *command == KERNEL_LOG);
+        }
+    }
     let (mut needs, others): (Vec<_>, Vec<_>) = needs.into_iter().partition(|need| need.halts);
     needs.extend(others);
     Judgement { headline: headline(status, cluster, &needs, &clock), needs }
@@ -252,7 +257,7 @@ fn of_storage(node: &HostStatus) -> Vec<Need> {
     if let Some(why) = node.write_blocked() {
         let text = format!("Cannot write to storage: {}", short(why));
         let advice = "Check whether the disk is full, read-only or broken. The node retries. Meanwhile brokers or devices must keep their messages; those with QoS 0 may be lost.";
-        needs.push(Need::new(AlarmKind::Latched, text, advice).halting().with_command("journalctl -k"));
+        needs.push(Need::new(AlarmKind::Latched, text, advice).halting().with_command(KERNEL_LOG));
     }
     let is_full = control.is_some_and(|control| control.log_full);
     if let Some(why) = control.and_then(|control| control.not_folded.as_ref()) {
@@ -352,6 +357,9 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
             }
             // This reason ends with its remedy.
             (false, true) if cause == DeadLetterCause::NamespaceNotInFlink => "Do that, then retry.",
+            (false, true) if cause == DeadLetterCause::Late => {
+                "Drop the late readings, because their windows stay closed. Retry only messages that failed for another reason."
+            }
             (false, true) => "Fix the function and retry, or drop the messages if they are bad.",
             (false, false) => "Fix the cause, then retry or drop them.",
         },
@@ -360,6 +368,11 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
         command: Some(format!("fogfun dlq list {which}")),
         session: None,
     }
+}
+
+/// Whether this board is a voter. A board that joins becomes one when it has a copy of the state.
+pub fn has_vote(cluster: &ClusterStatus) -> bool {
+    cluster.boards.iter().any(|board| board.name == THIS_BOARD)
 }
 
 /// Converts runtime time to Unix time.
@@ -390,6 +403,8 @@ impl Clock {
 
 /// The name that a board has in its own status.
 pub const THIS_BOARD: &str = "this board";
+/// Shows the errors of a disk. An image has no such command.
+const KERNEL_LOG: &str = "journalctl -k";
 /// How long an outage lasts before it is reported. A broker's restart takes less.
 const GRACE_MS: u64 = 5_000;
 /// How long a call may stay unanswered before it is reported. Its timeout may be minutes.
@@ -618,6 +633,25 @@ mod tests {
         assert_eq!(bill.command.as_deref(), Some("fogfun dlq list --type a/bill"));
         assert_eq!(readings.command.as_deref(), Some("fogfun dlq list --id a/in --reason not-number"));
         assert_eq!(readings.since_ms, Some(WALL_MS - 501_000), "the first of them");
+    }
+
+    #[test]
+    fn a_late_reading_is_to_be_dropped() {
+        let reason = "the reading of 08:00 is late, and no retry can count it: `w` has closed the window";
+        let dead_letter_piles = vec![group("a/f", "", 1, reason, 5_000)];
+        let worker = WorkerStatus { dead_letter_piles, ..Default::default() };
+        let advice = judged(NodeStatus::default(), vec![worker]).needs[0].advice;
+        assert!(advice.starts_with("Drop the late readings"), "{advice}");
+    }
+
+    #[test]
+    fn only_a_machine_is_sent_to_its_journal() {
+        let command = |platform: &str| {
+            let node = json!({ "platform": platform, "control": { "latched": "no space" } });
+            judge(&json!({ "node": node }).into(), 0).needs.remove(0).command
+        };
+        assert_eq!(command("machine").as_deref(), Some("journalctl -k"));
+        assert_eq!([command("container"), command("pod")], [None, None]);
     }
 
     #[test]

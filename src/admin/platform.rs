@@ -3,7 +3,10 @@
 //! An image may have neither a shell nor systemd's tools, and its files get their owner from outside. The
 //! shell detects the platform. Pure code gets it as an argument, or from the status. Only words depend on it.
 
+use std::path::Path;
+
 use super::keyword::keywords;
+use super::wording::quoted;
 
 keywords! {
     /// Where a process runs. An unknown platform gets the advice for a machine.
@@ -21,5 +24,108 @@ impl Platform {
     /// Whether the tools and settings of the machine are out of the process's reach.
     pub fn is_contained(&self) -> bool {
         matches!(self, Self::Container | Self::Pod)
+    }
+
+    /// Returns `words` that name a tool or a file of the machine, or nothing if those are out of reach.
+    pub fn unless_contained(&self, words: &'static str) -> &'static str {
+        if self.is_contained() { "" } else { words }
+    }
+
+    /// Says where to follow `advice` that changes the machine.
+    pub fn on_machine(&self, advice: &str) -> String {
+        match self {
+            Self::Container | Self::Pod => format!("on the machine that runs this {self}, {advice}"),
+            Self::Machine | Self::Unknown(_) => advice.to_owned(),
+        }
+    }
+
+    /// The remedy for a secret or another file that the process may not read.
+    pub fn remedy_to_read(&self, file: &Path) -> String {
+        match self {
+            Self::Pod => format!("{SET_FS_GROUP}, which lets that group read the mounted files"),
+            Self::Container => {
+                format!("let {IMAGE_USER} read it: change its owner on the host, or the secret's `uid`")
+            }
+            Self::Machine | Self::Unknown(_) => format!(
+                "run this as the node's user, or give the file to that user, for the service with `sudo chown fogfun {}`",
+                quoted(&file.to_string_lossy())
+            ),
+        }
+    }
+
+    /// The remedy for a data directory in which the process may not write.
+    pub fn remedy_to_write(&self) -> String {
+        match self {
+            Self::Pod => format!("{SET_FS_GROUP}, which lets that group write to the volume"),
+            Self::Container => format!(
+                "give the volume to {IMAGE_USER}, or start the container with `--user` and the volume's owner"
+            ),
+            Self::Machine | Self::Unknown(_) => {
+                "run this as the node's user, who must be able to write there, or name another --data"
+                    .to_owned()
+            }
+        }
+    }
+
+    /// The remedy for a command that may not open the node's socket or files.
+    pub fn remedy_to_ask(&self) -> &'static str {
+        match self {
+            Self::Pod => {
+                "run this in the node's own container, whose pod needs an `fsGroup` in its `securityContext`"
+            }
+            Self::Container => "run this as the node's user, as `docker exec` does without `--user`",
+            Self::Machine | Self::Unknown(_) => "run this with sudo, or as the node's user",
+        }
+    }
+
+    /// Says how to reach the page that `host` serves at `port` of its loopback interface.
+    pub fn way_to_page(&self, host: &str, port: u16) -> String {
+        const OPEN: &str = "use `fogfun passwd NAME` and `--page 0.0.0.0`";
+        match self {
+            Self::Pod => {
+                format!("to open it from your computer, run `kubectl port-forward {host} {port}` there")
+            }
+            Self::Container => {
+                format!("to open it from outside the container, {OPEN}, and publish port {port}")
+            }
+            Self::Machine | Self::Unknown(_) => format!(
+                "to open it from another computer, run `ssh -L {port}:127.0.0.1:{port} USER@{host}` there, or {OPEN}"
+            ),
+        }
+    }
+}
+
+const SET_FS_GROUP: &str = "set `fsGroup` in the pod's `securityContext`, for example to 10001";
+const IMAGE_USER: &str = "the container's user (10001 in FogFun's images)";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn all_advice(platform: &Platform) -> [String; 4] {
+        [
+            platform.remedy_to_read(Path::new("/etc/my key")),
+            platform.remedy_to_write(),
+            platform.remedy_to_ask().to_owned(),
+            platform.way_to_page("fogfun-0", 8094),
+        ]
+    }
+
+    #[test]
+    fn only_a_machine_is_advised_to_use_its_tools() {
+        for advice in [Platform::Container, Platform::Pod].iter().flat_map(all_advice) {
+            assert!(!advice.contains("sudo") && !advice.contains("ssh"), "{advice}");
+        }
+        let [read, .., page] = all_advice(&Platform::Machine);
+        assert!(read.ends_with("`sudo chown fogfun '/etc/my key'`"), "{read}");
+        assert!(page.contains("`ssh -L 8094:127.0.0.1:8094 USER@fogfun-0`"), "{page}");
+        assert_eq!(all_advice(&Platform::default()), all_advice(&Platform::Machine));
+    }
+
+    #[test]
+    fn a_pod_is_advised_in_the_words_of_kubernetes() {
+        let [read, write, ask, page] = all_advice(&Platform::Pod);
+        assert!([read, write, ask].iter().all(|advice| advice.contains("`fsGroup`")));
+        assert!(page.contains("`kubectl port-forward fogfun-0 8094`"), "{page}");
     }
 }

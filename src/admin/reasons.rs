@@ -91,6 +91,8 @@ pub enum DeadLetterCause {
     ServiceUnavailable,
     /// Flink has no endpoint for the function.
     NamespaceNotInFlink,
+    /// A reading has come after its window was closed.
+    Late,
     Other,
 }
 
@@ -101,3 +103,5 @@ pub const OTHER_KEY: &str = "it has another cluster key";
 /// The reason of a [`DeadLetterCause::NamespaceNotInFlink`]. It ends with its remedy.
 pub const NAMESPACE_NOT_IN_FLINK: &str =
     "Flink's module lacks this namespace: run `fogfun flink files`, and restart Flink from its checkpoint";
+/// Part of the reason of a [`DeadLetterCause::Late`], from the windows of both Rust and Python.
+pub const LATE_READING: &str = "is late, and no retry can count it";

@@ -7,7 +7,8 @@
 //! builds a type of [`reasons`](super::reasons).
 
 use super::reasons::{
-    DeadLetterCause, Exclusion, FailedCall, LinkFailure, NAMESPACE_NOT_IN_FLINK, NOTHING_TO_SAVE, OTHER_KEY,
+    DeadLetterCause, Exclusion, FailedCall, LATE_READING, LinkFailure, NAMESPACE_NOT_IN_FLINK,
+    NOTHING_TO_SAVE, OTHER_KEY,
 };
 
 impl From<String> for Exclusion {
@@ -53,6 +54,7 @@ pub fn dead_letter_cause(kind: &str, reason: &str) -> DeadLetterCause {
     match kind {
         "not-json" | "not-number" | "not-utf8" => DeadLetterCause::WrongFormat,
         "topic" | "id" => DeadLetterCause::NoTarget,
+        _ if reason.contains(LATE_READING) => DeadLetterCause::Late,
         "failed" if suggests_outage(reason) => DeadLetterCause::ServiceUnavailable,
         _ if reason == NAMESPACE_NOT_IN_FLINK => DeadLetterCause::NamespaceNotInFlink,
         _ => DeadLetterCause::Other,
@@ -103,6 +105,11 @@ mod tests {
     fn assert_json<T: Serialize + DeserializeOwned + PartialEq + Debug>(reason: T, sentence: &str) {
         assert_eq!(serde_json::from_value::<T>(json!(sentence)).unwrap(), reason);
         assert_eq!(serde_json::to_value(reason).unwrap(), json!(sentence));
+    }
+
+    #[test]
+    fn python_words_a_late_reading_as_rust_does() {
+        assert!(include_str!("../python/fogfun/_windows.py").contains(LATE_READING));
     }
 
     #[test]

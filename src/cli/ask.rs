@@ -9,6 +9,7 @@ use crate::host::commands::repair;
 use crate::host::node::start;
 use crate::host::operator::admin;
 use crate::host::process::logger::printable;
+use crate::host::process::platform::platform;
 use crate::host::storage::base::under_way;
 use crate::module::BoardProfile;
 
@@ -53,7 +54,7 @@ pub(super) fn running(data: &Path, question: &AdminRequest) -> Result<Option<Str
 
 fn describe(error: &std::io::Error) -> String {
     match error.kind() {
-        ErrorKind::PermissionDenied => "permission denied: run this with sudo, or as the node's user".to_owned(),
+        ErrorKind::PermissionDenied => format!("permission denied: {}", platform().remedy_to_ask()),
         kind if ENDED.contains(&kind) => {
             "the node exited before it answered; the command may have taken effect: check with `fogfun status`"
                 .to_owned()

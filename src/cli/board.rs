@@ -8,6 +8,7 @@ use super::arguments::{Command, Doctor, Program};
 use super::finding::Finding;
 use crate::host::commands::launch::Launch;
 use crate::host::process::hardware;
+use crate::host::process::platform::platform;
 use crate::module::{AUTO_BOARD, BoardProfile, Hardware};
 
 /// Gives the board `auto` the pause that suits the hardware under `data`, and logs that. Returns a board of
@@ -54,11 +55,13 @@ fn judge(name: &str, hardware: &Hardware) -> Finding {
         "generic" if 0 < hardware.epoch_pause_ms() => Finding::warn(
             "board",
             format!("generic: it is meant for an SSD and would wear a card, but {place}"),
-            "use `--board auto`; for the service, set `FOGFUN_BOARD=auto` in /etc/default/fogfun and restart it",
+            format!("use `--board auto`{}", platform().unless_contained(FOR_SERVICE)),
         ),
         _ => Finding::ok("board", format!("{name}: {place}")),
     }
 }
+
+const FOR_SERVICE: &str = "; for the service, set `FOGFUN_BOARD=auto` in /etc/default/fogfun and restart it";
 
 #[cfg(test)]
 mod tests {

@@ -11,6 +11,7 @@ use super::arguments::{
     ClusterCommand, Command, DlqCommand, FlinkCommand, MessagesCommand, SnapshotCommand, StateCommand,
 };
 use super::{Exit, Failure};
+use crate::host::process::platform::platform;
 
 /// The data directory of the service and of the image.
 pub(super) const OF_SERVICE: &str = "/var/lib/fogfun";
@@ -39,14 +40,14 @@ pub(super) fn choose(command: &mut Command, service: &Path) -> Result<Option<Str
         let text = format!("this folder has no data, and {remedy}. For a node here, add `--data {local}`");
         Err(Failure(exit, text))
     };
+    let remedy = platform().remedy_to_ask();
+    let sudo = platform().unless_contained("sudo and ");
     match (using, is_denied) {
-        (Use::Optional, true) => Ok(Some(format!("To include the service's data in {shown}, use sudo."))),
-        (Use::Keeps, true) => {
-            refuse(Exit::Failed, &format!("the service's in {shown} is private: run this with sudo"))
-        }
+        (Use::Optional, true) => Ok(Some(format!("To include the service's data in {shown}, {remedy}."))),
+        (Use::Keeps, true) => refuse(Exit::Failed, &format!("the service's in {shown} is private: {remedy}")),
         (Use::Destroys, _) => refuse(
             Exit::Usage,
-            &format!("this command cannot be undone: for the service, run it with sudo and `--data {shown}`"),
+            &format!("this command cannot be undone: for the service, run it with {sudo}`--data {shown}`"),
         ),
         (Use::Optional | Use::Keeps, false) => {
             service.clone_into(data);

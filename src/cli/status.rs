@@ -9,10 +9,10 @@ use super::terminal::{BOLD, Colour, FAINT, RED, paint, put, size, wrap};
 use super::words::{bytes, clock, count, duration, grouped};
 use super::{Exit, Failure, arguments, ask, print};
 use crate::admin::copies::{BoardCopy, computes, copies};
-use crate::admin::judgement::{AlarmKind, Judgement, Need, judge};
+use crate::admin::judgement::{AlarmKind, Judgement, Need, THIS_BOARD, judge};
 use crate::admin::status::ClusterStatus;
 use crate::admin::wording::with_data;
-use crate::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, Status, Stopped};
+use crate::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, Status};
 use crate::host::process::clock::{LocalTime, wall_ms};
 use crate::host::process::logger::printable;
 
@@ -118,7 +118,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     let own = own.or_else(|| node.compute.as_ref().map(computes));
     let boards = boards.chain(own.map(|words| ("Computes", words)));
     if !node.serving && node.cluster.is_some() {
-        return boards.chain(super::listener::standby_row(status)).collect();
+        return boards.chain(super::listener::standby_row(status)).chain(not_shown(status)).collect();
     }
     let mqtt = || status.sessions().filter(|session| session.peer.is_none());
     let connected = mqtt().filter(|session| session.is_connected()).count();
@@ -158,6 +158,13 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     rows
 }
 
+/// Tells the reader of a standby's status where the other problems show. The boards gossip only what decides
+/// which of them serves.
+fn not_shown(status: &Status) -> Option<(&'static str, String)> {
+    let active = status.node.cluster.as_ref()?.serves.as_ref().filter(|name| *name != THIS_BOARD)?;
+    Some(("Not shown", format!("problems with messages and results: ask {}", printable(active, &[]))))
+}
+
 /// What timers and ticks wait for after a downtime, if the application has any.
 fn catch_up(status: &Status) -> Option<String> {
     let has_any = 0 < status.sum(|worker| worker.messages_delayed) || status.schedules().next().is_some();
@@ -169,16 +176,13 @@ fn waiting(status: &Status) -> String {
     let results = status.sessions().map(|session| session.outbox_entries).sum::<u64>()
         + status.sum(|worker| worker.records_without_session)
         + status.sum(|worker| worker.stopped.as_ref().map_or(0, |stopped| stopped.results));
-    let is_for_others = status.sessions().any(|session| session.peer.is_some() && 0 < session.outbox_entries)
-        || status.workers.iter().flat_map(|worker| &worker.stopped).any(Stopped::includes_listener)
-        || status.node.serving && 0 < status.sum(|worker| worker.records_without_session);
     // The lag of held results also counts the answers to marks and hellos, and Kafka's transaction markers.
     let reading = status.sessions().filter(|it| !it.flink.as_ref().is_some_and(|flink| flink.has_restarted));
     let kinds = [
         (reading.filter_map(|session| session.lag).fold(0, u64::saturating_add), "record", " in Kafka"),
         (status.listener().map_or(0, |listener| listener.unacknowledged), "record", " to acknowledge"),
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
-        (results, "result", if is_for_others { " to send" } else { " for a broker" }),
+        (results, "result", " to send"),
         (status.sum(|worker| worker.messages_delayed), "timer", ""),
     ];
     let kinds = kinds.iter().filter(|(number, ..)| 0 < *number);
@@ -305,10 +309,17 @@ mod tests {
     }
 
     #[test]
+    fn a_standby_names_the_board_that_knows_about_results() {
+        let status = serde_json::json!({ "node": { "cluster": { "serves": "attic" } } }).into();
+        let row = ("Not shown", "problems with messages and results: ask attic".to_owned());
+        assert_eq!(rows(&status, true).last(), Some(&row));
+    }
+
+    #[test]
     fn results_that_wait_for_a_broker_are_counted() {
         assert_eq!(waiting(&Status::default()), "nothing");
         let worker = serde_json::json!({ "messages_delayed": 1, "sessions": [{ "outbox_entries": 3 }] });
         let status = serde_json::json!({ "workers": [worker] }).into();
-        assert_eq!(waiting(&status), "3 results for a broker, 1 timer");
+        assert_eq!(waiting(&status), "3 results to send, 1 timer");
     }
 }

@@ -31,6 +31,7 @@ use jiff::{Timestamp, ZonedDateTime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::admin::reasons::LATE_READING;
 use crate::function::value::state_name;
 use crate::function::{Context, FunctionError, PersistedValue};
 use crate::value::{TypedValue, json};
@@ -232,7 +233,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         let spans = self.calendar.spans_at(time_ms, zone);
         if let Some(closed) = spans.iter().find(|span| span.end <= state.closed_until_ms()) {
             return Err(WindowError::Late(format!(
-                "the reading of {} is late, and no retry can count it: `{}` has closed the window that ends \
+                "the reading of {} {LATE_READING}: `{}` has closed the window that ends \
                  at {}; for future readings, raise the lateness or handle `WindowError::Late`",
                 text(time_ms, zone),
                 self.name,

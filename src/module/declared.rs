@@ -101,16 +101,9 @@ impl NamedFile {
     ) -> Option<Vec<u8>> {
         let add_error = |error: io::Error| {
             let path = self.path.display();
-            let help = match (self.used_as, error.kind()) {
-                (
-                    FileUse::Users | FileUse::Access | FileUse::ServerCertificate | FileUse::ServerKey,
-                    io::ErrorKind::PermissionDenied,
-                ) => Some(format!(
-                    "give it to the node's user, for the service with `sudo chown fogfun {path}`"
-                )),
-                (FileUse::Users, _) => Some(format!("`fogfun passwd --file {path} NAME` creates it")),
-                _ => None,
-            };
+            let can_be_created =
+                self.used_as == FileUse::Users && error.kind() != io::ErrorKind::PermissionDenied;
+            let help = can_be_created.then(|| format!("`fogfun passwd --file {path} NAME` creates it"));
             report.add(self.place, format!("cannot read `{path}`: {error}"), help)
         };
         read(&self.path).map_err(add_error).ok()

@@ -247,6 +247,7 @@ fn hint(cause: DeadLetterCause) -> Option<&'static str> {
         DeadLetterCause::ServiceUnavailable => {
             Some("A service that the function needs was unavailable. Once it is back, send them again.")
         }
+        DeadLetterCause::Late => Some("The window has closed, so sending them again cannot help. Drop them."),
         DeadLetterCause::NamespaceNotInFlink | DeadLetterCause::Other => None,
     }
 }

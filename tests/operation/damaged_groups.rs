@@ -89,14 +89,14 @@ fn status_counts_an_egress_that_damage_keeps_closed_and_the_results_for_it() {
     for _ in 0..2 {
         wait_until("status counts the egress and its results", PATIENCE, || {
             let (_, text) = rig.command(&["status"]);
-            text.contains("1 of 2 MQTT sessions connected") && text.contains("2 results for a broker")
+            text.contains("1 of 2 MQTT sessions connected") && text.contains("2 results to send")
         });
         fold(&rig);
         rig.node.stop();
         let (code, text) = rig.command(&["status"]);
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(code == Some(4) && text.contains("counting/out does not connect"), "{text}");
-        assert!(text.contains("2 results for a broker"), "{text}");
+        assert!(text.contains("2 results to send"), "{text}");
         rig.node.start();
     }
     let (code, said) = rig.command(&["doctor", "--accept"]);

@@ -14,8 +14,15 @@ fn results_that_wait_for_a_broker_are_counted_at_rest() {
     let Some(mut rig) = Rig::start_with("", "", absent_egress) else { return };
     wait_until("the ingress is subscribed", PATIENCE, || rig.broker.has_subscription("counting-in", "in/+"));
     rig.send(&[("a", "1"), ("a", "2"), ("b", "1")]);
-    let counts_them = |rig: &Rig| rig.command(&["status"]).1.contains("3 results for a broker");
+    let counts_them = |rig: &Rig| rig.command(&["status"]).1.contains("3 results to send");
     wait_until("the results wait", PATIENCE, || counts_them(&rig));
     rig.node.stop();
     assert!(counts_them(&rig), "{}", rig.command(&["status"]).1);
+
+    let module = rig.node.module_path();
+    let doctor = |rig: &Rig| rig.command(&["doctor", module.to_str().unwrap()]).1;
+    assert!(!doctor(&rig).contains("egress-removed"));
+    rig.node.set_module(&std::fs::read_to_string(&module).unwrap().replace("counting/out", "counting/new"));
+    let said = doctor(&rig);
+    assert!(said.contains("warn  egress-removed") && said.contains("names: counting/out"), "{said}");
 }

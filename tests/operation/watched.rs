@@ -130,7 +130,8 @@ fn the_doctor_finds_the_broker_that_is_not_there() {
 fn the_doctor_takes_module_and_variables_from_the_running_node() {
     let port = free_port();
     let module = module_yaml::quiet(port).replace(&format!(":{port}"), ":${PORT_OF_NODE}");
-    let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &[]);
+    // This program has another module built in.
+    let mut node = Node::new(&crate::support::node::example("fridge"), &module, &[]);
     node.start_with(&[("PORT_OF_NODE", &port.to_string())]);
     node.wait_ready();
     let report = String::from_utf8(node.command(&["doctor"]).stdout).unwrap();

@@ -1,6 +1,6 @@
 //! Storage faults in a cluster. Each board gossips its own, so every board reports them all.
 
-use super::{AlarmKind, Need, THIS_BOARD, because};
+use super::{AlarmKind, KERNEL_LOG, Need, THIS_BOARD, because};
 use crate::admin::status::{BoardStatus, ClusterStatus, FaultStatus, HostStatus};
 use crate::admin::{FaultKind, sentences};
 
@@ -102,7 +102,7 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>) -> Need {
             AlarmKind::ReadOnly,
             format!("The disk of {name} is read-only"),
             "The disk may be broken: check that board's kernel log. With a new disk and an empty data directory, the board gets a copy.",
-            Some("journalctl -k"),
+            Some(KERNEL_LOG),
         ),
         FaultKind::BaseFull => (
             AlarmKind::BaseFull,
@@ -114,7 +114,7 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>) -> Need {
             AlarmKind::DiskHangs,
             format!("A write to the disk of {name} hangs"),
             "If this happens again, replace the disk. With an empty data directory the board gets a copy.",
-            Some("journalctl -k"),
+            Some(KERNEL_LOG),
         ),
         FaultKind::Degraded => {
             let text = because(format!("The storage of {name} has lost data"), &fault.text);
@@ -126,7 +126,7 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>) -> Need {
             AlarmKind::WriteFailed,
             because(format!("Writes to the storage of {name} fail"), &fault.text),
             "Check that board's kernel log. The board retries, and catches up by itself.",
-            Some("journalctl -k"),
+            Some(KERNEL_LOG),
         ),
     };
     let follows = match spare {

@@ -15,7 +15,7 @@
 //!   password and an absent subscriber are no stall.
 //! - A stall that another need explains is not reported twice.
 
-use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Need, Status, because};
+use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, KERNEL_LOG, LATE_AFTER_MS, Need, Status, because};
 use crate::admin::ConnectorStatus;
 
 /// Reports a stall that none of the `reported` needs explains.
@@ -49,7 +49,7 @@ fn of_commit(status: &Status, clock: &Clock) -> Option<Need> {
     let since = committing_since_ms(status).filter(|since| HANGS_AFTER_MS <= clock.age_ms(*since))?;
     let text = "Nothing is acknowledged or sent, because a write to storage does not finish".to_owned();
     let advice = "Nothing acknowledged is lost, and the node resumes when the write ends. Check the disk, and on several boards the network.";
-    let need = Need::new(AlarmKind::CommitHangs, text, advice).halting().with_command("journalctl -k");
+    let need = Need::new(AlarmKind::CommitHangs, text, advice).halting().with_command(KERNEL_LOG);
     Some(Need { since_ms: clock.wall(since), ..need })
 }
 

@@ -6,7 +6,7 @@ use crate::admin::judgement::AlarmKind;
 use crate::admin::metrics::{HostSensors, THROTTLED_FLAGS};
 use crate::admin::sentences::connection_cause;
 use crate::admin::wording::with_data;
-use crate::admin::{Status, judgement};
+use crate::admin::{Platform, Status, judgement};
 use crate::cli::finding::Finding;
 use crate::connector::ConnectorConfig;
 use crate::connector::moving::GATEWAY;
@@ -31,18 +31,23 @@ const RECEIVE_MAXIMUM_MIN: u16 = 100;
 /// File descriptors for the log, the base, listeners and their clients, with a margin.
 const DESCRIPTORS_OF_A_NODE: u64 = 128;
 
-pub(super) fn clock(is_synchronised: bool) -> Finding {
+pub(super) fn clock(is_synchronised: bool, platform: &Platform) -> Finding {
     if is_synchronised {
         return Finding::ok("clock", "synchronised");
     }
+    let how = platform.unless_contained(" with `timedatectl set-ntp true`");
     Finding::warn(
         "clock",
         "the kernel's clock is not synchronised: time that passes while the board is off does not count for delayed messages",
-        "`timedatectl set-ntp true`, and check that the board reaches a time server",
+        platform.on_machine(&format!("switch on NTP{how}, and check that the board reaches a time server")),
     )
 }
 
-pub(super) fn memory_groups(has: Option<bool>, command_line_file: Option<&str>) -> Finding {
+pub(super) fn memory_groups(
+    has: Option<bool>,
+    command_line_file: Option<&str>,
+    platform: &Platform,
+) -> Finding {
     let name = "memory-cgroup";
     match has {
         Some(true) => Finding::ok(name, "enabled"),
@@ -52,7 +57,11 @@ pub(super) fn memory_groups(has: Option<bool>, command_line_file: Option<&str>) 
             let advice = format!(
                 "append `cgroup_enable=memory cgroup_memory=1` to the one line of {file} and restart the board"
             );
-            Finding::warn(name, "disabled: memory limits of containers and units have no effect", advice)
+            Finding::warn(
+                name,
+                "disabled: memory limits of containers and units have no effect",
+                platform.on_machine(&advice),
+            )
         }
     }
 }
@@ -187,19 +196,19 @@ pub(super) fn descriptors(
     connections: u64,
     for_clients: u64,
     lack: Option<String>,
+    platform: &Platform,
 ) -> Finding {
     let name = "file-descriptors";
     let least = DESCRIPTORS_OF_A_NODE + connections;
     let needed = least.max(for_clients);
+    let raise = match platform {
+        Platform::Pod => "raise the limit of open files in the machine's container runtime",
+        Platform::Container => "raise the container's limit with `--ulimit nofile=`",
+        Platform::Machine | Platform::Unknown(_) => "raise `LimitNOFILE=` in the unit, or `ulimit -n`",
+    };
     match (max, lack) {
-        (Some(max), _) if max < least => {
-            let advice = "raise `LimitNOFILE=` in the unit, or `ulimit -n`";
-            Finding::fail(name, format!("{max}, {needed} are needed"), advice)
-        }
-        (_, Some(text)) => {
-            let advice = "raise `LimitNOFILE=` in the unit or `ulimit -n`, or lower `connectionsMax`";
-            Finding::warn(name, text, advice)
-        }
+        (Some(max), _) if max < least => Finding::fail(name, format!("{max}, {needed} are needed"), raise),
+        (_, Some(text)) => Finding::warn(name, text, format!("{raise}, or lower `connectionsMax`")),
         (Some(max), None) => Finding::ok(name, format!("{max}, {needed} are needed")),
         (None, None) => Finding::ok(name, "no limit"),
     }
@@ -389,17 +398,27 @@ mod tests {
         );
         assert_eq!(page_size(Some(16_384)).verdict, Warn);
         assert_eq!(page_size(Some(4_096)).verdict, Good);
+        let machine = &Platform::Machine;
+        let descriptors =
+            |max, connections, for_clients, lack| descriptors(max, connections, for_clients, lack, machine);
         assert_eq!(descriptors(Some(64), 0, 0, None).verdict, Fail);
         assert_eq!(descriptors(Some(1024), 20, 0, None).verdict, Good);
         assert_eq!(descriptors(Some(256), 32, 1_280, Some(String::new())).verdict, Warn);
         assert_eq!(descriptors(Some(2_000), 32, 1_280, None).text, "2000, 1280 are needed");
-        assert_eq!(clock(false).verdict, Warn);
-        let disabled = memory_groups(Some(false), Some("/boot/cmdline.txt"));
+        assert_eq!(clock(false, machine).verdict, Warn);
+        let disabled = memory_groups(Some(false), Some("/boot/cmdline.txt"), machine);
         assert_eq!(disabled.verdict, Warn);
         let advice = disabled.advice.unwrap();
         assert!(
             advice.contains("cgroup_enable=memory cgroup_memory=1") && advice.contains("/boot/cmdline.txt")
         );
+    }
+
+    #[test]
+    fn a_pod_is_sent_to_its_machine_for_the_clock() {
+        assert!(clock(false, &Platform::Machine).advice.unwrap().contains("`timedatectl set-ntp true`"));
+        let advice = clock(false, &Platform::Pod).advice.unwrap();
+        assert!(advice.starts_with("on the machine that runs this pod, switch on NTP, and"), "{advice}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use super::arguments::Doctor;
 use super::finding::{Finding, Verdict};
 use super::{Exit, Failure, ask, listener, load, print};
 use crate::Module;
+use crate::admin::judgement::AlarmKind;
 use crate::admin::wording::{with_data, with_data_in};
 use crate::admin::{AdminRequest, FlinkStatus, Status};
 use crate::host::commands::examine;
@@ -19,6 +20,7 @@ use crate::host::connections::kafka_probe;
 use crate::host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
 use crate::host::http::egress;
 use crate::host::node::start;
+use crate::host::process::platform::platform;
 use crate::host::process::{clock, sensors};
 use crate::http::egress::{EgressConfig, REQUESTS_MAX};
 use crate::module::{BoardProfile, Specification};
@@ -66,6 +68,7 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
     findings.push(super::board::finding(arguments));
     if let Some(specification) = &specification {
         findings.extend(offsets(specification, &status));
+        findings.extend(running.is_none().then(|| removed_egresses(specification, &status)).flatten());
         findings.extend(for_flink(specification, &status));
         findings.extend(ports(specification, running.is_some()));
         findings.extend(examine_brokers(specification, &status));
@@ -113,14 +116,15 @@ fn examine_node(
     (status, findings)
 }
 
-/// Loads the module that `doctor` was given, or else that of the running node.
+/// Loads the module that `doctor` was given, or else that of the running node, or else the default one.
 fn examine_module(
     module: &Module,
     arguments: &Doctor,
     board: &BoardProfile,
 ) -> (Option<Specification>, Finding) {
-    let is_given = arguments.module.is_some() || module.embedded().is_some();
-    let of_node = if is_given { None } else { module_of_node(&arguments.data) };
+    let of_node =
+        if arguments.module.is_some() { None } else { module_of_node(module.embedded(), &arguments.data) };
+    let is_given = arguments.module.is_some() || of_node.is_none() && module.embedded().is_some();
     let specification = of_node.unwrap_or_else(|| {
         let (name, text) = load::module_text(module.embedded(), arguments.module.as_deref())?;
         Ok((load::specification(&name, &text, board)?, name))
@@ -140,9 +144,10 @@ fn examine_module(
 
 fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
     let sensors = sensors::read();
+    let platform = platform();
     let mut findings = vec![
-        judge::clock(clock::proven_wall_ms().is_some()),
-        judge::memory_groups(examine::has_memory_groups(), examine::command_line_file()),
+        judge::clock(clock::proven_wall_ms().is_some(), &platform),
+        judge::memory_groups(examine::has_memory_groups(), examine::command_line_file(), &platform),
         judge::temperature(sensors.temperature_milli),
         judge::power(&sensors),
         judge::page_size(examine::page_bytes()),
@@ -152,7 +157,7 @@ fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
     // This raises the limit as the node would, so it comes first.
     let lack = config.and_then(lack_of_files);
     let for_clients = config.map_or(0, files_needed);
-    findings.push(judge::descriptors(examine::descriptors_max(), connections, for_clients, lack));
+    findings.push(judge::descriptors(examine::descriptors_max(), connections, for_clients, lack, &platform));
     findings
 }
 
@@ -174,17 +179,18 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Findin
 }
 
 /// Loads the running node's module with its variables and board, and also returns the file's name.
-fn module_of_node(data: &Path) -> Option<Result<(Specification, String), Failure>> {
+fn module_of_node(embedded: Option<&str>, data: &Path) -> Option<Result<(Specification, String), Failure>> {
     let (launch, run) = load::run_of_node(data)?;
-    let path = launch.path(run.module.as_deref().unwrap_or(Path::new("module.yaml")));
-    // The module may be built into the node's program.
-    if run.module.is_none() && !path.exists() {
+    let default = embedded.is_none().then_some(Path::new("module.yaml"));
+    let path = run.module.as_deref().or(default).map(|path| launch.path(path));
+    // The node may run another program, which has its module built in.
+    if run.module.is_none() && path.as_ref().is_some_and(|path| !path.exists()) {
         return None;
     }
     as_node(data, || {
         let file = launch.path(run.board.as_ref());
         let board = load::board(file.to_str().filter(|_| file.is_file()).unwrap_or(&run.board))?;
-        let (name, text) = load::module_text(None, Some(&path))?;
+        let (name, text) = load::module_text(embedded, path.as_deref())?;
         Ok((load::specification_in(&|name| launch.variable(name), &name, &text, &board)?, name))
     })
 }
@@ -230,8 +236,11 @@ fn disk(data: &Path, board: &BoardProfile) -> Vec<Finding> {
     };
     let wrong = |name: &str, error: std::io::Error| {
         let advice = match error.kind() {
-            std::io::ErrorKind::StorageFull => "free some space: the check writes 8 MiB",
-            _ => "run this as the node's user",
+            std::io::ErrorKind::StorageFull => "free some space: the check writes 8 MiB".to_owned(),
+            std::io::ErrorKind::ReadOnlyFilesystem => {
+                "name a `--data` on a disk or volume that can be written".to_owned()
+            }
+            _ => platform().remedy_to_write(),
         };
         Finding::fail(name, format!("{}: {error}", directory.display()), advice)
     };
@@ -256,6 +265,18 @@ fn offsets(specification: &Specification, status: &Status) -> Vec<Finding> {
             .push(Finding::ok("offsets", "not compared with the module: only the active board can do that"));
     }
     findings
+}
+
+/// Finds the results that a start with this module would leave waiting. A stopped node knows no module, so
+/// its status lists every egress that has results.
+fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<Finding> {
+    let connectors = specification.connectors();
+    let with_results = at_rest.workers.iter().flat_map(|worker| &worker.egresses_without_session);
+    let is_removed = |name: &&str| connectors.iter().all(|config| config.home_id() != *name);
+    let removed: Vec<&str> = with_results.map(String::as_str).filter(is_removed).collect();
+    let text = format!("results wait for an egress that the module no longer names: {}", removed.join(", "));
+    let advice = "keep the egress in the module, with an `address` or `url` that works, until they are sent";
+    (!removed.is_empty()).then(|| Finding::warn(AlarmKind::EgressRemoved.as_str(), text, advice))
 }
 
 /// Names what Flink cannot run of a module with its document. Only a running node says if it has moved.
@@ -285,8 +306,10 @@ fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
         let with_tls = listener.tls.as_ref().map(|tls| of("listener", (ip, tls.port).into(), remedy_for_tls));
         std::iter::once(of("listener", (ip, listener.port).into(), remedy)).chain(with_tls)
     });
-    let advice =
-        |_, _: &_| "stop the program that `ss -ltnp` shows at the port, or choose another `port`".to_owned();
+    let advice = |_, _: &_| {
+        let how = platform().unless_contained(" (see `ss -ltnp`)");
+        format!("stop the program that has the port{how}, or choose another `port`")
+    };
     specification
         .http
         .iter()

@@ -17,6 +17,7 @@ use crate::flink::{Deployment, Edge, next_name, topics};
 use crate::host::commands::launch::{Launch, as_node};
 use crate::host::connections::kafka_probe::prepare_topic;
 use crate::host::process::clock::wall_ms;
+use crate::host::process::platform::platform;
 use crate::host::storage::files::read_small_text;
 
 pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Failure> {
@@ -90,8 +91,10 @@ impl<'a> Source<'a> {
         if self.launch.is_none() {
             return work();
         }
-        let refusal = "cannot read the node's module as the node's user: name the module, or use sudo";
-        as_node(self.data, work).unwrap_or_else(|| Err(refusal.to_owned().into()))
+        let remedy = platform().remedy_to_ask();
+        let refusal =
+            format!("cannot read the node's module as the node's user: name the module, or {remedy}");
+        as_node(self.data, work).unwrap_or_else(|| Err(refusal.into()))
     }
 
     fn deployment(&self, module: Module) -> Result<Deployment, Failure> {

@@ -14,6 +14,7 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{CertificateError, ClientConfig, ClientConnection, RootCertStore};
 
+use crate::host::storage::files::read_provided;
 use crate::value::credentials::{Secret, TlsFiles};
 use crate::value::text::without_bom;
 
@@ -90,7 +91,7 @@ pub(super) fn private_key(
     password: Option<&Secret>,
 ) -> Result<PrivateKeyDer<'static>, TlsError> {
     let wrong = |text: String| TlsError::File { path: path.display().to_string(), text };
-    let pem = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+    let pem = read_provided(path).map_err(|error| wrong(error.to_string()))?;
     let text = String::from_utf8_lossy(without_bom(&pem));
     let Some(encrypted) = encrypted_part(&text) else {
         return PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| wrong(describe_pem(&error)));
@@ -131,7 +132,7 @@ fn roots(files: &TlsFiles) -> Result<RootCertStore, TlsError> {
 
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = |text: String| TlsError::File { path: path.display().to_string(), text };
-    let pem = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+    let pem = read_provided(path).map_err(|error| wrong(error.to_string()))?;
     let certificates = CertificateDer::pem_slice_iter(without_bom(&pem));
     certificates.collect::<Result<_, _>>().map_err(|error| wrong(describe_pem(&error)))
 }

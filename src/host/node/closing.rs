@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::pause::wait_at_most;
 use crate::host::process::notify::Supervisor;
+use crate::host::process::platform::platform;
 
 /// Waits for the store's thread, which has been told to end. Fails if the disk hangs.
 pub(super) fn wait_for_store(store: &JoinHandle<()>) -> Result<(), String> {
@@ -20,12 +21,17 @@ fn wait(is_closed: impl Fn() -> bool, usual: Duration, extra: Duration) -> Resul
     log::warn!("the disk is slow: waiting up to {seconds} s more to record the end of the log");
     Supervisor::from_environment().extend();
     wait_at_most(extra, &is_closed);
-    if is_closed() { Ok(()) } else { Err(NOT_RECORDED.to_owned()) }
+    if is_closed() { Ok(()) } else { Err(not_recorded()) }
 }
 
-const NOT_RECORDED: &str = "the disk hangs, so the end of the log is not recorded. The next start is like one \
-    after a power cut, and cannot notice if the disk loses the last records. Check the kernel's log \
-    (`journalctl -k`), and replace the disk if this happens again";
+fn not_recorded() -> String {
+    format!(
+        "the disk hangs, so the end of the log is not recorded. The next start is like one after a power cut, \
+         and cannot notice if the disk loses the last records. Check the machine's kernel log{}, and replace \
+         the disk if this happens again",
+        platform().unless_contained(" (`journalctl -k`)")
+    )
+}
 
 /// A sound disk needs less for the two syncs of a close (chosen).
 const USUAL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -40,7 +46,7 @@ mod tests {
 
     #[test]
     fn a_stop_fails_if_the_store_never_closes() {
-        assert_eq!(wait(|| false, Duration::ZERO, Duration::ZERO), Err(NOT_RECORDED.to_owned()));
+        assert_eq!(wait(|| false, Duration::ZERO, Duration::ZERO), Err(not_recorded()));
     }
 
     #[test]

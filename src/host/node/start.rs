@@ -491,7 +491,7 @@ pub(in crate::host) fn require_data(data: &Path) -> Result<(), String> {
     let why = match data.join("log").metadata() {
         Ok(log) if log.is_dir() => return Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-            "permission denied: run this with sudo, or as the node's user"
+            return Err(format!("{}: permission denied: {}", data.display(), platform().remedy_to_ask()));
         }
         _ if data.join("base").is_dir() => {
             return Err(format!("{}: {}", data.display(), with_data_in(&OpenError::ManifestLost, data)));

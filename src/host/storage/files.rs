@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{CWD, Gid, RenameFlags, Uid, renameat_with};
 
+use crate::admin::wording::without_error_number;
 use crate::host::process::failpoint::{self, Point};
 use crate::host::process::notify::Supervisor;
+use crate::host::process::platform::platform;
 use crate::limits::MODULE_BYTES_MAX;
 use crate::store::Disk;
 
@@ -59,7 +61,8 @@ impl FileDisk {
     pub fn open_waiting(path: &Path, wait_max: Duration) -> Result<Self, DirectoryError> {
         let failed = |source| DirectoryError::Failed { path: path.to_owned(), source };
         create_directory(path).map_err(failed)?;
-        let mut lock = private().create(true).truncate(false).open(path.join(LOCK)).map_err(failed)?;
+        let lock = private().create(true).truncate(false).open(path.join(LOCK));
+        let mut lock = lock.map_err(unwritable).map_err(failed)?;
         lock_waiting(path, &mut lock, wait_max)?;
         note_process(&mut lock, wait_max.is_zero()).map_err(failed)?;
         let directory = File::open(path).map_err(failed)?;
@@ -87,13 +90,42 @@ impl FileDisk {
 /// Reads a configuration file or a secret. Refuses one of more than [`MODULE_BYTES_MAX`] without reading on.
 pub(crate) fn read_small(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    let file = File::open(path).map_err(|error| unreadable(path, error))?;
+    file.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     if MODULE_BYTES_MAX < bytes.len() {
         let text =
             format!("the file has more than {MODULE_BYTES_MAX} bytes; check that it is the right file");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
     Ok(bytes)
+}
+
+/// Reads a file that the operator provides, of any size.
+pub(in crate::host) fn read_provided(path: &Path) -> io::Result<Vec<u8>> {
+    fs::read(path).map_err(|error| unreadable(path, error))
+}
+
+/// Adds the remedy to the error of a file that this process may not read.
+fn unreadable(path: &Path, error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => with_remedy(&error, &platform().remedy_to_read(path)),
+        _ => error,
+    }
+}
+
+/// Adds the remedy to the error of a data directory in which this process may not write.
+fn unwritable(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => with_remedy(&error, &platform().remedy_to_write()),
+        io::ErrorKind::ReadOnlyFilesystem if platform().is_contained() => {
+            with_remedy(&error, "mount a writable volume, and name it with --data")
+        }
+        _ => error,
+    }
+}
+
+fn with_remedy(error: &io::Error, remedy: &str) -> io::Error {
+    io::Error::new(error.kind(), format!("{}; {remedy}", without_error_number(&error.to_string())))
 }
 
 /// Reads text in UTF-8, UTF-16 or Windows-1252, with the bound of [`read_small`].
@@ -227,7 +259,7 @@ pub(in crate::host) fn create_directory(path: &Path) -> io::Result<()> {
         create_directory(parent)?;
     }
     match fs::create_dir(path) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(unwritable(error)),
         _ => {}
     }
     sync_directory(parent)
@@ -337,3 +369,24 @@ impl Disk for FileDisk {
 const LOCK: &str = "lock";
 /// Follows the process id in the lock file if the holder is a command.
 const COMMAND: &str = " command";
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn only_a_denied_access_gets_the_remedy_of_the_platform() {
+        let key = Path::new("key");
+        let denied = [unreadable(key, Errno::ACCESS.into()), unwritable(Errno::ACCESS.into())];
+        for (error, remedy) in
+            denied.iter().zip([platform().remedy_to_read(key), platform().remedy_to_write()])
+        {
+            assert_eq!(error.kind(), io::ErrorKind::PermissionDenied);
+            assert_eq!(error.to_string(), format!("Permission denied; {remedy}"));
+        }
+        assert!(unreadable(key, Errno::NOENT.into()).raw_os_error().is_some());
+        assert!(unwritable(Errno::NOSPC.into()).raw_os_error().is_some());
+    }
+}

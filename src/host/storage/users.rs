@@ -27,7 +27,7 @@ pub(crate) fn random_password() -> Result<String, String> {
 /// A missing file has no users.
 pub(in crate::host) fn read(path: &Path) -> Result<Users, String> {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    match fs::read(path) {
+    match files::read_provided(path) {
         Ok(bytes) => Users::read(&bytes).map_err(|error| with_path(&error)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Users::default()),
         Err(error) => Err(with_path(&error)),

@@ -138,8 +138,7 @@ fn city_of(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or_default()
 }
 
-const EXAMPLE: &str =
-    "such as `Europe/Berlin` or `America/Los_Angeles`; `timedatectl list-timezones` lists them";
+const EXAMPLE: &str = "such as `Europe/Berlin` or `America/Los_Angeles`; on a machine with systemd, `timedatectl list-timezones` lists them";
 /// The length of `CEST`.
 const ABBREVIATION_BYTES_MAX: usize = 4;
 /// Chosen: a Raspberry Pi takes in some ten thousand records in this time, and an alarm is still of use.

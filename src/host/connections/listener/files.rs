@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use smol::Timer;
 
+use crate::host::storage::files::read_provided;
 use crate::mqtt::listener::io::Input;
 use crate::mqtt::listener::{AccessList, ListenerConfig};
 
@@ -34,7 +35,7 @@ pub(super) fn trouble(kind: &'static str, error: Option<String>) -> Input {
 
 pub(super) fn read_access_list(path: &Path, config: &ListenerConfig) -> Result<Arc<AccessList>, String> {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let bytes = std::fs::read(path).map_err(|error| with_path(&error))?;
+    let bytes = read_provided(path).map_err(|error| with_path(&error))?;
     let list = AccessList::read(&bytes).map_err(|error| with_path(&error))?;
     if list.names_users() && config.users_file.is_none() {
         return Err(with_path(&"it has rules for users, but the listener has no `usersFile`"));

@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::host::process::platform::platform;
 use crate::mqtt::listener::ListenerConfig;
 
 pub struct Ports(Vec<(TcpListener, Transport)>);
@@ -106,9 +107,10 @@ fn bind_both_families(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// The ways out of a failure to listen at this port.
 pub fn remedy(port: u16, error: &io::Error) -> String {
+    let how = platform().unless_contained(STOP_MOSQUITTO);
     match error.kind() {
         ErrorKind::AddrInUse => format!(
-            "if a broker such as Mosquitto has the port, stop that broker for good ({STOP_MOSQUITTO}); or use that broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in such a document"
+            "if a broker such as Mosquitto has the port, stop that broker for good{how}; or use that broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in such a document"
         ),
         ErrorKind::AddrNotAvailable => "set `address` to one of this board's IP addresses".to_owned(),
         _ => "choose another `address` or `port`".to_owned(),
@@ -118,13 +120,14 @@ pub fn remedy(port: u16, error: &io::Error) -> String {
 /// The ways out of a failure to listen at the port with TLS.
 pub fn remedy_for_tls(port: u16, error: &io::Error) -> String {
     if error.kind() == ErrorKind::AddrInUse {
-        format!("stop the program that has the port ({STOP_MOSQUITTO}), or choose another `port` in `tls`")
+        let how = platform().unless_contained(STOP_MOSQUITTO);
+        format!("stop the program that has the port{how}, or choose another `port` in `tls`")
     } else {
         remedy(port, error)
     }
 }
 
-const STOP_MOSQUITTO: &str = "for Mosquitto: `sudo systemctl disable --now mosquitto`";
+const STOP_MOSQUITTO: &str = " (for Mosquitto: `sudo systemctl disable --now mosquitto`)";
 
 /// Raises the process's limit of files as far as needed and allowed. Returns how many connections fit.
 pub(super) fn room_for(connections: usize) -> usize {

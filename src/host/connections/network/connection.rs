@@ -17,6 +17,7 @@ use crate::host::connections::reactor::Reactor;
 use crate::host::connections::stream::Stream;
 use crate::host::connections::{dial, tls};
 use crate::host::process::failpoint::{self, Point};
+use crate::host::storage::files::read_provided;
 use crate::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use crate::mqtt::config::Broker;
 use crate::remote::url::Server;
@@ -228,7 +229,7 @@ pub(in crate::host) async fn open_peer(peer: &Peer) -> io::Result<Stream> {
 /// Reads the password for the next login. Without a usable file, returns `None`: the previous password stays.
 pub(in crate::host) async fn read_password(file: Option<PathBuf>) -> Option<Secret> {
     let file = file?;
-    match smol::unblock(move || std::fs::read(&file).map_err(|error| (file, error))).await {
+    match smol::unblock(move || read_provided(&file).map_err(|error| (file, error))).await {
         Ok(bytes) => Secret::of_file(bytes),
         Err((file, error)) => {
             log::warn!("{}: {error}; logging in with the previous password", file.display());

@@ -34,6 +34,7 @@ use crate::connector::io::Parcel;
 use crate::host::connections::server::{ConnectorServer, ServerStart};
 use crate::host::event::Event;
 use crate::host::process::inbox::Inbox;
+use crate::host::process::platform::platform;
 use crate::http::config::{HttpConfig, HttpRole};
 use crate::http::connector::Committed;
 use crate::http::server::CONNECTIONS_MAX;
@@ -197,6 +198,9 @@ impl Shared {
 
 fn refusal_to_listen(name: &str, listen: SocketAddr, error: &io::Error) -> String {
     let help = match error.kind() {
+        ErrorKind::AddrInUse if platform().is_contained() => {
+            "choose another `port`, or stop the process that uses it"
+        }
         ErrorKind::AddrInUse => "choose another `port`, or stop the process that uses it (see `ss -ltnp`)",
         ErrorKind::AddrNotAvailable => "set `address` to one of this board's IP addresses",
         ErrorKind::PermissionDenied => "ports below 1024 need privileges: choose another `port`",

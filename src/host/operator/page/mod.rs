@@ -34,6 +34,7 @@ use crate::host::event::Event;
 use crate::host::http::server::{HttpServer, RequestsPerConnection};
 use crate::host::process::clock::{self, Clock};
 use crate::host::process::inbox::Inbox;
+use crate::host::process::platform::platform;
 use crate::host::process::sensors;
 use crate::http::server::request::Refusal;
 use crate::module::Application;
@@ -97,12 +98,7 @@ pub(in crate::host) fn listen(
     let here = listener.get_ref().local_addr().unwrap_or(address);
     log::info!("{PAGE_WORDS}http://{here}/");
     if here.ip() == ADDRESS.ip() {
-        let port = here.port();
-        let host = sensors::host_name();
-        log::info!(
-            "to open it from another computer, run `ssh -L {port}:{here} USER@{host}` there, \
-             or use `fogfun passwd NAME` and `--page 0.0.0.0`"
-        );
+        log::info!("{}", platform().way_to_page(&sensors::host_name(), here.port()));
     }
     let application = start.application;
     let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::Many, start.inbox);
