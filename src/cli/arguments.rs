@@ -280,6 +280,9 @@ pub(super) struct ClusterKey {
     pub(super) file: Option<PathBuf>,
 }
 
+/// In place of a snapshot's file or directory, this names standard input or output.
+pub(super) const STANDARD_STREAM: &str = "-";
+
 /// Back up the whole state to one file, or restore it.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "snapshot", example = "{command_name} create /mnt/backup --data /var/lib/fogfun")]
@@ -301,8 +304,8 @@ pub(super) enum SnapshotCommand {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "create", example = "{command_name} /mnt/backup --data /var/lib/fogfun")]
 pub(super) struct SnapshotCreate {
-    /// an existing directory, or s3://BUCKET/PREFIX (default: the current directory); if the node writes its
-    /// own snapshots there, `run --keep` deletes this one in its turn
+    /// an existing directory, s3://BUCKET/PREFIX, or - for standard output (default: the current directory);
+    /// if the node writes its own snapshots there, `run --keep` deletes this one in its turn
     #[argh(positional, default = "String::from(\".\")")]
     pub(super) place: String,
     /// the data directory (default: data, else the service's)
@@ -323,7 +326,7 @@ pub(super) struct SnapshotList {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "inspect", example = "{command_name} FILE")]
 pub(super) struct SnapshotInspect {
-    /// the file, or s3://BUCKET/PREFIX/FILE
+    /// the file, s3://BUCKET/PREFIX/FILE, or - for standard input
     #[argh(positional)]
     pub(super) file: String,
 }
@@ -332,7 +335,7 @@ pub(super) struct SnapshotInspect {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "restore", example = "{command_name} FILE --data /var/lib/fogfun")]
 pub(super) struct SnapshotRestore {
-    /// the file, or s3://BUCKET/PREFIX/FILE
+    /// the file, s3://BUCKET/PREFIX/FILE, or - for standard input
     #[argh(positional)]
     pub(super) file: String,
     /// the data directory, which must hold no state (default: data)

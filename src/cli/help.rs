@@ -3,7 +3,7 @@
 
 use argh::{EarlyExit, FromArgs, SubCommands};
 
-use super::arguments::{Command, Program};
+use super::arguments::{Command, Program, STANDARD_STREAM};
 use crate::value::suggest;
 
 /// Returns the command, or the help or error to print. `name` is that of the running program.
@@ -13,7 +13,7 @@ pub(super) fn parse(name: &str, words: &[&str]) -> Result<Program, EarlyExit> {
         ["--help" | "-h" | "help"] => return Err(EarlyExit { output: overview(name), status: Ok(()) }),
         _ => {}
     }
-    let error = match Program::from_args(&[name], words) {
+    let error = match Program::from_args(&[name], &with_dash_as_file(words)) {
         Err(EarlyExit { output, status: Err(()) }) => output,
         parsed => return parsed,
     };
@@ -30,6 +30,20 @@ pub(super) fn parse(name: &str, words: &[&str]) -> Result<Program, EarlyExit> {
         None => error,
     };
     Err(output.into())
+}
+
+/// Moves the `-` of a `snapshot` command behind a `--`, because the parser takes it for an option elsewhere.
+fn with_dash_as_file<'w>(words: &[&'w str]) -> Vec<&'w str> {
+    let mut words = words.to_vec();
+    let before_dash = words.windows(2).position(|pair| pair[0] != "--data" && pair[1] == STANDARD_STREAM);
+    if let Some(before_dash) = before_dash
+        && words.starts_with(&["snapshot"])
+        && !words.contains(&"--")
+    {
+        words.remove(before_dash + 1);
+        words.extend(["--", STANDARD_STREAM]);
+    }
+    words
 }
 
 /// Returns the help of the command that `words` begin, unless one of them is wrong.
@@ -106,6 +120,20 @@ mod tests {
             assert_eq!(exit_of(&format!("{command} -h")), exit_of(&format!("{command} --help")), "{command}");
         }
         assert!(parse("fogfun", &["timers", "--id", "-h"]).is_ok());
+    }
+
+    #[test]
+    fn a_dash_is_the_file_of_a_snapshot_wherever_it_stands() {
+        for line in
+            ["snapshot create - --data d", "snapshot create --data d -", "snapshot create --data d -- -"]
+        {
+            let words: Vec<&str> = line.split(' ').collect();
+            assert_eq!(with_dash_as_file(&words), ["snapshot", "create", "--data", "d", "--", "-"]);
+            assert!(parse("fogfun", &words).is_ok(), "{line}");
+        }
+        for unchanged in [["snapshot", "create", "--data", "-"], ["timers", "--json", "--id", "-"]] {
+            assert_eq!(with_dash_as_file(&unchanged), unchanged);
+        }
     }
 
     #[test]

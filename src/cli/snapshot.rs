@@ -1,6 +1,11 @@
-//! The command `snapshot`: the whole state in one file.
+//! The command `snapshot`: the whole state in one file, or in a stream for a container without a shell.
 
-use super::arguments::SnapshotCommand;
+use std::fs::File;
+use std::io::{BufRead, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use super::arguments::{STANDARD_STREAM, SnapshotCommand};
 use super::ask::table;
 use super::words::{bytes, clock_with_seconds, count, grouped};
 use super::{Exit, Failure, print};
@@ -16,18 +21,20 @@ use crate::state::key::Key;
 pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
     match command {
         SnapshotCommand::Create(arguments) => {
-            let place = Destination::parse(&arguments.place)?;
-            let saved = snapshots::create(&arguments.data, &place)?;
-            print(&place.show(&saved.name));
-            if let Some(lacks) = saved.lacks {
+            let lacks = match arguments.place.as_str() {
+                STANDARD_STREAM => create_on_standard_output(&arguments.data)?,
+                place => create_in(&Destination::parse(place)?, &arguments.data)?,
+            };
+            if let Some(lacks) = lacks {
                 let text = format!("the snapshot is not whole, so keep your older ones: {lacks}");
                 return Err(Failure(Exit::Degraded, text));
             }
         }
         SnapshotCommand::List(arguments) => list(&Destination::parse(&arguments.place)?)?,
-        SnapshotCommand::Inspect(arguments) => return inspect(&arguments.file),
+        SnapshotCommand::Inspect(arguments) => return read(&arguments.file, inspect),
         SnapshotCommand::Restore(arguments) => {
-            let Restored { lacks, has_moved } = snapshots::restore(&arguments.file, &arguments.data)?;
+            let Restored { lacks, has_moved } =
+                read(&arguments.file, |input, file| Ok(snapshots::restore(input, file, &arguments.data)?))?;
             print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
             if has_moved {
                 let go_on = with_data("fogfun flink move --yes", &arguments.data);
@@ -46,6 +53,53 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
     }
     Ok(Exit::Done)
 }
+
+/// Returns what the snapshot lacks.
+fn create_in(place: &Destination, data: &Path) -> Result<Option<String>, Failure> {
+    let saved = place.save(Incoming::open(&mut snapshots::request(data)?)?)?;
+    print(&place.show(&saved.name));
+    Ok(saved.lacks)
+}
+
+/// Passes each block on once it is verified, and returns what the snapshot lacks.
+fn create_on_standard_output(data: &Path) -> Result<Option<String>, Failure> {
+    let stdout = std::io::stdout();
+    if stdout.is_terminal() {
+        return Err(Failure::usage(format!(
+            "standard output is a terminal: add `> FILE`. {WITHOUT_TERMINAL}"
+        )));
+    }
+    let failed = |error: std::io::Error| format!("standard output: {error}; the snapshot is incomplete");
+    let mut output = File::from(stdout.as_fd().try_clone_to_owned().map_err(failed)?);
+    let mut input = snapshots::request(data)?;
+    let lacks = Incoming::open(&mut input)?.read(&mut |block, _| output.write_all(block).map_err(failed))?;
+    if output.metadata().is_ok_and(|output| output.is_file()) {
+        output.sync_all().map_err(failed)?;
+    }
+    Ok(lacks)
+}
+
+/// Opens a snapshot, and passes it to `take` with a name for errors.
+fn read<T>(file: &str, take: impl FnOnce(&mut dyn Read, &str) -> Result<T, Failure>) -> Result<T, Failure> {
+    if file != STANDARD_STREAM {
+        let (place, name) = Destination::of(file)?;
+        let mut input = place.open(&name)?;
+        return take(&mut *input, file);
+    }
+    let mut stdin = std::io::stdin().lock();
+    if stdin.is_terminal() {
+        return Err(Failure::usage(format!(
+            "standard input is a terminal: add `< FILE`. {WITHOUT_TERMINAL}"
+        )));
+    }
+    if stdin.fill_buf().is_ok_and(<[u8]>::is_empty) {
+        let text = "standard input is empty: add `< FILE`. `kubectl` and `docker` pass it on only with `-i`";
+        return Err(text.to_owned().into());
+    }
+    take(&mut stdin, "standard input")
+}
+
+const WITHOUT_TERMINAL: &str = "Run `kubectl` or `docker` without `-t`, since a terminal changes the bytes";
 
 fn list(place: &Destination) -> Result<(), Failure> {
     let mut rows = Vec::new();
@@ -67,10 +121,8 @@ fn list(place: &Destination) -> Result<(), Failure> {
 }
 
 /// Reads and verifies the whole snapshot.
-fn inspect(file: &str) -> Result<Exit, Failure> {
-    let (place, name) = Destination::of(file)?;
-    let mut input = place.open(&name)?;
-    let incoming = Incoming::open(&mut *input).map_err(|error| format!("{file}: {error}"))?;
+fn inspect(input: &mut dyn Read, file: &str) -> Result<Exit, Failure> {
+    let incoming = Incoming::open(input).map_err(|error| format!("{file}: {error}"))?;
     let when = made(incoming.head.made_ms);
     let identity = incoming.head.identity;
     let entry = grouped(incoming.mark.entry);

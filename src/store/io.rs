@@ -112,7 +112,7 @@ pub enum OpenError {
     ManifestDamaged,
     #[error("the data directory has lost its log: {WITHOUT_LOG}")]
     LogLost,
-    #[error("a restore into the data directory was interrupted: empty it, and restore the snapshot again")]
+    #[error("a restore into the data directory was interrupted: restore the snapshot again")]
     RestoreUnfinished,
     #[error(
         "the data directory has lost its base: the log begins after entry {log_follows}, the base ends at \

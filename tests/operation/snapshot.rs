@@ -4,8 +4,9 @@
 //! usually on two workers, so an inconsistent snapshot would have different counts for them.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::Duration;
 
@@ -205,6 +206,46 @@ fn what_is_not_whole_is_refused() {
     let other = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
     assert!(!other.command(&["snapshot", "restore", changed.to_str().unwrap()]).status.success());
     assert!(other.command(&["snapshot", "restore", snapshot.to_str().unwrap()]).status.success());
+}
+
+/// Starts `snapshot COMMAND -` with pipes.
+fn piped(command: &str, node: &Node) -> Child {
+    let mut process = Command::new(BINARY);
+    process.args(["snapshot", command, "-", "--data"]).arg(node.data());
+    process.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+#[test]
+fn a_snapshot_passes_through_pipes_whole_or_not_at_all() {
+    let node = quiet();
+    let mut unread = piped("create", &node);
+    drop(unread.stdout.take());
+    assert_eq!(unread.wait().unwrap().code(), Some(1), "the reader has closed the pipe");
+    let created = node.command(&["snapshot", "create", "-"]);
+    assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+    let bytes = created.stdout;
+    let cut_off = &bytes[..bytes.len() - 1];
+
+    let other = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
+    let fed = |bytes: &[u8]| {
+        let restoring = piped("restore", &other);
+        restoring.stdin.as_ref().unwrap().write_all(bytes).unwrap();
+        restoring
+    };
+    let error = |bytes: &[u8]| {
+        let output = fed(bytes).wait_with_output().unwrap();
+        (!output.status.success()).then(|| String::from_utf8(output.stderr).unwrap())
+    };
+    assert!(error(&[]).unwrap().contains("only with `-i`"));
+    assert_eq!(error(cut_off).unwrap(), "standard input: the snapshot is truncated\n");
+    assert_eq!(std::fs::read_dir(other.data()).unwrap().count(), 0);
+
+    let mut killed = fed(cut_off);
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    assert!(other.data().join("base").exists() && !other.command(&["state", "list"]).status.success());
+    assert_eq!(error(&bytes), None, "a restore replaces what an interrupted one has left");
+    assert_eq!(other.ask(&["state", "list"]), node.ask(&["state", "list"]));
 }
 
 #[test]

@@ -9,13 +9,14 @@
 mod bucket;
 pub mod place;
 
+use std::io::Read;
 use std::ops::ControlFlow;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use self::place::{Destination, Saved, name_end};
-use crate::admin::judgement::THIS_BOARD;
+use self::place::{Destination, name_end};
+use crate::admin::judgement::{THIS_BOARD, has_vote};
 use crate::admin::status::ClusterStatus;
 use crate::admin::{AdminRequest, Status};
 use crate::connector::moving::{PHASE_KEY, Phase};
@@ -23,25 +24,22 @@ use crate::flink;
 use crate::host::node::snapshot::{Incoming, Kept, WAIT_MAX, spawn};
 use crate::host::node::start;
 use crate::host::operator::admin;
+use crate::host::process::platform::platform;
 use crate::host::process::spawn_thread;
 use crate::host::storage::base::LmdbBase;
-use crate::host::storage::files::{self, FileDisk, create_directory};
+use crate::host::storage::files::{self, FileDisk, create_directory, unless_missing};
 use crate::mqtt::client::session;
 use crate::state::frame::encode_record;
 use crate::state::key::{Key, Kind, kind_prefix};
 use crate::state::value::{decode_counter, encode_counter};
 use crate::store::audit::Audit;
 use crate::store::part::Part;
-use crate::store::{Base, BaseError, BaseRead, Mark, found, set_aside};
+use crate::store::{self, Base, BaseError, BaseRead, Disk, Mark, OpenError, found, set_aside};
 use crate::value::key_group::KeyGroup;
 
-/// Saves a snapshot of a data directory, through its node if one runs.
-pub fn create(data: &Path, place: &Destination) -> Result<Saved, String> {
-    let mut input = match ask(data)? {
-        Some(node) => node,
-        None => ask_at_rest(data)?,
-    };
-    place.save(Incoming::open(&mut input)?)
+/// Returns the stream of a new snapshot of a data directory, which its node writes if one runs.
+pub fn request(data: &Path) -> Result<UnixStream, String> {
+    ask(data)?.map_or_else(|| ask_at_rest(data), Ok)
 }
 
 /// Requests a snapshot from the node; `None` if no node runs.
@@ -139,7 +137,7 @@ impl SnapshotTask {
     }
 
     /// This board's extra delay. Boards that share a destination are staggered, so that a board writes a
-    /// snapshot only if the boards before it did not. `None` while the node is starting.
+    /// snapshot only if the boards before it did not. `None` while the node starts or joins.
     fn waits_for_others(&self) -> Result<Option<Duration>, String> {
         let status = admin::ask(&self.data, &AdminRequest::Status).map_err(|error| error.to_string())?;
         let Some(status) = status else { return Ok(None) };
@@ -152,6 +150,7 @@ impl SnapshotTask {
 /// so a board that knows none writes nothing.
 fn delay_in(cluster: &ClusterStatus) -> Result<Option<Duration>, String> {
     match (&cluster.serves, &cluster.outside) {
+        (Some(_), None) if !has_vote(cluster) => Ok(None),
         (Some(_), _) => Ok(Some(BOARD_STAGGER * boards_before(cluster))),
         (None, Some(_)) => Err("this board is not in the cluster".to_owned()),
         (None, None) if cluster.starting => Ok(None),
@@ -176,22 +175,17 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
     if ahead <= every { (every + late).checked_sub(age) } else { None }
 }
 
-/// Restores a snapshot into a data directory that has no state. No node starts after an interrupted restore.
+/// Restores a snapshot into a data directory that has no state. No node starts after an interrupted restore,
+/// and the next restore replaces what that one has left. `file` names the input in errors.
 ///
 /// Until the operator accepts what the snapshot lacks, the directory is degraded, and the key groups that are
 /// not whole count as damaged, so their ids are not invoked.
-pub fn restore(file: &str, data: &Path) -> Result<Restored, String> {
-    let (place, name) = Destination::of(file)?;
-    let mut input = place.open(&name)?;
-    let of_file = |error: String| format!("{file}: {error}");
-    let incoming = Incoming::open(&mut *input).map_err(of_file)?;
+pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored, String> {
+    let incoming = Incoming::open(input).map_err(|error| format!("{file}: {error}"))?;
     let base = data.join("base");
     let log = data.join("log");
     if base.exists() || log.exists() {
-        return Err(format!(
-            "{} has a state already: move its `base` and `log` away, or name another --data",
-            data.display()
-        ));
+        require_no_state(data, FileDisk::open_read_only(&log).ok().as_mut())?;
     }
     create_directory(data).map_err(|error| format!("{}: {error}", data.display()))?;
     files::become_owner(data)?;
@@ -200,10 +194,13 @@ pub fn restore(file: &str, data: &Path) -> Result<Restored, String> {
     let mark = Mark { term: 0, members: Default::default(), ..incoming.mark.clone() };
     let mut disk = FileDisk::open(&log).map_err(|error| error.to_string())?;
     let failed = |error: std::io::Error| format!("{}: {error}", data.display());
-    let done = set_aside(&mut disk, identity)
-        .map_err(failed)
-        .and_then(|()| fill(incoming, file, &base, &mark))
-        .and_then(|restored| {
+    // Another process may have used the directory before this one had the lock.
+    require_no_state(data, Some(&mut disk))?;
+    unless_missing(std::fs::remove_dir_all(&base)).map_err(failed)?;
+    let is_set_aside = matches!(store::identity(&mut disk), Err(OpenError::RestoreUnfinished));
+    let reserved = if is_set_aside { Ok(()) } else { set_aside(&mut disk, identity) };
+    let done =
+        reserved.map_err(failed).and_then(|()| fill(incoming, file, &base, &mark)).and_then(|restored| {
             let noted =
                 restored.lacks.as_ref().map(|lacks| format!("the restored snapshot was not whole: {lacks}"));
             found(&mut disk, identity, noted).map(|()| restored).map_err(failed)
@@ -215,6 +212,28 @@ pub fn restore(file: &str, data: &Path) -> Result<Restored, String> {
         }
     }
     done
+}
+
+/// Fails unless the directory has at most the remains of an interrupted restore. `log` is its locked log, or
+/// `None` if that does not open.
+fn require_no_state(data: &Path, log: Option<&mut FileDisk>) -> Result<(), String> {
+    let has_none = log.is_some_and(|log| match store::identity(log) {
+        Err(OpenError::RestoreUnfinished) => true,
+        // The restore has ended before its first manifest.
+        Err(OpenError::ManifestLost) => {
+            !data.join("base").exists()
+                && log.list().is_ok_and(|names| names.iter().all(|name| !name.starts_with("log-")))
+        }
+        _ => false,
+    });
+    if has_none {
+        return Ok(());
+    }
+    let remedy = match platform().is_contained() {
+        true => "stop the node, and restore into an empty volume",
+        false => "move its `base` and `log` away, or name another --data",
+    };
+    Err(format!("{} has a state already: {remedy}", data.display()))
 }
 
 pub struct Restored {
@@ -323,6 +342,8 @@ mod tests {
     #[test]
     fn a_board_that_knows_no_active_one_does_not_take_the_first_place() {
         assert_eq!(delay_in(&ClusterStatus { starting: true, ..Default::default() }), Ok(None));
+        let joining = ClusterStatus { serves: Some("attic".to_owned()), ..Default::default() };
+        assert_eq!(delay_in(&joining), Ok(None), "it has no copy yet");
         delay_in(&ClusterStatus::default()).unwrap_err();
         delay_in(&ClusterStatus { outside: Some("a twin".to_owned().into()), ..Default::default() })
             .unwrap_err();

@@ -9,7 +9,7 @@ use std::task::Poll;
 use embassy_time::Instant;
 
 use super::{Board, Lead};
-use crate::admin::judgement::{THIS_BOARD, gets_copy};
+use crate::admin::judgement::{THIS_BOARD, gets_copy, has_vote};
 use crate::admin::status::{ClusterStatus, HostStatus};
 use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status};
 use crate::cluster::{MemberOutput, ReplicatedInput};
@@ -111,11 +111,9 @@ impl Follower {
     /// Sends a snapshot. That needs a leader, since only a leader knows which entries are committed.
     fn send_snapshot(&self, to: UnixStream) {
         let snapshots = self.snapshots.clone();
-        // On a board that has left the cluster, the whole log counts.
-        let is_settled = |cluster: &ClusterStatus| cluster.serves.is_some() || cluster.outside.is_some();
-        let asked = move |cluster: ClusterStatus| match is_settled(&cluster) {
-            true => snapshots.send(to),
-            false => snapshot::refuse(&to, NO_SNAPSHOT.to_owned()),
+        let asked = move |cluster: ClusterStatus| match snapshot_refusal(&cluster) {
+            None => snapshots.send(to),
+            Some(text) => snapshot::refuse(&to, text),
         };
         self.orders.push(Order::Status(Box::new(asked)));
     }
@@ -166,5 +164,34 @@ impl Follower {
     }
 }
 
+/// Why this board cannot make a snapshot, if so.
+fn snapshot_refusal(cluster: &ClusterStatus) -> Option<String> {
+    let no_copy = |whom: &str| format!("this board has no copy of the state yet: run this on {whom}");
+    match &cluster.serves {
+        // On a board that has left the cluster, the whole log counts.
+        _ if cluster.outside.is_some() => None,
+        Some(_) if has_vote(cluster) => None,
+        Some(active) => Some(no_copy(active)),
+        None if cluster.joins => Some(no_copy("a member of the cluster")),
+        None => Some(NO_SNAPSHOT.to_owned()),
+    }
+}
+
 const NO_SNAPSHOT: &str =
     "no board is active, so no snapshot can be made: stop this board, and copy its data directory";
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_board_without_a_copy_says_where_to_make_the_snapshot() {
+        let refusal = |cluster: Value| snapshot_refusal(&serde_json::from_value(cluster).unwrap());
+        assert_eq!(refusal(json!({ "serves": "attic", "boards": [{ "name": THIS_BOARD }] })), None);
+        assert!(refusal(json!({ "serves": "attic" })).unwrap().ends_with("run this on attic"));
+        assert!(refusal(json!({ "joins": true })).unwrap().ends_with("a member of the cluster"));
+        assert_eq!(refusal(json!({})).as_deref(), Some(NO_SNAPSHOT));
+    }
+}
