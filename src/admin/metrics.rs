@@ -280,7 +280,9 @@ impl Exporter<'_> {
             self.rows(STORE, &[(Vec::new(), store)]);
         }
         let copies = copies(node);
-        let boards: Vec<_> = copies.iter().map(|copy| (vec![("board", copy.name.clone())], copy)).collect();
+        let own_name = node.cluster.as_ref().map_or("", |cluster| &cluster.own_name);
+        let name = |copy: &BoardCopy| if copy.is_here { own_name.to_owned() } else { copy.name.clone() };
+        let boards: Vec<_> = copies.iter().map(|copy| (vec![("board", name(copy))], copy)).collect();
         self.rows(BOARD, &boards);
         let compared = node.cluster.as_ref().and_then(|cluster| cluster.compared.as_ref());
         let same = compared.map(|compared| compared.same.len() as f64);
@@ -471,6 +473,15 @@ mod tests {
         ] {
             assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
         }
+    }
+
+    #[test]
+    fn the_board_that_is_asked_has_its_name_like_the_others() {
+        let boards = json!([{ "name": crate::admin::judgement::THIS_BOARD }, { "name": "cellar" }]);
+        let status = json!({ "node": { "cluster": { "own_name": "attic", "boards": boards } } }).into();
+        let page = page(&status, &HostSensors::default());
+        assert!(page.contains(r#"{board="attic"}"#) && page.contains(r#"{board="cellar"}"#), "{page}");
+        assert!(!page.contains(r#"board="this board""#), "{page}");
     }
 
     #[test]

@@ -42,6 +42,7 @@ mod listener;
 pub mod metrics;
 mod migration;
 mod platform;
+pub mod probes;
 mod read;
 pub mod reasons;
 mod schedules;

@@ -338,12 +338,20 @@ pub struct HttpServerStatus {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct ClusterStatus {
+    /// The name under which the other boards know this member. All other fields call it "this board".
+    pub own_name: String,
     /// The active board.
     pub serves: Option<String>,
     /// What this board waits for, if no board is active or it has not joined yet.
     pub waits: Option<String>,
     /// This board has only just started, and may not have heard the others yet.
     pub starting: bool,
+    /// This board was asked to stop. It may still wait until the others can continue without it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stopping: bool,
+    /// This board fetches a copy of the state, because the active board's log does not reach back to its own.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub copying: bool,
     /// The voters, in the same order on every board.
     pub boards: Vec<BoardStatus>,
     /// Zero unless this board is a member.
@@ -372,6 +380,9 @@ pub struct ClusterStatus {
     pub joins: bool,
     /// This board waits because that cluster is complete.
     pub spare: bool,
+    /// Set while a member is unreachable, and a new board waits for its place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replacement: Option<Replacement>,
     /// Why this board is excluded from the cluster.
     pub outside: Option<Exclusion>,
     /// This board is excluded because it brings its own state.
@@ -410,6 +421,7 @@ impl ClusterStatus {
         let is_founding = !is_member && self.outside.is_none();
         match name {
             "links" | "set_aside" | "twins" | "other_number" | "starting" => true,
+            "stopping" | "replacement" => true,
             "spare" | "joins" => is_founding,
             "relay_failure" => true,
             "waits" | "away" => is_founding || is_member,
@@ -495,6 +507,18 @@ pub struct FaultStatus {
     pub text: String,
 }
 
+/// The active board's plan to give an unreachable member's place to a board with an empty data directory.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct Replacement {
+    pub lost: String,
+    pub new: String,
+    /// Whether the new board runs under the lost one's name, as after the loss of a disk.
+    pub has_returned: bool,
+    /// The rest of `--replace-after`. It is zero while the new board gets its copy.
+    pub in_seconds: u64,
+}
+
 /// A board that is shut out, because another one continues with its identity.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
@@ -572,7 +596,8 @@ mod tests {
             json!({ "spare": true, "passed": 2, "not_passed": 0 }),
             json!({ "majority": 2, "number": 7, "latched": "full", "boards": [{ "faults": [{}] }] }),
             json!({ "outside": "elsewhere", "brings": true, "number": 7 }),
-            json!({ "outside": "replaced" }),
+            json!({ "outside": "replaced", "stopping": true }),
+            json!({ "spare": true, "replacement": { "lost": "attic", "in_seconds": 9 } }),
         ] {
             let workers = json!([{ "counters": [["a", 1]], "functions": [{ "in": 2 }] }]);
             let status = Status::from(json!({ "node": { "cluster": cluster }, "workers": workers }));

@@ -104,7 +104,7 @@ pub(super) struct Run {
     /// where Rust functions run: `leader` (default), on `all` boards and cores, or `auto` by their cost
     #[argh(option, default = "Mode::Leader")]
     pub(super) compute: Mode,
-    /// serve Prometheus metrics on PORT (localhost only) or ADDRESS:PORT (default: off)
+    /// serve /metrics, /healthz and /readyz on PORT (localhost only) or ADDRESS:PORT (default: off)
     #[argh(option)]
     pub(super) metrics: Option<String>,
     /// serve the live page on PORT, ADDRESS or ADDRESS:PORT, or `off` (default: 127.0.0.1:8094)
@@ -359,6 +359,9 @@ pub(super) struct Status {
     /// for health checks: exit with 0 if active and not stalled, or a standby, and no program keeps hanging
     #[argh(switch)]
     pub(super) healthy: bool,
+    /// exit with 0 if this board runs alone, or is a member that has caught up and reaches the active one
+    #[argh(switch)]
+    pub(super) ready: bool,
     /// exit with 0 if this board is the active one, else 1
     #[argh(switch)]
     pub(super) serves: bool,

@@ -1,5 +1,5 @@
 //! The command `status`: is all well, and if not, what should the operator do? The exit code is 4 if the node
-//! is degraded or stalled. `--healthy` is the check for service managers.
+//! is degraded or stalled. `--healthy` is the check for service managers, and `--ready` that for rollouts.
 
 use std::path::Path;
 
@@ -10,6 +10,7 @@ use super::words::{bytes, clock, count, duration, grouped};
 use super::{Exit, Failure, arguments, ask, print};
 use crate::admin::copies::{BoardCopy, computes, copies};
 use crate::admin::judgement::{AlarmKind, Judgement, Need, THIS_BOARD, judge};
+use crate::admin::probes::{Observation, readiness};
 use crate::admin::status::ClusterStatus;
 use crate::admin::wording::with_data;
 use crate::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, Status};
@@ -17,6 +18,14 @@ use crate::host::process::clock::{LocalTime, wall_ms};
 use crate::host::process::logger::printable;
 
 pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
+    if arguments.ready && (arguments.healthy || arguments.serves) {
+        return Err(Failure::usage("--ready is a check of its own: leave out --healthy and --serves"));
+    }
+    if arguments.ready {
+        let observation = Observation::Answered(Box::new(of_running(&arguments.data)?));
+        print(&readiness(&observation)?);
+        return Ok(Exit::Done);
+    }
     if arguments.healthy || arguments.serves {
         return healthy(arguments);
     }

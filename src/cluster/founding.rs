@@ -111,9 +111,9 @@ impl Founding {
             "several boards have a state of their own; restart all but one with an empty data directory"
                 .to_owned()
         } else if self.is_spare() {
-            "the cluster is complete; this board joins if a member stays unreachable for long".to_owned()
+            WAITS_AS_SPARE.to_owned()
         } else if self.may_join() {
-            "the other boards already form a cluster, which admits two new boards at a time".to_owned()
+            WAITS_FOR_PARTNER.to_owned()
         } else if wanted < there {
             format!("{there} boards are reachable, but --boards is {wanted}")
         } else {
@@ -121,6 +121,11 @@ impl Founding {
         }
     }
 }
+
+pub const WAITS_AS_SPARE: &str =
+    "the cluster is complete; this board joins if a member stays unreachable for long";
+pub const WAITS_FOR_PARTNER: &str =
+    "the other boards already form a cluster, which admits two new boards at a time";
 
 impl MemberList {
     /// A list without information about the branch.

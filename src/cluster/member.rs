@@ -130,6 +130,7 @@ impl Member {
             MemberInput::RelayFailure(why) => self.about.relay_failure = why,
             MemberInput::Load(load) => self.about.compute = Some(load),
             MemberInput::Twins(twins) => self.about.twins = Some(twins).filter(|twins| !twins.is_empty()),
+            MemberInput::Admission(admission) => self.about.admission = admission,
             MemberInput::ShutOut { why } => {
                 self.membership.stay_out(why.clone());
                 self.emit(MemberOutput::Restart(Restart::ShutOut(why)));
@@ -216,6 +217,16 @@ impl Member {
     /// Whether this process has had too little time to find the other boards.
     pub fn is_starting(&self, now: Instant) -> bool {
         self.starts_until.is_some_and(|until| now < until)
+    }
+
+    /// Whether this board was asked to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.leaving.is_requested()
+    }
+
+    /// Whether this board needs a copy of the base before it can follow the leader's log.
+    pub fn is_copying(&self) -> bool {
+        self.repair.is_behind()
     }
 
     pub fn membership(&self) -> &Membership {

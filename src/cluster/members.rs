@@ -138,9 +138,9 @@ impl Members {
         self.voters.len() / 2 + 1
     }
 
-    /// Returns the next set of voters: the current ones plus joining boards, at most `boards`. In a full
-    /// cluster a joining board replaces a voter that is gone. Otherwise boards join in pairs, since an even
-    /// number tolerates no more failures than one fewer. `None` if no board can join.
+    /// Returns the next set of voters: the current ones plus joining boards, at most `boards`. Boards join
+    /// in pairs, since an even number tolerates no more failures than one fewer. A board that finds no room,
+    /// or no partner, replaces a voter that is gone. `None` if no board can join.
     pub fn with_new(
         &self,
         boards: usize,
@@ -148,7 +148,7 @@ impl Members {
         is_gone: impl Fn(BoardId) -> bool,
     ) -> Option<BTreeSet<BoardId>> {
         let mut wanted = self.voters.clone();
-        if boards <= wanted.len() {
+        if !self.can_grow(boards, joining) {
             let gone = wanted.iter().copied().find(|board| is_gone(*board))?;
             wanted.remove(&gone);
         }
@@ -157,6 +157,12 @@ impl Members {
         let is_even = (wanted.len() + count).is_multiple_of(2);
         wanted.extend(new.into_iter().take(count.saturating_sub(usize::from(is_even))));
         (!wanted.is_subset(&self.voters)).then_some(wanted)
+    }
+
+    /// Whether joining boards can become voters without replacing one.
+    pub fn can_grow(&self, boards: usize, joining: &BTreeSet<BoardId>) -> bool {
+        let needed = if self.voters.len().is_multiple_of(2) { 1 } else { 2 };
+        self.voters.len() < boards && needed <= joining.difference(&self.voters).count()
     }
 
     /// Like [`with_new`](Self::with_new), but raises `boards` to make room for connected learners. `is_here`
@@ -325,6 +331,15 @@ mod tests {
         assert_eq!(with(boards([4]), 0), None, "all are there");
         assert_eq!(with(boards([3, 4]), 3), Some(boards([1, 2, 4])));
         assert_eq!(Members::of(boards([1, 2])).with_new(3, &boards([4]), |_| false), Some(boards([1, 2, 4])));
+    }
+
+    #[test]
+    fn a_lost_board_is_replaced_although_more_boards_are_wanted() {
+        let with =
+            |joining| Members::of(boards([1, 2, 3])).with_new(5, &joining, |board| board == BoardId(3));
+        assert_eq!(with(boards([])), None);
+        assert_eq!(with(boards([4])), Some(boards([1, 2, 4])));
+        assert_eq!(with(boards([4, 5])), Some(boards([1, 2, 3, 4, 5])));
     }
 
     #[test]

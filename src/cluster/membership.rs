@@ -340,6 +340,16 @@ impl Membership {
         self.joining.iter().chain(learners.filter(|board| self.is_here(**board))).copied().collect()
     }
 
+    /// On the leader: the unreachable voter that is replaced next, the board that gets its place, and when.
+    pub fn next_replacement(&self) -> Option<(BoardId, BoardId, Instant)> {
+        let members = self.member().filter(|member| member.leader() == Some(self.own))?.members();
+        let joining = self.joining();
+        let new = *joining.difference(&members.voters).next()?;
+        let away = members.voters.iter().filter_map(|board| Some((self.away_since(*board)?, *board)));
+        let (since, lost) = away.min().filter(|_| !members.can_grow(self.boards, &joining))?;
+        Some((lost, new, since + self.replace_after))
+    }
+
     fn on_member(&mut self, now: Instant, input: ReplicatedInput) {
         match &input {
             ReplicatedInput::Raft(RaftInput::Opened { board }) => self.on_opened(now, *board),

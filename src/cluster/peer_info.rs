@@ -106,6 +106,9 @@ pub struct PeerInfo {
     /// How many committed entries the board has given up because the others had lost them.
     #[n(24)]
     pub given_up: Option<u64>,
+    /// Set by the leader while a board asks to join.
+    #[n(26)]
+    pub admission: Option<Admission>,
 }
 
 impl PeerInfo {
@@ -118,6 +121,32 @@ impl PeerInfo {
         let differs = |(name, hash): &&(String, u64)| others.iter().any(|it| it.0 == *name && it.1 != *hash);
         own.iter().filter(differs).map(|(name, _)| name.clone()).collect()
     }
+}
+
+/// What the leader does with the boards that ask to join, as a CBOR array in its [`PeerInfo`]. Only the
+/// leader's options and clock decide that, and the other boards' may differ.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Admission {
+    /// Whether the cluster has as many voters as the leader's `--boards` asks for.
+    #[n(0)]
+    pub is_complete: bool,
+    #[n(1)]
+    pub replacement: Option<ReplacementInfo>,
+}
+
+/// The next replacement of an unreachable voter, as a CBOR array in an [`Admission`].
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ReplacementInfo {
+    /// The voter's name, which a new board has no other way to learn.
+    #[n(0)]
+    pub lost: String,
+    #[n(1)]
+    pub new: BoardId,
+    /// Whether the new board runs under the voter's name.
+    #[n(2)]
+    pub has_returned: bool,
+    #[n(3)]
+    pub in_seconds: u64,
 }
 
 /// The load of a board's helpers in the last second, as a CBOR array in its [`PeerInfo`].

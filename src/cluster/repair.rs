@@ -68,6 +68,11 @@ impl Repair {
         self.catches_up_from = leader;
     }
 
+    /// Whether this board needs a base, because it is too far behind the leader.
+    pub fn is_behind(&self) -> bool {
+        self.catches_up_from.is_some()
+    }
+
     /// Advances the protocol. Call it after each round of gossip.
     pub fn handle_turn(&mut self, view: &RepairView<'_>) -> Option<RepairOutput> {
         if !view.is_damaged(view.own) {

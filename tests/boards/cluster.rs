@@ -248,14 +248,18 @@ fn three_boards_become_five_and_three_again() {
     let change = |boards: &[Node], words: &[&str]| {
         boards[serving(boards, None)].command(&[&["cluster"], words].concat()).status.success()
     };
+    wait_until("a spare that is not ready", node::PATIENCE, || is_unready(&boards[3], "is not a member"));
     wait_until("the new boards to be let in", node::PATIENCE, || change(&boards, &["add"]));
     wait_for_equal_copies(&boards);
+    let is_ready = |board: &Node| board.command(&["status", "--ready"]).status.success();
+    wait_until("five ready boards", node::PATIENCE, || boards.iter().all(is_ready));
 
     // Any two may be lost now.
+    let mut lost = Vec::new();
     for _ in 0..2 {
         let old = serving(&boards, None);
         boards[old].kill();
-        boards.swap_remove(old);
+        lost.push(boards.swap_remove(old));
     }
     publish(Pace::new(broker.port, MESSAGES_PER_SECOND), last).join().unwrap();
     let records = subscriber.wait_for(400, Duration::from_secs(20), Duration::from_millis(500));
@@ -274,9 +278,22 @@ fn three_boards_become_five_and_three_again() {
     wait_until("three to be left", node::PATIENCE, has_three);
     // The leader lists the new members before the others have them.
     wait_for_equal_copies(&boards);
+
+    // The removed boards return with their old data.
+    lost.iter_mut().for_each(Node::start);
+    let is_outside = |board: &Node| is_unready(board, "is not in the cluster");
+    wait_until("both to know of their removal", node::PATIENCE, || lost.iter().all(is_outside));
+    let refusal = boards[serving(&boards, None)].command(&["cluster", "add"]).stderr;
+    assert!(String::from_utf8_lossy(&refusal).contains("cannot join with its old data"));
     let old = serving(&boards, None);
     boards[old].kill();
     serving(&boards, Some(old));
+}
+
+/// Whether `status --ready` fails, and gives this reason.
+fn is_unready(board: &Node, why: &str) -> bool {
+    let output = board.command(&["status", "--ready"]);
+    output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(why)
 }
 
 #[test]

@@ -119,6 +119,11 @@ fn a_spare_passes_its_clients_on() {
     std::fs::remove_dir_all(cluster.boards[spare].data()).unwrap();
     cluster.boards[spare].start();
     wait_until("the board is a spare", PATIENCE, || cluster.says(spare, &["status"], "is a spare"));
+    wait_until("every board knows that it has come back", PATIENCE, || {
+        (0..3).all(|board| {
+            cluster.boards[board].status().0["node"]["cluster"]["replacement"]["has_returned"] == true
+        })
+    });
     wait_until("the session is served through it", PATIENCE, || {
         cluster.connect(spare).is_ok_and(|(_, is_present)| is_present)
     });

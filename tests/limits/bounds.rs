@@ -130,7 +130,7 @@ fn page_and_metrics_say_why_they_refuse_a_client() {
     let module = module_yaml::quiet(silent.local_addr().unwrap().port());
     let mut node = Node::new(Path::new(FOGFUN), &module, &ports);
     node.start();
-    for (words, clients_max) in [("page is at http://", 32), ("metrics at http://", 4)] {
+    for (words, clients_max) in [("page is at http://", 32), ("metrics at http://", 16)] {
         wait_until("the port is open", PATIENCE, || node.log().contains(words));
         let log = node.log();
         let address = log.split(words).nth(1).unwrap().split('/').next().unwrap();

@@ -59,6 +59,10 @@ fn a_node_without_a_broker_is_ready_lives_reloads_and_stops() {
         "{page}"
     );
     assert!(page.contains("\nfogfun_session_connected{session=\"a/in\"} 0\n"), "{page}");
+    for path in ["/healthz", "/readyz"] {
+        assert!(get(&metrics, path).starts_with("HTTP/1.1 200"), "{path}");
+    }
+    assert_eq!(node.command(&["status", "--ready"]).stdout, b"the node runs\n");
     assert!(get(&metrics, "/").starts_with("HTTP/1.1 404"));
 
     node.set_module("kind: [");

@@ -2,9 +2,9 @@
 //!
 //! A member without an active board may be the outdated one, so it never advises to empty another board.
 
-use super::{AlarmKind, GRACE_MS, Need, is_damaged, keeps_no_copy};
+use super::{AlarmKind, GRACE_MS, Need, THIS_BOARD, is_damaged, keeps_no_copy};
 use crate::admin::reasons::{Exclusion, LinkFailure};
-use crate::admin::status::{BoardStatus, ClusterStatus, TwinStatus};
+use crate::admin::status::{BoardStatus, ClusterStatus, Replacement, TwinStatus};
 
 /// Reports only the gravest problem, because the lesser ones usually follow from it.
 pub(super) fn of_boards(cluster: &ClusterStatus) -> Option<Need> {
@@ -54,6 +54,11 @@ fn of_admission(cluster: &ClusterStatus) -> Option<Need> {
             halts: cluster.serves.is_none(),
             ..Need::new(AlarmKind::OtherKey, text, advice)
         });
+    }
+    if let Some(replacement) = cluster.replacement.as_ref().filter(|it| cluster.joins && it.new == THIS_BOARD)
+    {
+        let text = format!("This board is a spare: {}", describe_replacement(replacement));
+        return Some(Need::new(AlarmKind::SpareBoard, text, advise_on_replacement(replacement)));
     }
     if cluster.spare {
         let text =
@@ -176,8 +181,39 @@ fn of_unreachable(cluster: &ClusterStatus) -> Option<Need> {
         0 => format!("Other boards cannot reach {names}: if one more board fails, the cluster stops"),
         spare => format!("Other boards cannot reach {names}: the cluster can survive losing {spare} more"),
     };
-    let advice = "Check its power and network, and start it. It catches up by itself.";
-    (0 < away).then(|| Need::new(AlarmKind::BoardAway, text, advice))
+    let need = match &cluster.replacement {
+        Some(replacement) => {
+            let text = format!("{text}. {}", describe_replacement(replacement));
+            Need::new(AlarmKind::BoardAway, text, advise_on_replacement(replacement))
+        }
+        None => {
+            let advice = "Check its power and network, and start it. It catches up by itself.";
+            Need::new(AlarmKind::BoardAway, text, advice)
+        }
+    };
+    (0 < away).then_some(need)
+}
+
+fn describe_replacement(replacement: &Replacement) -> String {
+    let Replacement { lost, new, has_returned, in_seconds } = replacement;
+    let when = match in_seconds {
+        0 => "as soon as it has a copy".to_owned(),
+        1 => "in 1 second".to_owned(),
+        seconds => format!("in {seconds} seconds"),
+    };
+    if *has_returned {
+        format!("{lost} has come back with an empty data directory, and takes its old place {when}")
+    } else {
+        format!("{lost} will be replaced by {new} {when}")
+    }
+}
+
+fn advise_on_replacement(replacement: &Replacement) -> &'static str {
+    if replacement.has_returned {
+        "If its data is lost, just wait, and stop no other board meanwhile. If its disk or volume is only not mounted, stop that node now, and start it on its old data. `--replace-after` sets the wait."
+    } else {
+        "If that board is lost, just wait, and stop no other board meanwhile. To keep it, start it now, or stop the spare. `--replace-after` sets the wait."
+    }
 }
 
 /// Reports the boards that have another state than the active one.
@@ -222,7 +258,7 @@ pub(in crate::admin) fn is_stuck(board: &BoardStatus) -> bool {
 }
 
 /// Names the boards that are reachable but have a different cluster key.
-fn of_other_key(cluster: &ClusterStatus) -> Option<String> {
+pub(in crate::admin) fn of_other_key(cluster: &ClusterStatus) -> Option<String> {
     let others =
         cluster.links.not_reached.iter().filter(|(_, why)| matches!(why, LinkFailure::OtherKey { .. }));
     let names: Vec<&str> = others.map(|(name, _)| name.as_str()).collect();
@@ -370,6 +406,26 @@ mod tests {
         let judgement = of(json!({ "spare": true, "joins": true }));
         assert!(only(&judgement).contains("`--replace-after`"));
         assert!(judgement.needs[0].advice.contains("To replace it now"));
+    }
+
+    #[test]
+    fn a_board_that_has_come_back_empty_is_awaited_and_not_to_be_started() {
+        let replacement =
+            |new: &str| json!({ "lost": "cellar", "new": new, "has_returned": true, "in_seconds": 20 });
+        let boards = json!([{}, { "name": "cellar", "away_ms": 10_000 }, {}]);
+        let member = of(json!({
+            "serves": "attic", "majority": 2, "boards": boards, "away": ["cellar"],
+            "replacement": replacement("cellar"),
+        }));
+        let spare = of(json!({ "spare": true, "joins": true, "replacement": replacement(THIS_BOARD) }));
+        for judgement in [member, spare] {
+            let words =
+                "cellar has come back with an empty data directory, and takes its old place in 20 seconds";
+            assert!(only(&judgement).ends_with(words), "{judgement:?}");
+            assert!(judgement.needs[0].advice.starts_with("If its data is lost, just wait"));
+        }
+        let second_spare = of(json!({ "spare": true, "joins": true, "replacement": replacement("cellar") }));
+        assert!(!only(&second_spare).contains("cellar"));
     }
 
     #[test]

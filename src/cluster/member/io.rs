@@ -4,7 +4,7 @@ use embassy_time::Instant;
 
 use crate::cluster::frame::Frame;
 use crate::cluster::members::BoardId;
-use crate::cluster::peer_info::{ComputeInfo, Fault};
+use crate::cluster::peer_info::{Admission, ComputeInfo, Fault};
 use crate::cluster::repair::Repairs;
 use crate::cluster::replicated::{Handoff, ReplicatedInput, ReplicatedOutput};
 
@@ -32,6 +32,8 @@ pub enum MemberInput {
     Load(ComputeInfo),
     /// The twins that this board sees shut out: the member whose identity each has, and the twin's name.
     Twins(Vec<(BoardId, String)>),
+    /// How this board treats new boards, if it leads.
+    Admission(Option<Admission>),
     /// This process has a [twin](crate::cluster::twins), and has to yield.
     ShutOut { why: String },
     /// The copy of another board's base is complete, at this Unix time.

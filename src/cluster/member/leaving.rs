@@ -14,6 +14,7 @@ use crate::cluster::membership::Membership;
 
 #[derive(Default)]
 pub(super) struct Leaving {
+    is_requested: bool,
     /// The deadline of the wait, once a stop has been requested.
     until: Option<Instant>,
     /// The connected boards that were asked to stop.
@@ -23,6 +24,11 @@ pub(super) struct Leaving {
 impl Leaving {
     pub(super) fn due(&self) -> Option<Instant> {
         self.until
+    }
+
+    /// Whether this board was asked to stop.
+    pub(super) fn is_requested(&self) -> bool {
+        self.is_requested
     }
 
     /// Whether another board was asked to stop.
@@ -41,6 +47,7 @@ impl Leaving {
 
     /// Handles the request to stop. Returns the longest wait, if the board must wait.
     pub(super) fn begin(&mut self, now: Instant, own: BoardId, membership: &Membership) -> Option<Duration> {
+        self.is_requested = true;
         self.until = Some(now + WAIT_MAX);
         (!self.may_leave(own, membership)).then_some(WAIT_MAX)
     }

@@ -55,6 +55,8 @@ pub const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 }
 /// and then calls [`send`](Self::send).
 pub struct Links {
     own: Own,
+    /// The address at which this board has reached itself.
+    own_address: Option<SocketAddr>,
     twins: Twins,
     /// The twins that were last refused, by address.
     refused: SmallMap<SocketAddr, rivals::Refused>,
@@ -173,6 +175,7 @@ impl Links {
         let now = Instant::now();
         Ok(Self {
             own: Own { board, port, host: sensors::host_name(), cluster: 0 },
+            own_address: None,
             twins: Twins::new(clock::now(), BoardId(board), start),
             refused: SmallMap::new(),
             client,
@@ -222,10 +225,8 @@ impl Links {
             return Some(THIS_BOARD.to_owned());
         }
         let (address, host) = self.met.get(&board)?;
-        // A single name in `--peers` stands for all boards, so it identifies none.
-        let is_there = |peer: &&Peer| 1 < self.peers.len() && peer.addresses.contains(address);
-        if let Some(peer) = self.peers.iter().find(is_there) {
-            return Some(peer.short_name());
+        if let Some(name) = self.peer_name(*address) {
+            return Some(name);
         }
         // A board that was replaced may have had the same host name.
         let is_there = |other: &u64| *other == board || self.links.contains_key(other);
@@ -233,6 +234,18 @@ impl Links {
         let hosts = hosts.chain([&self.own.host]);
         let is_unique = hosts.filter(|other| *other == host).count() == 1;
         Some(if is_unique { host.clone() } else { address.to_string() })
+    }
+
+    /// This board's name in `--peers`, or else its host name.
+    pub fn own_name(&self) -> String {
+        let name = self.own_address.and_then(|address| self.peer_name(address));
+        name.unwrap_or_else(|| self.own.host.clone())
+    }
+
+    fn peer_name(&self, address: SocketAddr) -> Option<String> {
+        // A single name in `--peers` stands for all boards, so it identifies none.
+        let is_there = |peer: &&Peer| 1 < self.peers.len() && peer.addresses.contains(&address);
+        self.peers.iter().find(is_there).map(Peer::short_name)
     }
 
     /// The peers that the last attempt did not reach.
@@ -499,6 +512,9 @@ impl Links {
         };
         let own = self.twins.introduce(clock::now());
         if other.board == own.board.0 && other.start == own.process {
+            if origin != Origin::Accepted || self.own_address.is_none() {
+                self.own_address = Some(reached_at);
+            }
             self.remember(now, reached_at, other.board);
             return self.forget(number);
         }

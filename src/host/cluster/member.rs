@@ -35,6 +35,7 @@ use crate::store::StoreStatus;
 pub use names::Names;
 use view::View;
 
+mod admission;
 mod boards;
 mod names;
 pub mod rescue;
@@ -146,6 +147,8 @@ impl MemberThread {
             if self.member.table().poll_timeout() <= now() {
                 let twins = self.view().twins_in_reach();
                 self.handle(MemberInput::Twins(twins));
+                let admission = self.view().own_admission();
+                self.handle(MemberInput::Admission(admission));
             }
             if self.member.poll_timeout() <= now() {
                 let store = || self.wiring.store.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -1,4 +1,4 @@
-//! The HTTP/1.1 server behind the module's ports, the live page and the metrics. It runs on thread 0.
+//! The HTTP/1.1 server behind the module's ports, the live page and the metrics.
 //!
 //! ```text
 //! accept ─→ head ─→ handler, which may `read_body` ─→ response ─→ the next head, or the end

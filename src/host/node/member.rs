@@ -39,7 +39,7 @@ use crate::host::cluster::{outside, replace};
 use crate::host::compute;
 use crate::host::connections::listener::Ports;
 use crate::host::connections::listener::relay::Relay;
-use crate::host::operator::{admin, metrics};
+use crate::host::operator::admin;
 use crate::host::process::clock::{Clock, now, wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
@@ -82,6 +82,7 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), String> {
     let supervisor = Supervisor::from_environment();
     let _progress = StartProgress::new(&supervisor);
     last_addresses::keep_in(&start.data);
+    let mut metrics = start.open_metrics();
     let Opened { ports, store, recovered, reader, standing } = open::open(&start, &others, &supervisor)?;
 
     let reload = start.reload.clone();
@@ -89,6 +90,9 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), String> {
     let store_path = StorePath::default();
     let snapshots = Source::new(store_path.clone(), reader.clone(), recovered.identity, start.kept.clone());
     let (mut services, board) = Board::start(start, &supervisor, store_path, reader)?;
+    if let Some(port) = &mut metrics {
+        port.attach(&services.paths.main)?;
+    }
     board.start_compute(&mut services, BoardId(standing.links.board()))?;
     board.listen_to_operator(&services, reload.as_ref())?;
     let store_thread = board.spawn_store(&services, store)?;
@@ -135,9 +139,9 @@ struct Lead {
 }
 
 impl Board {
-    /// Starts the watchdog, the endpoint for metrics and the module's programs.
+    /// Starts the watchdog and the module's programs.
     fn start(
-        mut start: Start,
+        start: Start,
         supervisor: &Supervisor,
         store: StorePath,
         reader: LmdbReader,
@@ -146,15 +150,11 @@ impl Board {
         let data = start.data.clone();
         let placement = Placement::new(usize::from(start.board.workers));
         let map_bytes = start::map_bytes(&start.board);
-        let metrics = start.metrics.take();
         let services = Services::new(start, true, supervisor.clone())?;
         replace::reap_children();
 
         let main = &services.paths.main;
         let executor = Rc::new(LocalExecutor::new());
-        if let Some(address) = metrics {
-            metrics::listen(address, &executor, main)?;
-        }
         let programs = Programs::start(&application, &data, &executor, main);
         let orders = Arc::<Inbox<Order>>::default();
         readiness::watch(&application, &executor, main, &orders);

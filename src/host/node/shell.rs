@@ -41,6 +41,7 @@ use crate::host::http::client::HttpClient;
 use crate::host::http::{egress, ingress};
 use crate::host::node::wall_clock::WallClockReader;
 use crate::host::operator::alarms::Alarms;
+use crate::host::operator::metrics::MetricsPort;
 use crate::host::operator::page::{self, PageStart};
 use crate::host::operator::ready::{self, Attempt};
 use crate::host::operator::{admin, metrics};
@@ -85,8 +86,8 @@ pub struct ShellConfig {
     /// Whether the node runs inside another program, which handles the signals.
     pub is_embedded: bool,
     pub reload: Option<Reload>,
-    /// The address of the Prometheus endpoint.
-    pub metrics: Option<std::net::SocketAddr>,
+    /// `None` in a cluster, where the port outlasts the node.
+    pub metrics: Option<MetricsPort>,
     /// The address of the live page.
     pub page: Option<std::net::SocketAddr>,
     /// The listener's ports, if the start has bound them already.
@@ -271,8 +272,8 @@ impl Shell {
             let application = &self.config.application;
             let inbox = &self.paths.main;
             self.usage = Some(Usage::start(application, &executor, inbox, self.http.clone()));
-            if let Some(address) = self.config.metrics {
-                metrics::listen(address, &executor, inbox)?;
+            if let Some(port) = &mut self.config.metrics {
+                port.attach(inbox)?;
             }
             metrics::publish(application, data, self.config.boot, &executor, inbox)?;
             self.servers.iter_mut().try_for_each(|server| server.start())?;

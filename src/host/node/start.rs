@@ -34,6 +34,7 @@ use crate::host::compute::{self, Compute, Report};
 use crate::host::connections::listener::Ports;
 use crate::host::event::{Event, Paths};
 use crate::host::operator::admin;
+use crate::host::operator::metrics::MetricsPort;
 use crate::host::process::clock::{Clock, proven_wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
@@ -55,7 +56,7 @@ pub struct Start {
     pub board: module::BoardProfile,
     pub data: PathBuf,
     pub reload: Option<Reload>,
-    /// The address of the Prometheus endpoint.
+    /// The address of the port for metrics and probes.
     pub metrics: Option<std::net::SocketAddr>,
     /// The address of the live page.
     pub page: Option<std::net::SocketAddr>,
@@ -80,6 +81,11 @@ impl Start {
             compute: compute::Options::default(),
             embedded: None,
         }
+    }
+
+    /// Call this before the data is read, so that the probes answer meanwhile.
+    pub(super) fn open_metrics(&self) -> Option<MetricsPort> {
+        self.metrics.map(|address| MetricsPort::new(address, self.board.invocation_max()))
     }
 }
 
@@ -187,6 +193,7 @@ pub(in crate::host) fn assemble(
     // The previous process may still have the port. The shell then tries again, and reports the error.
     let listener = start.application.listener.as_ref().filter(|_| is_served);
     let ports = listener.and_then(|listener| Ports::bind(listener).ok());
+    let metrics = start.open_metrics();
     let mut progress = StartProgress::new(&supervisor);
     let mut replay = |key: &[u8], value: Option<&[u8]>| {
         progress.step();
@@ -203,7 +210,7 @@ pub(in crate::host) fn assemble(
         );
     }
     let is_embedded = start.embedded.is_some();
-    let mut services = Services { ports, ..Services::new(start, is_served, supervisor)? };
+    let mut services = Services { ports, metrics, ..Services::new(start, is_served, supervisor)? };
     services.start_compute(None, drop)?;
     if let Some(compute) = &services.compute {
         compute.push(ComputeInput::Lead { term: 0 });
@@ -229,6 +236,7 @@ pub(in crate::host) struct Services {
     pub(in crate::host) watchdog: Arc<Watchdog>,
     pub(in crate::host) compute: Option<Compute>,
     pub(in crate::host) ports: Option<Ports>,
+    metrics: Option<MetricsPort>,
 }
 
 impl Services {
@@ -256,7 +264,17 @@ impl Services {
             let watchdog = Arc::clone(&watchdog);
             teardown.defer(move || watchdog.end(thread));
         }
-        Ok(Self { start, is_served, supervisor, notes, paths, watchdog, compute: None, ports: None })
+        Ok(Self {
+            start,
+            is_served,
+            supervisor,
+            notes,
+            paths,
+            watchdog,
+            compute: None,
+            ports: None,
+            metrics: None,
+        })
     }
 
     /// Starts the compute thread if `--compute` asks for helpers. `board` is `None` outside a cluster.
@@ -282,8 +300,8 @@ impl Services {
         store: StorePath,
         member: Option<Joined>,
     ) -> Result<Shell, String> {
-        let Self { start, is_served, supervisor, notes, paths, watchdog, compute, ports } = self;
-        let Start { application, board, data, reload, metrics, page, kept, compute: options, embedded } =
+        let Self { start, is_served, supervisor, notes, paths, watchdog, compute, ports, metrics } = self;
+        let Start { application, board, data, reload, metrics: _, page, kept, compute: options, embedded } =
             start;
         reader.distrust();
         let placement = Placement::new(usize::from(board.workers));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::view::View;
 use super::{Names, now};
+use crate::admin::judgement::THIS_BOARD;
 use crate::admin::{AdminReply, AdminRequest};
 use crate::cluster::{BoardId, LifeWatch, Member, Refusal};
 use crate::host::cluster::links::Links;
@@ -61,6 +62,11 @@ impl View<'_> {
         let (boards, known): (Vec<_>, Vec<_>) = others.map(|board| (board, self.name_of(board))).unzip();
         for name in names {
             let at = known.iter().position(|known| known == name);
+            if at.is_none() && [THIS_BOARD, self.own_name().as_str()].contains(&name.as_str()) {
+                return Err(format!(
+                    "{name} is active, and cannot remove itself: stop it, and run this again when another board has taken over"
+                ));
+            }
             let at =
                 at.ok_or_else(|| format!("{name} is not one of the other boards: {}", known.join(", ")))?;
             voters.remove(&boards[at]);
@@ -73,7 +79,13 @@ impl View<'_> {
         match refusal {
             Refusal::NotMember => state,
             Refusal::NotLeader => format!("run this on the active board: {state}"),
-            Refusal::NoNewBoards => "start two new boards first, with empty data directories".to_owned(),
+            Refusal::NoNewBoards => match &self.outsiders()[..] {
+                [] => "start two new boards first, with empty data directories".to_owned(),
+                names => format!(
+                    "start two new boards first, with empty data directories. A board cannot join with its old data, as on {}",
+                    names.join(", ")
+                ),
+            },
             Refusal::EvenNumber => {
                 "remove two boards: an even number tolerates no more failures than one fewer".to_owned()
             }

@@ -44,7 +44,7 @@ impl<'m> View<'m> {
                 let here = if founding.may_join() { "this board waits" } else { "no board is active" };
                 return format!(
                     "{here}: {}{}",
-                    founding.waits_for(),
+                    self.waits_to_join(founding),
                     unreachable_suffix(&self.links.not_reached())
                 );
             }
@@ -75,8 +75,8 @@ impl<'m> View<'m> {
     pub(super) fn status(&self, set_aside: &[PathBuf]) -> ClusterStatus {
         let own = match self.membership.stage() {
             Stage::Founding(Newcomer { founding, .. }) => ClusterStatus {
-                waits: Some(founding.waits_for()),
-                spare: founding.is_spare(),
+                waits: Some(self.waits_to_join(founding)),
+                spare: self.is_spare(founding),
                 joins: founding.may_join(),
                 away: self.links.not_reached(),
                 ..ClusterStatus::default()
@@ -103,6 +103,8 @@ impl<'m> View<'m> {
             other_number: self.of_other_number(),
             relay_failure: self.member.about().relay_failure.clone(),
             starting,
+            stopping: self.member.is_stopping(),
+            replacement: self.replacement(),
             ..own
         }
     }
@@ -117,6 +119,8 @@ impl<'m> View<'m> {
             self.is_here(*board) && self.table.of(*board).is_some_and(|it| it.is_log_damaged == Some(true))
         };
         ClusterStatus {
+            own_name: self.own_name(),
+            copying: self.member.is_copying(),
             compared,
             damaged_logs: names(now.members.voters.iter().copied().filter(has_damaged_log).collect()),
             disputed: names(disputed),
@@ -235,6 +239,10 @@ impl<'m> View<'m> {
         BoardId(self.links.board())
     }
 
+    pub(super) fn own_name(&self) -> String {
+        self.links.own_name()
+    }
+
     fn is_here(&self, board: BoardId) -> bool {
         self.membership.is_here(board)
     }
@@ -278,10 +286,21 @@ impl<'m> View<'m> {
             hosts.all(|other| other != host).then(|| host.clone())
         };
         self.links
-            .name_of(board.0)
+            .name_of(self.returned_as(board).unwrap_or(board).0)
             .or_else(|| self.names.of(board))
             .or_else(host)
             .filter(|name| !name.is_empty())
+    }
+
+    /// The connected board outside the voters that runs on the host of the unreachable voter `board`. Both
+    /// have one name, unless that host name says nothing because a further board has it too.
+    fn returned_as(&self, board: BoardId) -> Option<BoardId> {
+        let voters = &self.membership.member()?.members().voters;
+        let host = &self.table.of(board).filter(|_| voters.contains(&board) && !self.is_here(board))?.host;
+        let mut namesakes = self.table.others().filter(|(other, row)| *other != board && row.host == *host);
+        let (new, _) = namesakes.next()?;
+        let is_only = namesakes.next().is_none() && self.member.about().host != *host;
+        (is_only && self.is_here(new) && !voters.contains(&new)).then_some(new)
     }
 
     /// Names the members without a link to this board. If a name is unknown, lists the unreachable peers,
@@ -306,13 +325,17 @@ impl<'m> View<'m> {
     }
 
     /// The gossip of the connected boards.
-    fn connected(&self) -> impl Iterator<Item = (BoardId, &PeerInfo)> {
+    pub(super) fn connected(&self) -> impl Iterator<Item = (BoardId, &PeerInfo)> {
         self.table.others().filter(|(board, _)| self.is_here(*board))
     }
 
-    /// During founding, describes the peers whose `--boards` differs from this board's.
+    /// During founding, describes the peers whose `--boards` differs from this board's. The numbers may
+    /// differ while boards join a cluster that exists.
     fn of_other_number(&self) -> Option<String> {
-        let Stage::Founding(_) = self.membership.stage() else { return None };
+        let Stage::Founding(Newcomer { founding, .. }) = self.membership.stage() else { return None };
+        if founding.may_join() {
+            return None;
+        }
         let own = self.membership.boards() as u64;
         let differs = |(board, row): (BoardId, &PeerInfo)| {
             let boards = row.boards.filter(|boards| *boards != own)?;

@@ -1,0 +1,193 @@
+//! The two questions of an orchestrator: would a restart help, and may this board count as ready?
+//!
+//! `/healthz`, `/readyz` and `fogfun status --ready` share these answers. Each is one line of text, and an
+//! error means that the probe fails.
+//!
+//! Invariants:
+//! - A node is unhealthy only if it has stopped answering. A node that reports a problem, such as a missing
+//!   majority, a full disk or a wrong key, would report it again after a restart.
+//! - A ready board counts for the majority. So a rollout or a drain may stop the next board at once.
+//!
+//! Both answers describe one moment. The orchestrator decides how many failures in a row it tolerates.
+
+use std::time::Duration;
+
+use super::Status;
+use super::copies::copies;
+use super::judgement::of_other_key;
+use super::status::ClusterStatus;
+
+/// What a node does when it is asked for its status.
+#[derive(Debug)]
+pub enum Observation {
+    /// The node reads its data, or copies that of another board.
+    Starting,
+    Answered(Box<Status>),
+    /// The node has not answered for this long.
+    Silent(Duration),
+    Stopping,
+}
+
+/// How long a node may be silent besides its invocations. A takeover on a slow card takes seconds (chosen).
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const STARTING: &str = "the node is starting";
+const STOPPING: &str = "the node is stopping";
+
+/// Fails if a restart would help. `invocation_max` is how long a function may block its thread.
+pub fn health(observation: &Observation, invocation_max: Duration) -> Result<String, String> {
+    // In a cluster, a request waits for two turns of thread 0, and then for the other workers.
+    let silence_max = SILENCE_MAX + 3 * invocation_max;
+    match observation {
+        Observation::Starting => Ok(STARTING.to_owned()),
+        Observation::Answered(_) => Ok("the node answers".to_owned()),
+        Observation::Silent(time) if *time < silence_max => Ok("the node is busy".to_owned()),
+        Observation::Silent(time) => {
+            Err(format!("a thread hangs: the node has not answered for {} s", time.as_secs()))
+        }
+        Observation::Stopping => Ok(STOPPING.to_owned()),
+    }
+}
+
+/// Fails unless the node runs alone, or is a member that has caught up and reaches the active board.
+pub fn readiness(observation: &Observation) -> Result<String, String> {
+    let status = match observation {
+        Observation::Starting => return Err(STARTING.to_owned()),
+        Observation::Answered(status) => status,
+        Observation::Silent(time) => {
+            return Err(format!("the node has not answered for {} s", time.as_secs()));
+        }
+        Observation::Stopping => return Err(STOPPING.to_owned()),
+    };
+    match &status.node.cluster {
+        Some(cluster) => of_board(status, cluster),
+        None if status.node.serving => Ok("the node runs".to_owned()),
+        None => Err("the node is starting or stopping".to_owned()),
+    }
+}
+
+fn of_board(status: &Status, cluster: &ClusterStatus) -> Result<String, String> {
+    if cluster.stopping {
+        return Err(STOPPING.to_owned());
+    }
+    let Some(active) = cluster.serves.as_ref().filter(|_| cluster.outside.is_none()) else {
+        return Err(why_no_active_board(cluster));
+    };
+    let Some(own) = copies(&status.node).into_iter().find(|copy| copy.is_here) else {
+        return Err("this board is joining, and does not count for the majority yet".to_owned());
+    };
+    if own.keeps_no_copy || status.node.write_blocked().is_some() {
+        return Err("this board cannot write to its storage".to_owned());
+    }
+    if own.serves {
+        return Ok("this board is active".to_owned());
+    }
+    if cluster.copying {
+        return Err("this board is fetching a copy of the state".to_owned());
+    }
+    if 0 < own.lacks {
+        return Err(format!("this board is {} epochs behind {active}", own.lacks));
+    }
+    if cluster.damaged_logs.contains(&own.name) {
+        return Err("this board's log has lost entries, and is being repaired".to_owned());
+    }
+    match &cluster.relay_failure {
+        Some(why) => Err(format!("this board cannot pass clients on to {active}: {why}")),
+        None => Ok(format!("this board is a standby for {active}, and has caught up")),
+    }
+}
+
+fn why_no_active_board(cluster: &ClusterStatus) -> String {
+    if let Some(why) = &cluster.outside {
+        return format!("this board is not in the cluster: {why}");
+    }
+    if let Some(names) = of_other_key(cluster) {
+        return format!("this board reaches no active board, and the cluster key differs on {names}");
+    }
+    match &cluster.waits {
+        Some(why) if cluster.joins => format!("this board is not a member: {why}"),
+        Some(why) => format!("this board reaches no active board: {why}"),
+        None => "this board knows no active board yet".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::admin::judgement::THIS_BOARD;
+    use crate::admin::reasons::OTHER_KEY;
+
+    const INVOCATION_MAX: Duration = Duration::from_secs(5);
+
+    fn answered(node: Value) -> Observation {
+        Observation::Answered(Box::new(json!({ "node": node }).into()))
+    }
+
+    /// A standby that has caught up, except for `changes`.
+    fn standby(changes: &Value) -> Observation {
+        let boards = json!([{ "name": THIS_BOARD, "lacks": 3 }, { "name": "attic" }, { "name": "cellar" }]);
+        let mut cluster = json!({ "serves": "attic", "majority": 2, "boards": boards });
+        for (name, value) in changes.as_object().unwrap() {
+            cluster[name] = value.clone();
+        }
+        answered(json!({ "cluster": cluster }))
+    }
+
+    #[test]
+    fn a_single_board_is_ready_while_it_runs() {
+        assert!(readiness(&answered(json!({ "serving": true, "store": { "latched": "full" } }))).is_ok());
+        let silent = Observation::Silent(Duration::from_secs(5));
+        for observation in [Observation::Starting, answered(json!({})), silent, Observation::Stopping] {
+            assert!(readiness(&observation).is_err(), "{observation:?}");
+            assert!(health(&observation, INVOCATION_MAX).is_ok(), "{observation:?}");
+        }
+    }
+
+    #[test]
+    fn a_member_stays_ready_while_it_takes_over_or_another_board_has_trouble() {
+        let other_key = json!({ "not_reached": { "cellar": format!("10.0.0.3:7077: {OTHER_KEY}") } });
+        for changes in [
+            json!({}),
+            json!({ "serves": THIS_BOARD }),
+            json!({ "away": ["cellar"], "links": other_key }),
+            json!({ "damaged_logs": ["cellar"], "other_module": ["attic"] }),
+        ] {
+            assert!(readiness(&standby(&changes)).is_ok(), "{changes}");
+        }
+    }
+
+    #[test]
+    fn a_board_that_is_of_no_use_is_not_ready_and_needs_no_restart() {
+        let other_key = json!({ "not_reached": { "attic": format!("10.0.0.3:7077: {OTHER_KEY}") } });
+        let full = json!([{ "name": THIS_BOARD, "faults": [{ "kind": "disk-full" }] }]);
+        for (changes, why) in [
+            (json!({ "stopping": true }), "is stopping"),
+            (json!({ "stopping": true, "serves": THIS_BOARD }), "is stopping"),
+            (json!({ "serves": null, "joins": true, "waits": "it is complete" }), "not a member: it is"),
+            (json!({ "serves": null, "outside": "replaced" }), "not in the cluster: replaced"),
+            (json!({ "serves": null, "links": other_key }), "the cluster key differs on attic"),
+            (json!({ "serves": null, "waits": "1 of 3" }), "no active board: 1 of 3"),
+            (json!({ "serves": null }), "no active board yet"),
+            (json!({ "boards": [{ "name": "attic" }] }), "is joining"),
+            (json!({ "boards": [{ "name": THIS_BOARD, "lacks": 900 }] }), "900 epochs behind attic"),
+            (json!({ "copying": true }), "fetching a copy"),
+            (json!({ "boards": full }), "cannot write"),
+            (json!({ "latched": "full" }), "cannot write"),
+            (json!({ "damaged_logs": [THIS_BOARD] }), "has lost entries"),
+            (json!({ "relay_failure": "refused" }), "cannot pass clients on to attic"),
+        ] {
+            let observation = standby(&changes);
+            let text = readiness(&observation).unwrap_err();
+            assert!(text.contains(why), "{changes}: {text}");
+            assert!(health(&observation, INVOCATION_MAX).is_ok(), "{changes}");
+        }
+    }
+
+    #[test]
+    fn only_a_silence_that_no_invocation_explains_asks_for_a_restart() {
+        let silent = Observation::Silent(Duration::from_secs(75));
+        assert!(health(&silent, INVOCATION_MAX).unwrap_err().starts_with("a thread hangs"));
+        assert!(health(&silent, Duration::from_secs(60)).is_ok());
+    }
+}

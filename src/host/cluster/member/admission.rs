@@ -1,0 +1,63 @@
+//! What becomes of the boards that ask to join: the leader gossips its plan, and every board reports that.
+
+use super::now;
+use super::view::View;
+use crate::admin::status::Replacement;
+use crate::cluster::BoardId;
+use crate::cluster::founding::{Founding, WAITS_AS_SPARE, WAITS_FOR_PARTNER};
+use crate::cluster::peer_info::{Admission, ReplacementInfo};
+
+impl View<'_> {
+    /// `None` unless this board leads, and another one asks to join.
+    pub(super) fn own_admission(&self) -> Option<Admission> {
+        let membership = self.member.membership();
+        let voters = &self.member.members_to_change().ok()?.voters;
+        if membership.joining().is_subset(voters) {
+            return None;
+        }
+        let replacement = membership.next_replacement().map(|(lost, new, at)| ReplacementInfo {
+            lost: self.name_of(lost),
+            new,
+            has_returned: self.name_of(lost) == self.name_of(new),
+            in_seconds: at.saturating_duration_since(now()).as_millis().div_ceil(1000),
+        });
+        Some(Admission { is_complete: membership.boards() <= voters.len(), replacement })
+    }
+
+    pub(super) fn replacement(&self) -> Option<Replacement> {
+        let ReplacementInfo { lost, new, has_returned, in_seconds } = self.admission()?.replacement?;
+        Some(Replacement { lost, new: self.name_of(new), has_returned, in_seconds })
+    }
+
+    /// Whether this new board waits because the cluster is complete. Its own `--boards` counts only if the
+    /// leader does not say.
+    pub(super) fn is_spare(&self, founding: &Founding) -> bool {
+        let is_complete = self.admission().map_or_else(|| founding.is_spare(), |it| it.is_complete);
+        founding.may_join() && is_complete
+    }
+
+    /// Why this new board is not a member yet.
+    pub(super) fn waits_to_join(&self, founding: &Founding) -> String {
+        if self.is_spare(founding) {
+            WAITS_AS_SPARE.to_owned()
+        } else if founding.may_join() {
+            WAITS_FOR_PARTNER.to_owned()
+        } else {
+            founding.waits_for()
+        }
+    }
+
+    /// The names of the connected boards that are no members and do not ask to join.
+    pub(super) fn outsiders(&self) -> Vec<String> {
+        let membership = self.member.membership();
+        let joining = membership.joining();
+        let is_member = |board: BoardId| membership.member().is_some_and(|it| it.members().contains(board));
+        let connected = membership.connected().iter().copied();
+        let outsiders = connected.filter(|board| !is_member(*board) && !joining.contains(board));
+        outsiders.map(|board| self.name_of(board)).collect()
+    }
+
+    fn admission(&self) -> Option<Admission> {
+        self.own_admission().or_else(|| self.connected().find_map(|(_, row)| row.admission.clone()))
+    }
+}
