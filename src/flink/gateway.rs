@@ -29,13 +29,16 @@ use crate::value::TypedValue;
 use crate::value::message::Message;
 
 mod answers;
+mod guard;
 mod hellos;
 mod marks;
+mod progress;
+mod refusal;
 mod steps;
 mod survey;
 
+pub(crate) use progress::outdated;
 use steps::Move;
-pub(crate) use steps::outdated;
 
 pub(super) struct Gateway {
     config: Arc<FlinkConfig>,

@@ -10,19 +10,18 @@
 //! - M1: nothing runs on Flink before every state has its receipt.
 //! - A move leaves the check only while every board could go on with it.
 //! - M4: no waiting message moves. All of them have run on the node before the first state leaves.
-//! - M7: once a hello or a mark is answered again, no result passes until the operator has decided.
-//! - M9: the same holds once a job goes on behind a mark whose answer was discarded.
+//!
+//! Once the application has left, the [guard](super::guard) decides whether Flink's results may pass.
 
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use minicbor::bytes::ByteVec;
-use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::answers::{Answer, Answers};
+use super::guard::Verdict;
 use super::hellos::Hellos;
-use super::marks::{Mark, Marks};
+use super::progress::{Progress, Step};
+use super::refusal::{self, Refusal};
 use super::survey::{self, Page, Survey};
 use crate::admin::sentences::trial_and_rest;
 use crate::admin::{ConnectorProblem, FlinkStatus, FlinkStep, KAFKA_GAP};
@@ -31,7 +30,6 @@ use crate::connector::moving::{Census, FENCE_KEY, PHASE_KEY, Phase, Query, Repor
 use crate::flink::parcel::{Hello, Parcel, Receipt, States, Welcome};
 use crate::flink::{DOOR, FlinkConfig, order};
 use crate::state::frame::FrameBuilder;
-use crate::state::value::encode;
 
 pub(super) struct Move {
     config: Arc<FlinkConfig>,
@@ -61,123 +59,6 @@ pub(super) struct Move {
     timeout: Option<Instant>,
 }
 
-/// What a frame stores of a move, behind its phase.
-#[derive(Default, Encode, Decode)]
-struct Progress {
-    #[n(0)]
-    step: Step,
-    #[n(1)]
-    number: u64,
-    /// Whether the operator lets states stay behind.
-    #[n(2)]
-    may_leave: bool,
-    /// The key behind which the next page begins; `None` after the last.
-    #[n(3)]
-    cursor: Option<ByteVec>,
-    /// Parcels without a receipt.
-    #[n(4)]
-    awaited: u64,
-    /// The entries and timers that were sent.
-    #[n(5)]
-    states: u64,
-    #[n(6)]
-    timers: u64,
-    /// The kinds of entries that stay behind.
-    #[n(7)]
-    left: Vec<u64>,
-    /// What stays behind; or why the last move has ended on the node.
-    #[n(8)]
-    findings: Vec<String>,
-    /// The name under which the move has begun. It stays, because parcels wait for its topics.
-    #[n(9)]
-    name: String,
-    /// Whether Flink's job has gone back, so that its results wait for the operator.
-    #[n(10)]
-    is_held: bool,
-    /// When the operator has released them, until Flink has caught up with that time.
-    #[n(11)]
-    released_ms: Option<u64>,
-    /// Whether the node's data has gone back in time, so that all traffic with Flink waits for the operator.
-    #[n(12)]
-    #[cbor(default)]
-    is_outdated: bool,
-    #[n(13)]
-    #[cbor(default)]
-    answers: Answers,
-    #[n(14)]
-    #[cbor(default)]
-    marks: Marks,
-    /// Whether the job lacks the application's state, until it has caught up or its results are discarded.
-    #[n(15)]
-    #[cbor(default)]
-    has_lost_state: bool,
-    /// When a mark has shown that Flink has skipped records, until the operator accepts that.
-    #[n(16)]
-    gap_ms: Option<u64>,
-    /// Whether the results are held because the job has not computed the discarded ones again.
-    #[n(17)]
-    #[cbor(default)]
-    lacks_discarded: bool,
-}
-
-/// Marks the value of [`PHASE_KEY`] in data that has gone back in time. `None` if no move had begun.
-pub(crate) fn outdated(stored: &[u8]) -> Option<Vec<u8>> {
-    let progress: Progress = minicbor::decode(stored.get(1..)?).ok()?;
-    let progress = Progress { is_outdated: true, ..progress };
-    let mut value = vec![progress.phase() as u8];
-    encode(&progress, &mut value);
-    (progress.step != Step::Here).then_some(value)
-}
-
-impl Progress {
-    fn phase(&self) -> Phase {
-        match self.step {
-            Step::Here | Step::Check => Phase::Here,
-            Step::Rest | Step::States => Phase::Resting,
-            Step::Moved if !self.is_outdated => Phase::Away,
-            Step::Timers | Step::Moved => Phase::Leaving,
-        }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Encode, Decode)]
-#[cbor(index_only)]
-enum Step {
-    #[default]
-    #[n(0)]
-    Here,
-    #[n(1)]
-    Check,
-    #[n(2)]
-    Rest,
-    #[n(3)]
-    States,
-    #[n(4)]
-    Timers,
-    #[n(5)]
-    Moved,
-}
-
-/// Why a move ends on the node.
-#[derive(Clone, Copy)]
-enum Refusal<'a> {
-    /// The findings of the check already say why.
-    Findings,
-    /// The job or its topics have had another move, so the next attempt needs new ones.
-    Used,
-    Other(&'a str),
-}
-
-impl Refusal<'_> {
-    fn text(self) -> Option<String> {
-        match self {
-            Self::Findings => None,
-            Self::Used => Some(USED.to_owned()),
-            Self::Other(text) => Some(text.to_owned()),
-        }
-    }
-}
-
 /// What is known within the current step, since the start of the node.
 #[derive(Default)]
 struct StepState {
@@ -198,16 +79,12 @@ impl Move {
     /// `stored` is the value of [`PHASE_KEY`], or empty.
     pub(super) fn recover(now: Instant, config: Arc<FlinkConfig>, identity: u64, stored: &[u8]) -> Self {
         let told = Phase::decode(stored);
-        let progress = stored.get(1..).and_then(|rest| minicbor::decode(rest).ok());
         // A later version has written it. The application must not come back by that.
-        let unread = || Progress {
-            step: if told.has_left() { Step::Moved } else { Step::Here },
-            ..Progress::default()
-        };
+        let unread = || Progress::at(if told.has_left() { Step::Moved } else { Step::Here });
         let mut steps = Self {
             config,
             identity,
-            progress: progress.unwrap_or_else(unread),
+            progress: Progress::from_stored(stored).unwrap_or_else(unread),
             is_dirty: false,
             step: StepState::default(),
             told,
@@ -251,7 +128,7 @@ impl Move {
     }
 
     pub(super) fn is_held(&self) -> bool {
-        self.progress.is_held || self.progress.is_outdated
+        self.progress.guard.is_held() || self.progress.is_outdated
     }
 
     pub(super) fn is_outdated(&self) -> bool {
@@ -269,11 +146,8 @@ impl Move {
                 self.begin(now, name == order::MOVE_ANYWAY)
             }
             order::MOVE_ANYWAY if self.is_held() => {
-                self.progress.is_held = false;
-                self.progress.released_ms = Some(now.as_millis());
+                self.progress.guard.release(now);
                 self.progress.is_outdated = false;
-                self.progress.lacks_discarded = false;
-                self.progress.marks.begin_anew(now);
                 self.is_dirty = true;
                 self.hellos.hasten();
             }
@@ -284,16 +158,11 @@ impl Move {
 
     /// Before the move has ended, the held records include receipts that it needs.
     pub(super) fn may_discard(&self) -> bool {
-        self.progress.step == Step::Moved && self.progress.is_held && !self.is_outdated()
+        self.progress.step == Step::Moved && self.progress.guard.is_held() && !self.is_outdated()
     }
 
-    /// Ends the hold. The next job must go on behind the last hello and marks that were answered before it.
     pub(super) fn on_discarded(&mut self) {
-        self.progress.is_held = false;
-        self.progress.has_lost_state = false;
-        self.progress.lacks_discarded = false;
-        self.progress.answers.on_discarded();
-        self.progress.marks.on_discarded();
+        self.progress.guard.on_discarded();
         self.is_dirty = true;
         self.hellos.heard = None;
         self.hellos.hasten();
@@ -301,7 +170,10 @@ impl Move {
 
     fn begin(&mut self, now: Instant, may_leave: bool) {
         let number = xxh3_64_with_seed(&now.as_micros().to_be_bytes(), self.identity ^ self.progress.number);
-        self.progress = Progress { number, may_leave, name: self.config.name.clone(), ..Progress::default() };
+        self.progress = Progress::default();
+        self.progress.number = number;
+        self.progress.may_leave = may_leave;
+        self.progress.name = self.config.name.clone();
         self.hellos = Hellos::default();
         self.trouble = None;
         self.enter(now, Step::Check);
@@ -339,9 +211,11 @@ impl Move {
         self.progress.findings.truncate(FINDINGS_MAX);
         self.progress.findings.extend(refusal.text());
         if matches!(refusal, Refusal::Used) {
-            self.progress.findings.push(BEGIN_ANEW.to_owned());
+            self.progress.findings.push(refusal::BEGIN_ANEW.to_owned());
         } else if self.progress.step == Step::States {
-            self.progress.findings.push(format!("Flink may have a part of the state: {BEGIN_ANEW}"));
+            self.progress
+                .findings
+                .push(format!("Flink may have a part of the state: {}", refusal::BEGIN_ANEW));
         }
         self.parcels.clear();
         self.progress.is_outdated = false;
@@ -357,15 +231,18 @@ impl Move {
         let on_time = hello.sent_ms.saturating_sub(SKEW_MS_MAX)..=now.as_millis() + SKEW_MS_MAX;
         let refusal = match owner {
             // M3: without checkpoints Flink only logs a warning, and writes without transactions.
-            _ if !is_transactional => Some(Refusal::Other(NO_CHECKPOINTS)),
+            _ if !is_transactional => Some(Refusal::Other(refusal::NO_CHECKPOINTS)),
             Some(owner) if owner != hello.number => Some(Refusal::Used),
-            _ if fingerprint != self.config.outline.fingerprint => Some(Refusal::Other(OTHER_MODULE)),
+            _ if fingerprint != self.config.outline.fingerprint => {
+                Some(Refusal::Other(refusal::OTHER_MODULE))
+            }
             _ if !on_time.contains(&now_ms) && self.progress.step == Step::Check => {
-                Some(Refusal::Other(OTHER_CLOCK))
+                Some(Refusal::Other(refusal::OTHER_CLOCK))
             }
             _ => None,
         };
-        self.check_order(&hello, owner);
+        let verdict = self.progress.guard.judge_hello(&hello, owner);
+        self.on_verdict(verdict);
         let trouble = trouble.map(|text| text.replacen(&format!("/{TRIAL_ID}:"), ":", 1));
         self.trouble = refusal.filter(|_| !self.is_held()).and_then(Refusal::text).or(trouble);
         self.step.is_welcome |= self.progress.step == Step::Check || owner == Some(hello.number);
@@ -374,55 +251,22 @@ impl Move {
         }
     }
 
-    /// M7: holds the results of a job that has gone back, and ends a release once the job has caught up.
-    fn check_order(&mut self, hello: &Hello, owner: Option<u64>) {
-        let Progress { answers, released_ms, has_lost_state, .. } = &mut self.progress;
-        let has_caught_up = answers.is_last(hello) && released_ms.is_some_and(|at_ms| at_ms <= hello.sent_ms);
+    fn on_verdict(&mut self, verdict: Verdict) {
         self.is_dirty = true;
-        match answers.judge(hello, owner) {
-            Answer::InOrder | Answer::Repeated if has_caught_up => {
-                answers.continue_from(hello);
-                *released_ms = None;
-                *has_lost_state = false;
-            }
-            Answer::InOrder => {}
-            // The operator may have agreed to repeats, but not yet to this.
-            Answer::StateLost if !*has_lost_state => {
-                *has_lost_state = true;
-                *released_ms = None;
+        match verdict {
+            Verdict::Pass => {}
+            Verdict::WentBack => {
                 self.hold();
+                self.refuse(Refusal::Other(refusal::JOB_WENT_BACK));
             }
-            Answer::Repeated => {
-                self.hold();
-                self.refuse(Refusal::Other(JOB_WENT_BACK));
-            }
-            Answer::Unclaimed | Answer::StateLost => self.hold(),
-        }
-    }
-
-    fn on_mark(&mut self, now: Instant, trial: u64) {
-        self.is_dirty = true;
-        match self.progress.marks.judge(trial) {
-            Mark::InOrder => {}
-            Mark::Repeated => {
-                self.progress.released_ms = None;
-                self.hold();
-            }
-            Mark::AfterDiscarded => {
-                self.progress.lacks_discarded = true;
-                self.progress.answers.forget_since_discard();
-                self.hold();
-            }
-            Mark::AfterGap => {
-                self.is_gap_new |= self.progress.gap_ms.is_none();
-                self.progress.gap_ms.get_or_insert(now.as_millis());
-            }
+            Verdict::WrongJob => self.hold(),
+            Verdict::FirstGap => self.is_gap_new = true,
         }
     }
 
     /// M8: reports records that Flink has skipped.
     pub(super) fn gap(&self) -> Option<ConnectorProblem> {
-        let since_ms = self.progress.gap_ms?;
+        let since_ms = self.progress.guard.gap_ms()?;
         let text = format!(
             "Flink has skipped records of `{}.in`, most likely because Kafka deleted them while Flink was down",
             self.name()
@@ -431,7 +275,7 @@ impl Move {
     }
 
     pub(super) fn accept_gap(&mut self) {
-        self.is_dirty |= self.progress.gap_ms.take().is_some();
+        self.is_dirty |= self.progress.guard.accept_gap();
     }
 
     /// The number that marks bear in place of the move's, so that no trial of the check passes for one.
@@ -442,7 +286,8 @@ impl Move {
     pub(super) fn on_receipt(&mut self, now: Instant, receipt: Receipt) {
         let Receipt { number, trial, refusal } = receipt;
         if let Some(trial) = trial.filter(|_| number == self.number_of_marks()) {
-            return self.on_mark(now, trial);
+            let verdict = self.progress.guard.judge_mark(now, trial);
+            return self.on_verdict(verdict);
         }
         let is_own = number == self.progress.number && 0 < self.progress.awaited;
         if trial.is_some() && !(is_own && self.progress.step == Step::Check) {
@@ -479,12 +324,9 @@ impl Move {
         self.refuse(Refusal::Used);
     }
 
-    /// Stops the results of a job that reads its topic again: they would repeat old commands to devices.
     fn hold(&mut self) {
-        if self.has_left() && self.progress.released_ms.is_none() {
-            self.progress.is_held = true;
-            // M9: a job that has read these marks cannot go on unnoticed after a discard.
-            self.progress.marks.hasten();
+        if self.has_left() {
+            self.progress.guard.hold();
             self.is_dirty = true;
         }
     }
@@ -504,7 +346,7 @@ impl Move {
 
     pub(super) fn note_traffic(&mut self) {
         self.hellos.on_message();
-        self.progress.marks.on_message();
+        self.progress.guard.on_message();
     }
 
     /// Takes the next steps. `has_room` says whether the outbox may grow.
@@ -546,12 +388,9 @@ impl Move {
     }
 
     fn send_hello(&mut self, now: Instant) {
-        let Progress { step, number, released_ms, answers, has_lost_state, .. } = &mut self.progress;
-        // A job that goes on without its state is claimed again, so that the next loss is noticed too. Data
-        // of an earlier version does not say whether the released job has a claim.
-        let is_adopted = released_ms.is_some() && (*has_lost_state || !answers.has_seen_claim());
-        let claims = *step == Step::States || is_adopted;
-        let hello = Hello { number: *number, sent_ms: answers.stamp(now), claims };
+        let Progress { step, number, guard, .. } = &mut self.progress;
+        let claims = *step == Step::States || guard.wants_claim();
+        let hello = Hello { number: *number, sent_ms: guard.stamp_hello(now), claims };
         self.parcels.push(("hello".to_owned(), Parcel::Hello(hello)));
         self.hellos.on_sent(now);
         self.is_dirty = true;
@@ -559,12 +398,12 @@ impl Move {
 
     fn marks_due(&self, has_room: bool) -> Option<Instant> {
         let may_send = self.phase() == Phase::Away && 0 < self.partitions;
-        self.progress.marks.due(has_room).filter(|_| may_send)
+        self.progress.guard.marks_due(has_room).filter(|_| may_send)
     }
 
     fn send_marks(&mut self, now: Instant) {
         let number = self.number_of_marks();
-        for (key, trial) in self.progress.marks.send(now, self.partitions) {
+        for (key, trial) in self.progress.guard.send_marks(now, self.partitions) {
             let mark = States { number, trial: Some(trial), ..survey::parcel(DOOR.as_str(), &key) };
             self.parcels.push((key, Parcel::States(mark)));
         }
@@ -642,18 +481,18 @@ impl Move {
         let lagging = self.lagging.as_ref().and_then(|boards| boards.first());
         match step {
             Step::Check | Step::Rest | Step::States if self.is_outdated() => {
-                self.refuse(Refusal::Other(WENT_BACK))
+                self.refuse(Refusal::Other(refusal::WENT_BACK))
             }
             Step::Check if let Some(why) = lagging => self.refuse(Refusal::Other(&format!(
                 "{why}, but every board must be able to go on with the move"
             ))),
             Step::Check if self.step.is_refused && cursor.is_none() => self.refuse(Refusal::Findings),
             Step::Check if is_complete && !left.is_empty() && !may_leave => {
-                self.refuse(Refusal::Other(LEAVE_THEM))
+                self.refuse(Refusal::Other(refusal::LEAVE_THEM))
             }
             Step::Check if is_complete && self.lagging.is_some() => self.enter(now, Step::Rest),
-            Step::Check if is_late => self.refuse(Refusal::Other(NO_ANSWER)),
-            Step::Rest if is_late => self.refuse(Refusal::Other(NO_REST)),
+            Step::Check if is_late => self.refuse(Refusal::Other(refusal::NO_ANSWER)),
+            Step::Rest if is_late => self.refuse(Refusal::Other(refusal::NO_REST)),
             Step::States if is_complete => self.enter(now, Step::Timers),
             _ => {}
         }
@@ -674,10 +513,7 @@ impl Move {
     pub(super) fn cut(&mut self, frame: &mut FrameBuilder) {
         if std::mem::take(&mut self.is_dirty) {
             self.progress.findings.truncate(FINDINGS_MAX + 2);
-            frame.put(&PHASE_KEY, |out| {
-                out.push(self.phase() as u8);
-                encode(&self.progress, out);
-            });
+            frame.put(&PHASE_KEY, |out| self.progress.store(out));
             match self.phase() {
                 Phase::Here => frame.delete(&FENCE_KEY),
                 _ => frame.put(&FENCE_KEY, |out| out.push(0)),
@@ -686,7 +522,7 @@ impl Move {
     }
 
     pub(super) fn status(&self) -> FlinkStatus {
-        let Progress { step, awaited, states, timers, findings, .. } = &self.progress;
+        let Progress { step, awaited, states, timers, findings, guard, .. } = &self.progress;
         FlinkStatus {
             step: match step {
                 Step::Here => FlinkStep::Here,
@@ -705,12 +541,10 @@ impl Move {
             silent_since_ms: self.hellos.silent_since.filter(|_| self.has_begun()).map(|at| at.as_millis()),
             trouble: self.trouble.as_ref().filter(|_| self.has_begun()).cloned(),
             is_renamed: self.name() != self.config.name,
-            has_restarted: self.progress.is_held,
-            has_lost_state: self.progress.is_held && self.progress.has_lost_state,
-            lacks_discarded: self.progress.lacks_discarded,
-            awaits_start: self.progress.marks.is_returning()
-                && self.hellos.heard.is_none()
-                && !self.is_held(),
+            has_restarted: guard.is_held(),
+            has_lost_state: guard.is_held() && guard.has_lost_state(),
+            lacks_discarded: guard.lacks_discarded(),
+            awaits_start: guard.is_returning() && self.hellos.heard.is_none() && !self.is_held(),
             is_outdated: self.is_outdated(),
             has_missed_move: self.has_missed_move && !self.has_left(),
             lagging_boards: self.lagging.clone().filter(|_| !self.has_begun()).unwrap_or_default(),
@@ -735,55 +569,10 @@ const FINDINGS_MAX: usize = 20;
 /// A finding of this length names no further states.
 const FINDING_BYTES: usize = 500;
 
-const BEGIN_ANEW: &str = "for another attempt run `fogfun flink files --again NEW-DIRECTORY`. It prepares new topics \
-                          and a new job, and lists what remains: change `name` in module.yaml, and restart the \
-                          node, Flink and `serve`";
-const WENT_BACK: &str = "the move has ended, because the node's data has gone back in time";
-const JOB_WENT_BACK: &str = "the move has ended, because Flink's job has gone back to an older checkpoint";
-const USED: &str = "this job or its topics have had another move, and that state must not be overwritten";
-const NO_CHECKPOINTS: &str = "Flink writes without transactions, so a failure there would repeat results: set \
-                              `execution.checkpointing.interval`, as in the flink-conf.yaml of `fogfun flink files`";
-const OTHER_MODULE: &str = "`serve` has other functions, egresses or operations than this node: give both the same \
-                            program and module.yaml";
-const OTHER_CLOCK: &str = "the time of `serve` is not this node's: check the clocks of both machines, run `fogfun \
-                           flink files` again, and restart Flink with its flink-module.yaml";
-const LEAVE_THEM: &str =
-    "check that `serve` has the right code; if so, `fogfun flink move --yes` leaves these states behind";
-const NO_ANSWER: &str = "Flink has not answered for five minutes: check that `fogfun flink files` finds its topics, \
-                         that its job runs, and that it reaches `serve`";
-const NO_REST: &str =
-    "messages or operations still wait after five minutes without new records: see `fogfun status`";
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::module::Specification;
-
-    /// Some fields of [`Progress`], up to the last one that 638647f knows.
-    #[derive(Encode, Decode, PartialEq, Debug)]
-    struct Released {
-        #[n(0)]
-        step: u8,
-        #[n(9)]
-        name: String,
-        #[n(12)]
-        is_outdated: bool,
-    }
-
-    #[test]
-    fn the_progress_is_read_across_versions() {
-        let mut progress = Progress { step: Step::Moved, name: "home".to_owned(), ..Progress::default() };
-        progress.marks.send(Instant::MIN, 8);
-        progress.gap_ms = Some(1);
-        progress.marks.on_discarded();
-        progress.lacks_discarded = true;
-        let released: Released = minicbor::decode(&minicbor::to_vec(&progress).unwrap()).unwrap();
-        assert_eq!(released, Released { step: 5, name: "home".to_owned(), is_outdated: false });
-
-        let of_638647f = b"\x8d\x05\x07\xf4\xf6\x00\x01\x02\x80\x80\x64home\xf4\xf6\xf4";
-        let progress: Progress = minicbor::decode(of_638647f).unwrap();
-        assert!(progress.step == Step::Moved && progress.number == 7 && !progress.answers.has_seen_claim());
-    }
 
     #[test]
     fn a_move_keeps_its_name() {
@@ -791,8 +580,10 @@ mod tests {
             "kind: fogfun.flink.v1/cluster\nspec: {name: new, address: 'k:1', functions: 'http://f:1'}";
         let config = Specification::parse("m", yaml, &|_| None).unwrap().flink.unwrap().config;
         for (step, name) in [(Step::Here, "new"), (Step::Check, "old"), (Step::Moved, "old")] {
-            let mut stored = vec![0];
-            encode(&Progress { step, name: "old".to_owned(), ..Progress::default() }, &mut stored);
+            let mut progress = Progress::at(step);
+            progress.name = "old".to_owned();
+            let mut stored = Vec::new();
+            progress.store(&mut stored);
             let status = Move::recover(Instant::MIN, Arc::clone(&config), 1, &stored).status();
             assert_eq!((&*status.name, status.is_renamed), (name, name == "old"));
         }

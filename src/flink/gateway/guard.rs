@@ -1,0 +1,197 @@
+//! The guard after a move: it decides from Flink's answers whether the job's results may pass.
+//!
+//! ```text
+//! Open ── the job has gone back ──▶ Held ── `--yes` ──▶ Released ── the job has caught up ──▶ Open
+//!                                     └──── the results are discarded ─────────────────────▶ Open
+//! ```
+//! Invariants:
+//! - M7: once a hello or a mark is answered again, no result passes until the operator has decided.
+//! - M8: a mark that follows a missing one is reported until the operator accepts the loss.
+//! - M9: results are also held once a job goes on behind a mark whose answer was discarded.
+//!
+//! The guard does not know the steps of the move. Its owner calls [`Guard::hold`] when a verdict asks for
+//! that and the application has left.
+
+use embassy_time::Instant;
+use minicbor::{Decode, Encode};
+
+use super::answers::{Answer, Answers};
+use super::marks::{Mark, Marks};
+use crate::flink::parcel::Hello;
+
+#[derive(Default, Encode, Decode)]
+pub(super) struct Guard {
+    /// The progress stores it.
+    #[cbor(skip)]
+    hold: Hold,
+    #[n(0)]
+    answers: Answers,
+    #[n(1)]
+    marks: Marks,
+    /// Whether the job lacks the application's state, until it has caught up or its results are discarded.
+    #[n(2)]
+    has_lost_state: bool,
+    /// Whether the results are held because the job has not computed the discarded ones again.
+    #[n(3)]
+    lacks_discarded: bool,
+    /// When a mark has shown that Flink has skipped records, until the operator accepts that.
+    #[n(4)]
+    gap_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Hold {
+    #[default]
+    Open,
+    /// The results wait for the operator.
+    Held,
+    /// The operator lets repeated results pass, until Flink has caught up with this time.
+    Released { at_ms: u64 },
+}
+
+/// What an answer of Flink calls for.
+#[derive(Clone, Copy)]
+pub(super) enum Verdict {
+    Pass,
+    /// The job has gone back to an older checkpoint.
+    WentBack,
+    /// The job has started empty, or has not returned to the right checkpoint.
+    WrongJob,
+    /// The job has skipped records, and no earlier gap is reported.
+    FirstGap,
+}
+
+impl Guard {
+    pub(super) fn restore(&mut self, hold: Hold) {
+        self.hold = hold;
+    }
+
+    /// Stops the results of a job that reads its topic again: they would repeat old commands to devices.
+    pub(super) fn hold(&mut self) {
+        if self.released_ms().is_none() {
+            self.hold = Hold::Held;
+            // M9: a job that has read these marks cannot go on unnoticed after a discard.
+            self.marks.hasten();
+        }
+    }
+
+    pub(super) fn release(&mut self, now: Instant) {
+        self.hold = Hold::Released { at_ms: now.as_millis() };
+        self.lacks_discarded = false;
+        self.marks.begin_anew(now);
+    }
+
+    /// Ends the hold. The next job must go on behind the last hello and marks that were answered before it.
+    pub(super) fn on_discarded(&mut self) {
+        self.hold = Hold::Open;
+        self.has_lost_state = false;
+        self.lacks_discarded = false;
+        self.answers.on_discarded();
+        self.marks.on_discarded();
+    }
+
+    /// Returns the time for a new hello, which no earlier one has.
+    pub(super) fn stamp_hello(&mut self, now: Instant) -> u64 {
+        self.answers.stamp(now)
+    }
+
+    /// Whether the next hello must claim the job. One that goes on without its state is claimed again, so that
+    /// the next loss is noticed too. Data of an earlier version does not say whether a released job has a claim.
+    pub(super) fn wants_claim(&self) -> bool {
+        self.released_ms().is_some() && (self.has_lost_state || !self.answers.has_seen_claim())
+    }
+
+    /// Ends a release once the job has caught up. `owner` is the move that has claimed the job.
+    pub(super) fn judge_hello(&mut self, hello: &Hello, owner: Option<u64>) -> Verdict {
+        let is_after_release = self.released_ms().is_some_and(|at_ms| at_ms <= hello.sent_ms);
+        let has_caught_up = is_after_release && self.answers.is_last(hello);
+        match self.answers.judge(hello, owner) {
+            Answer::InOrder | Answer::Repeated if has_caught_up => {
+                self.answers.continue_from(hello);
+                self.end_release();
+                self.has_lost_state = false;
+                Verdict::Pass
+            }
+            Answer::InOrder => Verdict::Pass,
+            // The operator may have agreed to repeats, but not yet to this.
+            Answer::StateLost if !self.has_lost_state => {
+                self.has_lost_state = true;
+                self.end_release();
+                Verdict::WrongJob
+            }
+            Answer::Repeated => Verdict::WentBack,
+            Answer::Unclaimed | Answer::StateLost => Verdict::WrongJob,
+        }
+    }
+
+    pub(super) fn on_message(&mut self) {
+        self.marks.on_message();
+    }
+
+    pub(super) fn marks_due(&self, has_room: bool) -> Option<Instant> {
+        self.marks.due(has_room)
+    }
+
+    /// Returns the key and the trial's number of each mark of a new round.
+    pub(super) fn send_marks(&mut self, now: Instant, partitions: usize) -> Vec<(String, u64)> {
+        self.marks.send(now, partitions)
+    }
+
+    pub(super) fn judge_mark(&mut self, now: Instant, trial: u64) -> Verdict {
+        match self.marks.judge(trial) {
+            Mark::Repeated => {
+                self.end_release();
+                Verdict::WentBack
+            }
+            Mark::AfterDiscarded => {
+                self.lacks_discarded = true;
+                self.answers.forget_since_discard();
+                Verdict::WrongJob
+            }
+            Mark::AfterGap if self.gap_ms.is_none() => {
+                self.gap_ms = Some(now.as_millis());
+                Verdict::FirstGap
+            }
+            Mark::AfterGap | Mark::InOrder => Verdict::Pass,
+        }
+    }
+
+    /// Returns whether a gap was reported.
+    pub(super) fn accept_gap(&mut self) -> bool {
+        self.gap_ms.take().is_some()
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.hold == Hold::Held
+    }
+
+    pub(super) fn released_ms(&self) -> Option<u64> {
+        match self.hold {
+            Hold::Released { at_ms } => Some(at_ms),
+            Hold::Open | Hold::Held => None,
+        }
+    }
+
+    pub(super) fn has_lost_state(&self) -> bool {
+        self.has_lost_state
+    }
+
+    pub(super) fn lacks_discarded(&self) -> bool {
+        self.lacks_discarded
+    }
+
+    /// Whether a partition has yet to catch up with the last discard.
+    pub(super) fn is_returning(&self) -> bool {
+        self.marks.is_returning()
+    }
+
+    pub(super) fn gap_ms(&self) -> Option<u64> {
+        self.gap_ms
+    }
+
+    fn end_release(&mut self) {
+        if self.released_ms().is_some() {
+            self.hold = Hold::Open;
+        }
+    }
+}

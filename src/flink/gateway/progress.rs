@@ -1,0 +1,160 @@
+//! The stored form of a move: one byte for its phase, and then its [`Progress`] as CBOR.
+
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use super::guard::{Guard, Hold};
+use crate::connector::moving::Phase;
+use crate::state::value::encode;
+
+/// What a frame stores of a move, behind its phase.
+#[derive(Default, Encode, Decode)]
+pub(super) struct Progress {
+    #[n(0)]
+    pub(super) step: Step,
+    #[n(1)]
+    pub(super) number: u64,
+    /// Whether the operator lets states stay behind.
+    #[n(2)]
+    pub(super) may_leave: bool,
+    /// The key behind which the next page begins; `None` after the last.
+    #[n(3)]
+    pub(super) cursor: Option<ByteVec>,
+    /// Parcels without a receipt.
+    #[n(4)]
+    pub(super) awaited: u64,
+    /// The entries and timers that were sent.
+    #[n(5)]
+    pub(super) states: u64,
+    #[n(6)]
+    pub(super) timers: u64,
+    /// The kinds of entries that stay behind.
+    #[n(7)]
+    pub(super) left: Vec<u64>,
+    /// What stays behind; or why the last move has ended on the node.
+    #[n(8)]
+    pub(super) findings: Vec<String>,
+    /// The name under which the move has begun. It stays, because parcels wait for its topics.
+    #[n(9)]
+    pub(super) name: String,
+    /// The guard's [`Hold`] is stored in these two fields, because 638647f knows them but not the guard.
+    #[n(10)]
+    is_held: bool,
+    #[n(11)]
+    released_ms: Option<u64>,
+    /// Whether the node's data has gone back in time, so that all traffic with Flink waits for the operator.
+    #[n(12)]
+    #[cbor(default)]
+    pub(super) is_outdated: bool,
+    #[n(13)]
+    #[cbor(default)]
+    pub(super) guard: Guard,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Encode, Decode)]
+#[cbor(index_only)]
+pub(super) enum Step {
+    #[default]
+    #[n(0)]
+    Here,
+    #[n(1)]
+    Check,
+    #[n(2)]
+    Rest,
+    #[n(3)]
+    States,
+    #[n(4)]
+    Timers,
+    #[n(5)]
+    Moved,
+}
+
+impl Progress {
+    pub(super) fn at(step: Step) -> Self {
+        Self { step, ..Self::default() }
+    }
+
+    pub(super) fn from_stored(stored: &[u8]) -> Option<Self> {
+        let mut progress: Self = minicbor::decode(stored.get(1..)?).ok()?;
+        progress.guard.restore(match progress.released_ms {
+            _ if progress.is_held => Hold::Held,
+            Some(at_ms) => Hold::Released { at_ms },
+            None => Hold::Open,
+        });
+        Some(progress)
+    }
+
+    pub(super) fn store(&mut self, out: &mut Vec<u8>) {
+        self.is_held = self.guard.is_held();
+        self.released_ms = self.guard.released_ms();
+        out.push(self.phase() as u8);
+        encode(&*self, out);
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        match self.step {
+            Step::Here | Step::Check => Phase::Here,
+            Step::Rest | Step::States => Phase::Resting,
+            Step::Moved if !self.is_outdated => Phase::Away,
+            Step::Timers | Step::Moved => Phase::Leaving,
+        }
+    }
+}
+
+/// Marks the stored form in data that has gone back in time. `None` if no move had begun.
+pub(crate) fn outdated(stored: &[u8]) -> Option<Vec<u8>> {
+    let mut progress = Progress::from_stored(stored).filter(|progress| progress.step != Step::Here)?;
+    progress.is_outdated = true;
+    let mut value = Vec::new();
+    progress.store(&mut value);
+    Some(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use embassy_time::Instant;
+
+    use super::*;
+
+    /// Some fields of [`Progress`], up to the last one that 638647f knows.
+    #[derive(Encode, Decode, PartialEq, Debug)]
+    struct Released {
+        #[n(0)]
+        step: u8,
+        #[n(9)]
+        name: String,
+        #[n(10)]
+        is_held: bool,
+        #[n(12)]
+        is_outdated: bool,
+    }
+
+    #[test]
+    fn the_last_release_reads_the_progress_with_its_hold() {
+        let mut progress = Progress { name: "home".to_owned(), ..Progress::at(Step::Moved) };
+        progress.guard.send_marks(Instant::MIN, 8);
+        progress.guard.on_discarded();
+        progress.guard.hold();
+        let mut stored = Vec::new();
+        progress.store(&mut stored);
+        let released: Released = minicbor::decode(&stored[1..]).unwrap();
+        assert_eq!(
+            released,
+            Released { step: 5, name: "home".to_owned(), is_held: true, is_outdated: false }
+        );
+        assert!(Progress::from_stored(&stored).unwrap().guard.is_returning());
+    }
+
+    #[test]
+    fn the_progress_of_the_last_release_is_read_with_its_hold() {
+        let read = |hold: &[u8]| {
+            let stored = [b"\0\x8d\x05\x07\xf4\xf6\x00\x01\x02\x80\x80\x64home", hold, b"\xf4"].concat();
+            let Progress { step, number, guard, .. } = Progress::from_stored(&stored).unwrap();
+            assert!(step == Step::Moved && number == 7);
+            (guard.is_held(), guard.released_ms())
+        };
+        assert_eq!(read(b"\xf4\xf6"), (false, None));
+        assert_eq!(read(b"\xf5\xf6"), (true, None));
+        assert_eq!(read(b"\xf4\x09"), (false, Some(9)));
+    }
+}
