@@ -31,10 +31,6 @@ pub(super) struct Brokers {
     pub(super) may_create: bool,
     /// Whether the metadata has the user's rights on each topic.
     pub(super) with_rights: bool,
-    /// The user's rights on the consumer group, once they were [asked for](Self::ask_for_group_rights).
-    pub(super) group_rights: Option<Rights>,
-    /// The error code and the answer for the last request to create or describe a topic.
-    pub(super) topic_reply: Option<(i16, Option<Response>)>,
     /// The error code with which a producer id or the consumer group was last refused.
     pub(super) refusal: i16,
     /// When to ask for metadata. `None` from then until it arrives.
@@ -60,6 +56,10 @@ pub(super) enum Answer {
     /// [`Brokers::topics`] is up to date.
     Metadata,
     ProducerId(i64, i16),
+    /// The user's rights on the consumer group.
+    GroupRights(Rights),
+    /// The error code and the response for a request to create or describe a topic.
+    Topic(i16, Option<Response>),
     /// The answer for one partition, with the offset or time of its request.
     Part {
         action: Action,
@@ -82,8 +82,6 @@ impl Brokers {
             topics: SmallMap::new(),
             may_create: matches!(config.role, Role::Egress(_)),
             with_rights: false,
-            group_rights: None,
-            topic_reply: None,
             refusal: 0,
             refresh_at: None,
             refreshed: (now, 0),
@@ -234,11 +232,10 @@ impl Brokers {
         }
     }
 
-    /// Does nothing once the rights are known, or if the coordinator is too old to name them.
+    /// Does nothing if the coordinator is too old to name them.
     pub(super) fn ask_for_group_rights(&mut self, now: Instant, group: &str) {
         let request = Request::DescribeGroup(group.to_owned());
-        if self.group_rights.is_none()
-            && let Some(id) = self.idle_coordinator(now, group)
+        if let Some(id) = self.idle_coordinator(now, group)
             && self.channels.get(&id).is_some_and(|channel| channel.offers(&request))
         {
             self.ask(now, id, request);
@@ -460,7 +457,7 @@ impl Brokers {
                 }
             }
             (Request::CreateTopic { .. } | Request::DescribeTopic(_), response) => {
-                self.topic_reply = Some((error, response));
+                self.answers.push_back(Answer::Topic(error, response));
             }
             (_, Some(Response::Metadata { brokers, topics })) => self.on_metadata(now, brokers, topics),
             (_, Some(Response::ProducerId(id, epoch))) if error == 0 => {
@@ -472,7 +469,7 @@ impl Brokers {
             {
                 self.coordinator = Some(id);
             }
-            (_, Some(Response::GroupRights(rights))) => self.group_rights = Some(rights),
+            (_, Some(Response::GroupRights(rights))) => self.answers.push_back(Answer::GroupRights(rights)),
             (Request::InitProducerId, _) if error == code::UNSUPPORTED_VERSION => {
                 let text =
                     "the broker offers no producer ids (InitProducerId), so the egress cannot write to it";

@@ -28,12 +28,14 @@ use crate::state::frame::FrameBuilder;
 use crate::state::value::{Envelope, encode};
 use crate::value::TypeName;
 
+mod identity;
 mod pace;
 mod records;
 mod skip;
 #[cfg(test)]
 mod tests;
 
+use identity::Identity;
 use pace::{Pace, Turns};
 
 /// Gets a record with its topic and partition, and whether it is transactional. Returns the memory it takes.
@@ -85,10 +87,8 @@ struct Partition {
     last_epoch: Option<i32>,
     /// The offsets that were skipped because Kafka no longer had them, until the operator accepts that.
     missed: Option<i64>,
-    /// The last record that was read, if the topic has no id.
-    witness: Option<Witness>,
-    /// Whether the witness was looked up since the start and since the last error.
-    is_recognised: bool,
+    /// It has a witness only if the topic has no id.
+    identity: Identity,
     /// The offset at which an open transaction holds up reading, and since when.
     held_up: Option<(i64, Instant)>,
     /// I2: the first offsets of a topic are stored together, and none of its partitions is read before.
@@ -126,11 +126,6 @@ impl Partition {
         self.stopped_until.is_some() || self.end_at_start.is_some_and(|end| end <= self.next)
     }
 
-    /// The record to look up before reading goes on, since the topic may have been created again.
-    fn unchecked(&self) -> Option<Witness> {
-        self.witness.filter(|_| !self.is_recognised)
-    }
-
     fn is_readable(&self) -> bool {
         self.seek.is_none() && !self.is_new && self.stopped_until.is_none()
     }
@@ -152,9 +147,10 @@ impl Consumer {
             {
                 let committed = (0 <= next).then_some(next);
                 let of = TopicPartition { topic: topic.name.clone(), partition };
+                let identity = Identity::stored(witness);
                 partitions.insert(
                     of,
-                    Partition { topic_id, last_epoch, missed, witness, committed, ..Partition::at(next) },
+                    Partition { topic_id, last_epoch, missed, identity, committed, ..Partition::at(next) },
                 );
             }
         }
@@ -192,7 +188,7 @@ impl Consumer {
             match answer {
                 Answer::Metadata => self.discover(port),
                 Answer::Part { action, asked, part } => self.on_part(&action, asked, part, port),
-                Answer::ProducerId(..) => {}
+                Answer::ProducerId(..) | Answer::GroupRights(_) | Answer::Topic(..) => {}
             }
         }
         self.accept_slice(port, take);
@@ -341,7 +337,7 @@ impl Consumer {
             }
             // The answer is to a question about a topic that has been replaced.
             (Action::ListOffsets { .. }, 0, _) => {}
-            (Action::Fetch { .. }, _, None) if partition.unchecked().is_some_and(|it| it.offset == asked) => {
+            (Action::Fetch { .. }, _, None) if partition.identity.unchecked_offset() == Some(asked) => {
                 self.check_witness(part, port);
             }
             (Action::Fetch { .. }, _, seek) if seek.is_some() || asked != partition.next => {}
@@ -386,34 +382,28 @@ impl Consumer {
                 self.on_unreadable_batch(&part.of, &error, port);
             }
             _ => {
-                partition.is_recognised &= part.error == code::THROTTLED;
+                if part.error != code::THROTTLED {
+                    partition.identity.doubt();
+                }
                 self.brokers.retry(now, &part);
             }
         }
     }
 
-    /// Reports a partition that has another record in the place of its witness. A witness that is gone proves
-    /// nothing, because retention and compaction remove records.
+    /// Reports a partition that has another record in the place of its witness.
     fn check_witness(&mut self, part: Part, port: &mut dyn Port) {
         if ![0, code::OFFSET_OUT_OF_RANGE, code::MESSAGE_TOO_LARGE].contains(&part.error) {
             return self.brokers.retry(self.now, &part);
         }
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
-        let Some(witness) = partition.witness else { return };
-        partition.is_recognised = true;
-        let mut from = witness.offset;
-        let mut fetched = Fetched::new(part.records, Vec::new());
-        if let Ok(Some(found)) = fetched.read(&mut from, self.brokers.sockets.answer_bytes_max)
-            && found.offset == witness.offset
-            && Witness::of(&found) != witness
-        {
-            partition.witness = None;
+        let fetched = Fetched::new(part.records, Vec::new());
+        if let Some(offset) = partition.identity.check(fetched, self.brokers.sockets.answer_bytes_max) {
             partition.is_dirty = true;
             let text = format!(
                 "partition {} of `{}` has another record at offset {} than the node has read there: the topic \
                  was created again, or has lost records. Reading continues at {}, and skips the new records \
                  before that",
-                part.of.partition, part.of.topic, witness.offset, partition.next
+                part.of.partition, part.of.topic, offset, partition.next
             );
             self.report_shrinkage(text, port);
         }
@@ -431,7 +421,7 @@ impl Consumer {
         let from = std::mem::replace(&mut partition.next, offset);
         let is_new = partition.is_new;
         partition.seek = None;
-        partition.witness = None;
+        partition.identity = Identity::default();
         partition.is_dirty = !is_new;
         let has_skipped = self.config.skips_after_gap && 0 <= from;
         // I2: a partition that was created later had to be read whole.
@@ -525,8 +515,8 @@ impl Consumer {
                 partition.last_epoch = fetched.leader_epoch;
             }
             if let Some(last) = last {
-                partition.witness = (partition.topic_id == 0).then(|| Witness::of(&last));
-                partition.is_recognised = true;
+                let witness = (partition.topic_id == 0).then(|| Witness::of(&last));
+                partition.identity = Identity::just_read(witness);
             }
             partition.is_busy = end.is_none();
             partition.is_dirty |= before != partition.next;
@@ -609,7 +599,9 @@ impl Consumer {
             {
                 partitions.retain(|(_, partition)| partition.is_readable());
                 // A witness is fetched alone too, so that the answer has its whole batch.
-                let suspect = partitions.iter().position(|(_, it)| it.is_suspect || it.unchecked().is_some());
+                let suspect = partitions
+                    .iter()
+                    .position(|(_, it)| it.is_suspect || it.identity.unchecked_offset().is_some());
                 // Only the first partition with records may exceed the size, so each must come first in turn.
                 let turn = self.random.u32(..) as usize % partitions.len().max(1);
                 partitions.rotate_left(suspect.unwrap_or(turn));
@@ -627,9 +619,9 @@ impl Consumer {
                 continue;
             };
             let part = |(of, partition): (&TopicPartition, &mut Partition)| {
-                let part = match (time_of(partition), partition.unchecked()) {
+                let part = match (time_of(partition), partition.identity.unchecked_offset()) {
                     (Some(time), _) => Part::at(of, time),
-                    (None, Some(witness)) => Part::at(of, witness.offset),
+                    (None, Some(offset)) => Part::at(of, offset),
                     (None, None) => Part { last_epoch: partition.last_epoch, ..Part::at(of, partition.next) },
                 };
                 partition.is_busy = true;
@@ -760,7 +752,7 @@ impl Connector for Consumer {
                 topic_id: partition.topic_id,
                 last_epoch: partition.last_epoch,
                 missed: partition.missed,
-                witness: partition.witness,
+                witness: partition.identity.witness(),
             };
             frame.put(&partition_key(self.name.as_str(), of), |out| encode(&position, out));
             self.cuts.extend((0 <= position.next).then(|| (epoch, of.clone(), position.next)));

@@ -9,13 +9,14 @@ use super::BATCH_BYTES_MOST;
 use super::brokers::{Answer, Brokers};
 use super::config::{KafkaConfig, Role};
 use super::topics::{NewTopic, Preparation, PreparedTopic};
-use super::wire::{Operation, TopicPartition, is_retriable};
+use super::wire::{Operation, Rights, TopicPartition, is_retriable};
 use crate::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 
 /// Asks for the metadata, and logs in at each broker. Time stands still, so nothing is tried twice.
 pub struct Probe {
     brokers: Brokers,
     has_producer_id: bool,
+    group_rights: Option<Rights>,
     preparation: Option<Preparation>,
 }
 
@@ -33,7 +34,7 @@ impl Probe {
     pub fn new(config: Arc<KafkaConfig>, seed: u64) -> Self {
         let mut brokers = Brokers::new(NOW, config, BATCH_BYTES_MOST, seed);
         brokers.may_create = false;
-        Self { brokers, has_producer_id: false, preparation: None }
+        Self { brokers, has_producer_id: false, group_rights: None, preparation: None }
     }
 
     /// Also asks for the user's rights, and for an egress's producer id.
@@ -51,8 +52,17 @@ impl Probe {
 
     pub fn handle_input(&mut self, input: ConnectorInput) {
         self.brokers.handle_input(NOW, input);
+        self.take_answers();
+    }
+
+    fn take_answers(&mut self) {
         while let Some(answer) = self.brokers.poll_answer() {
-            self.has_producer_id |= matches!(answer, Answer::ProducerId(..));
+            match (answer, &mut self.preparation) {
+                (Answer::ProducerId(..), _) => self.has_producer_id = true,
+                (Answer::GroupRights(rights), _) => self.group_rights = Some(rights),
+                (Answer::Topic(error, response), Some(preparation)) => preparation.on_reply(error, response),
+                _ => {}
+            }
         }
     }
 
@@ -68,16 +78,20 @@ impl Probe {
                 Role::Egress(_) if self.has_producer_id => {}
                 Role::Egress(_) => brokers.ask_for_producer_id(NOW),
                 Role::Ingress(ingress) => {
-                    if let Some(group) = &ingress.group {
+                    if let (Some(group), None) = (&ingress.group, self.group_rights) {
                         brokers.ask_for_group_rights(NOW, group);
                     }
                 }
             }
         }
-        if let Some(preparation) = &mut self.preparation {
-            preparation.advance(NOW, brokers);
+        while let Some(preparation) = &mut self.preparation
+            && let Some((id, request)) = preparation.next_request(&self.brokers)
+        {
+            self.brokers.ask(NOW, id, request);
+            // A request that fails as it is sent has its answer at once.
+            self.take_answers();
         }
-        std::mem::take(&mut brokers.sockets.requests)
+        std::mem::take(&mut self.brokers.sockets.requests)
     }
 
     pub fn awaits(&self, connection: ConnectionNumber) -> bool {
@@ -110,7 +124,7 @@ impl Probe {
         match &self.brokers.sockets.config.role {
             Role::Ingress(ingress) => {
                 errors.extend(self.lacks(Operation::Read));
-                if let (Some(group), Some(rights)) = (&ingress.group, self.brokers.group_rights)
+                if let (Some(group), Some(rights)) = (&ingress.group, self.group_rights)
                     && rights.lack(Operation::Read)
                 {
                     errors.push(format!("the user lacks the right Read on the group `{group}`"));
@@ -175,7 +189,7 @@ mod tests {
         let mut probe = probed(yaml, Kafka::default());
         let topic = TopicMetadata { rights: Rights(on_topic), ..TopicMetadata::default() };
         probe.brokers.topics.insert("t".into(), topic);
-        probe.brokers.group_rights = Some(Rights(on_group));
+        probe.group_rights = Some(Rights(on_group));
         probe.finish().map(|usable| usable.warnings)
     }
 

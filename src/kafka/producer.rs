@@ -407,6 +407,7 @@ impl Connector for Producer {
                 Answer::Metadata => self.on_metadata(port),
                 Answer::ProducerId(id, epoch) => self.producer = Some((id, epoch)),
                 Answer::Part { action, part, .. } => self.on_part(&action, part, port),
+                Answer::GroupRights(_) | Answer::Topic(..) => {}
             }
         }
         self.brokers.advance(now);

@@ -1,7 +1,5 @@
 //! Creates a missing topic, or finds out how an existing one is set up, within a [probe](super::Probe).
 
-use embassy_time::Instant;
-
 use super::brokers::Brokers;
 use super::wire::{Request, Response, code, describe};
 
@@ -40,23 +38,13 @@ impl Preparation {
         Self { wanted, asked: Vec::new(), expected: None, outcome: None, is_final: false }
     }
 
-    pub(super) fn advance(&mut self, now: Instant, brokers: &mut Brokers) {
-        loop {
-            if let Some((error, response)) = brokers.topic_reply.take() {
-                self.on_reply(error, response);
-            }
-            let Some((id, request)) = self.next_request(brokers) else { return };
-            self.asked.push(id);
-            brokers.ask(now, id, request);
-        }
-    }
-
     /// `None` if no broker has answered.
     pub(super) fn finish(self) -> Option<Result<PreparedTopic, String>> {
         self.outcome
     }
 
-    fn next_request(&mut self, brokers: &Brokers) -> Option<(i32, Request)> {
+    /// Returns a broker's id, and the request that it must get now.
+    pub(super) fn next_request(&mut self, brokers: &Brokers) -> Option<(i32, Request)> {
         if self.is_final || self.expected.is_some() {
             return None;
         }
@@ -85,10 +73,11 @@ impl Preparation {
             }
         };
         self.expected = Some(topic);
+        self.asked.push(id);
         Some((id, request))
     }
 
-    fn on_reply(&mut self, error: i16, response: Option<Response>) {
+    pub(super) fn on_reply(&mut self, error: i16, response: Option<Response>) {
         let Some(topic) = self.expected.take() else { return };
         self.is_final = ![code::NETWORK, NOT_CONTROLLER].contains(&error);
         self.outcome = Some(match response {

@@ -1,6 +1,7 @@
 //! Moves a consumer whose intake is closed to the ends of its partitions, without reading the records.
 
 use super::Consumer;
+use super::identity::Identity;
 
 impl Consumer {
     /// Has the ends measured again, so that a skip passes all records that exist now.
@@ -20,7 +21,7 @@ impl Consumer {
             if let Some(end) = partition.end.filter(|end| partition.next < *end) {
                 partition.next = end;
                 partition.last_epoch = None;
-                partition.witness = None;
+                partition.identity = Identity::default();
                 partition.is_dirty = true;
             }
         }

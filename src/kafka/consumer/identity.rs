@@ -1,0 +1,53 @@
+//! Notices that a topic was created again, at a broker that gives topics no id.
+//!
+//! The last record that was read is the *witness*. After a start and after an error it is fetched again before
+//! reading goes on. Another record in its place proves that this is another topic, or one that has lost
+//! records. A witness that is gone proves nothing, because retention and compaction remove records.
+
+use crate::kafka::batch::Fetched;
+use crate::kafka::values::Witness;
+
+/// What tells a partition from a later one of the same name.
+#[derive(Default)]
+pub(super) struct Identity {
+    witness: Option<Witness>,
+    /// Whether the witness was looked up since the start and since the last error.
+    is_checked: bool,
+}
+
+impl Identity {
+    pub(super) fn stored(witness: Option<Witness>) -> Self {
+        Self { witness, is_checked: false }
+    }
+
+    pub(super) fn just_read(witness: Option<Witness>) -> Self {
+        Self { witness, is_checked: true }
+    }
+
+    pub(super) fn witness(&self) -> Option<Witness> {
+        self.witness
+    }
+
+    /// The offset to fetch before reading goes on.
+    pub(super) fn unchecked_offset(&self) -> Option<i64> {
+        self.witness.filter(|_| !self.is_checked).map(|witness| witness.offset)
+    }
+
+    /// Asks for another check.
+    pub(super) fn doubt(&mut self) {
+        self.is_checked = false;
+    }
+
+    /// Takes what was fetched at the witness's offset. Returns that offset if it has another record.
+    pub(super) fn check(&mut self, mut fetched: Fetched, bytes_max: usize) -> Option<i64> {
+        self.is_checked = true;
+        let witness = self.witness?;
+        let mut from = witness.offset;
+        let found = fetched.read(&mut from, bytes_max).ok()??;
+        if found.offset != witness.offset || Witness::of(&found) == witness {
+            return None;
+        }
+        self.witness = None;
+        Some(witness.offset)
+    }
+}
