@@ -222,14 +222,13 @@ impl Client {
         match connection.next(turn.now, allowance.waiting)? {
             None if connection.is_over(turn.now, allowance.waiting) => return Ok(Step::Left),
             None => return Ok(Step::Done),
-            Some(Packet::Publish(publish))
-                if publish.qos == Qos::AtMostOnce && !connection.holds(publish.topic) =>
-            {
-                connection.uses_qos_0 = true;
-                return Ok(Step::Relay(publish));
-            }
             Some(Packet::Publish(publish)) => {
-                connection.uses_qos_0 |= publish.qos == Qos::AtMostOnce;
+                if publish.qos == Qos::AtMostOnce {
+                    connection.uses_qos_0 = true;
+                    if !connection.holds(publish.topic) {
+                        return Ok(Step::Relay(publish));
+                    }
+                }
                 // Some devices repeat a record each second, on the same connection. One PUBACK answers all.
                 if !publish.is_dup || !connection.has_copy_of(&publish) {
                     connection.push_waiting(turn.now, publish);
