@@ -1,7 +1,7 @@
 //! The kinds of problems that the [judgement](super::judgement) reports.
 
-use super::KAFKA_GAP;
 use super::keyword::keywords;
+use super::{KAFKA_GAP, KAFKA_SHRUNK};
 
 keywords! {
     /// A kind of problem. docs/reference/alarms.md explains each under its keyword.
@@ -48,7 +48,7 @@ keywords! {
         KafkaBatch = "kafka-batch",
         KafkaGap = KAFKA_GAP,
         KafkaQuota = "kafka-quota",
-        KafkaShrunk = "kafka-shrunk",
+        KafkaShrunk = KAFKA_SHRUNK,
         KafkaTransaction = "kafka-transaction",
         KafkaWaits = "kafka-waits",
         KeyGroupsStopped = "key-groups-stopped",

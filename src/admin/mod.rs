@@ -571,6 +571,8 @@ pub struct ConnectorProblem {
 pub const LISTENER_NAME: &str = "fogfun/listener";
 /// The kind of problem that makes a node degraded: Kafka has deleted records that the node had not read.
 pub const KAFKA_GAP: &str = "kafka-gap";
+/// The kind of problem that says: Kafka has lost records that the node had read.
+pub const KAFKA_SHRUNK: &str = "kafka-shrunk";
 
 impl ConnectorProblem {
     /// The problem of an egress under whose id one of another kind has stored `count` results, if any.

@@ -69,6 +69,12 @@ impl Status {
         running.or_else(|| self.workers.iter().find_map(|worker| worker.gaps.first()))
     }
 
+    /// The first report of a Kafka partition that has lost records which the node had read.
+    pub fn shrinkage(&self) -> Option<&String> {
+        let mut problems = self.sessions().flat_map(|session| &session.problems);
+        problems.find(|problem| problem.kind == super::KAFKA_SHRUNK).map(|problem| &problem.text)
+    }
+
     pub fn listener(&self) -> Option<&ListenerStatus> {
         self.sessions().find_map(|session| session.listener.as_deref())
     }

@@ -29,6 +29,8 @@ pub struct Fetched {
     bytes: (usize, usize),
     /// The leader epoch of the last batch that was opened, if it has one.
     pub leader_epoch: Option<i32>,
+    /// The offset behind the batch that is being read or has failed, unless its head is damaged.
+    pub batch_end: Option<i64>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -60,6 +62,7 @@ impl Fetched {
             aborted,
             open: None,
             leader_epoch: None,
+            batch_end: None,
         }
     }
 
@@ -79,7 +82,9 @@ impl Fetched {
             }
             self.open = None;
             self.bytes.1 = 0;
+            self.batch_end = None;
             let Some(mut batch) = Batch::take(&mut self.batches)? else { return Ok(None) };
+            self.batch_end = Some(batch.end);
             if self.is_hidden(&batch) || batch.end <= *next {
                 batch.records.clear();
             } else if let codec @ 1.. = batch.attributes & CODEC {

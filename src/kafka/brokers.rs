@@ -433,7 +433,9 @@ impl Brokers {
     }
 
     fn pause_group(&mut self, now: Instant, error: i16) {
-        self.pause(now, error, format!("the consumer group: {}", describe(error)));
+        let remedy =
+            if error == code::GROUP_FORBIDDEN { "; the user needs the right Read on it" } else { "" };
+        self.pause(now, error, format!("the consumer group: {}{remedy}", describe(error)));
     }
 
     fn pause(&mut self, now: Instant, error: i16, text: String) {
@@ -475,6 +477,11 @@ impl Brokers {
                     "the broker offers no producer ids (InitProducerId), so the egress cannot write to it";
                 self.pause(now, error, text.to_owned());
             }
+            (Request::InitProducerId, _) if error == code::CLUSTER_FORBIDDEN => {
+                let remedy =
+                    "the user needs Write on a topic, or before Kafka 2.8 IdempotentWrite on the cluster";
+                self.pause(now, error, format!("a producer id: {}; {remedy}", describe(error)));
+            }
             (Request::InitProducerId, _) => {
                 self.pause(now, error, format!("a producer id: {}", describe(error)));
             }
@@ -512,6 +519,15 @@ impl Brokers {
                     continue;
                 }
                 (0, Some(partition)) => format!("partition {partition} of `{}` has no leader", of.topic),
+                (code::TOPIC_FORBIDDEN, _) => {
+                    let is_written = matches!(self.sockets.config.role, Role::Egress(_));
+                    let rights = if is_written { "Write and Read" } else { "Read" };
+                    format!(
+                        "the topic `{}`: {}; the user needs {rights} on it",
+                        of.topic,
+                        describe(known.error)
+                    )
+                }
                 (error, _) => format!("the topic `{}`: {}", of.topic, describe(error)),
             };
             self.report(now, &of, WAITS, text);

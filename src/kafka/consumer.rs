@@ -19,7 +19,7 @@ use super::config::{EARLIEST, Ingress, LATEST, Start, Topic};
 use super::offsets::describe_gap;
 use super::values::{Position, Witness, partition_key, position_of, topic_number};
 use super::wire::{Action, Part, TopicPartition, code};
-use crate::admin::{ConnectorProblem, ConnectorStatus, KAFKA_GAP};
+use crate::admin::{ConnectorProblem, ConnectorStatus, KAFKA_GAP, KAFKA_SHRUNK};
 use crate::connector::io::{ConnectorInput, Intake, Notice};
 use crate::connector::{Condition, Connector, MemoryUse, Port, Stored};
 use crate::small_map::SmallMap;
@@ -87,6 +87,8 @@ struct Partition {
     last_epoch: Option<i32>,
     /// The offsets that were skipped because Kafka no longer had them, until the operator accepts that.
     missed: Option<i64>,
+    /// Whether it has lost records that were read, until the operator accepts that.
+    has_shrunk: bool,
     /// It has a witness only if the topic has no id.
     identity: Identity,
     /// The offset at which an open transaction holds up reading, and since when.
@@ -113,13 +115,42 @@ struct Partition {
 enum Seek {
     Group,
     Time(i64),
-    /// The partition's end, if that is before `next`.
+    /// The partition's end, which replaces `next` only if it is before it.
     Back,
 }
 
 impl Partition {
     fn at(next: i64) -> Self {
         Self { next, seek: (next < 0).then_some(Seek::Time(EARLIEST)), ..Self::default() }
+    }
+
+    fn stored(position: &Position) -> Self {
+        Self {
+            topic_id: position.topic_id,
+            last_epoch: position.last_epoch,
+            missed: position.missed,
+            has_shrunk: position.has_shrunk == Some(true),
+            identity: Identity::stored(position.witness),
+            committed: (0 <= position.next).then_some(position.next),
+            ..Self::at(position.next)
+        }
+    }
+
+    fn position(&self) -> Position {
+        Position {
+            next: self.next,
+            topic_id: self.topic_id,
+            last_epoch: self.last_epoch,
+            missed: self.missed,
+            witness: self.identity.witness(),
+            has_shrunk: self.has_shrunk.then_some(true),
+        }
+    }
+
+    fn accept_loss(&mut self) {
+        self.is_dirty |= self.missed.is_some() || self.has_shrunk;
+        self.missed = None;
+        self.has_shrunk = false;
     }
 
     fn has_caught_up(&self) -> bool {
@@ -141,19 +172,20 @@ impl Consumer {
     ) -> Self {
         let mut partitions = SmallMap::new();
         for (key, value) in stored {
-            if let Some((number, partition, Position { next, topic_id, last_epoch, missed, witness })) =
-                position_of(&key, &value)
+            if let Some((number, partition, position)) = position_of(&key, &value)
                 && let Some(topic) = config.topics.iter().find(|topic| topic_number(&topic.name) == number)
             {
-                let committed = (0 <= next).then_some(next);
                 let of = TopicPartition { topic: topic.name.clone(), partition };
-                let identity = Identity::stored(witness);
-                partitions.insert(
-                    of,
-                    Partition { topic_id, last_epoch, missed, identity, committed, ..Partition::at(next) },
-                );
+                partitions.insert(of, Partition::stored(&position));
             }
         }
+        let shrinkage = partitions.iter().find(|(_, partition)| partition.has_shrunk).map(|(of, _)| {
+            let text = format!(
+                "partition {} of `{}` has lost records that the node had read, or its topic was created again",
+                of.partition, of.topic
+            );
+            ConnectorProblem { kind: KAFKA_SHRUNK.to_owned(), text, since_ms: now.as_millis() }
+        });
         let gap = missed(&partitions).map(describe_gap);
         let gap =
             gap.map(|text| ConnectorProblem { kind: KAFKA_GAP.to_owned(), text, since_ms: now.as_millis() });
@@ -177,7 +209,7 @@ impl Consumer {
             random,
             stop_deadline: None,
             gap,
-            shrinkage: None,
+            shrinkage,
             tombstones_ignored: 0,
         }
     }
@@ -301,10 +333,17 @@ impl Consumer {
         let reset = Some(Seek::Time(self.config.reset));
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
         if let Action::OffsetCommit(_) = action {
-            partition.reported = (part.error == 0).then_some(asked);
-            return self.brokers.note_group(now, part.error);
+            // The metadata or the fetch reports what is wrong with a topic, and the offsets are repeated later.
+            let error = if code::OF_TOPIC.contains(&part.error) { 0 } else { part.error };
+            partition.reported = (error == 0).then_some(asked);
+            return self.brokers.note_group(now, error);
         }
         partition.is_busy = false;
+        match &mut self.brokers.quota {
+            Some(quota) if part.error == code::THROTTLED => quota.on_fetch_refused(now),
+            Some(quota) if !part.records.is_empty() => quota.on_records(),
+            _ => {}
+        }
         match (action, part.error, partition.seek) {
             (Action::OffsetFetch(_), error, seek) => {
                 self.brokers.note_group(now, error);
@@ -332,6 +371,7 @@ impl Consumer {
                 _ => self.brokers.retry(now, &part),
             },
             (Action::ListOffsets { .. }, 0, Some(Seek::Back)) if asked == LATEST && 0 <= part.offset => {
+                partition.end = Some(part.offset);
                 let offset = part.offset.min(partition.next);
                 self.move_to(&part.of, offset, port);
             }
@@ -379,7 +419,7 @@ impl Consumer {
             }
             (Action::Fetch { .. }, code::MESSAGE_TOO_LARGE, _) => {
                 let error = BatchError::TooLarge(self.brokers.sockets.answer_bytes_max);
-                self.on_unreadable_batch(&part.of, &error, port);
+                self.on_unreadable_batch(&part.of, &error, None, port);
             }
             _ => {
                 if part.error != code::THROTTLED {
@@ -398,6 +438,7 @@ impl Consumer {
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
         let fetched = Fetched::new(part.records, Vec::new());
         if let Some(offset) = partition.identity.check(fetched, self.brokers.sockets.answer_bytes_max) {
+            partition.has_shrunk = true;
             partition.is_dirty = true;
             let text = format!(
                 "partition {} of `{}` has another record at offset {} than the node has read there: the topic \
@@ -410,9 +451,9 @@ impl Consumer {
     }
 
     fn report_shrinkage(&mut self, text: String, port: &mut dyn Port) {
-        port.event(SHRUNK, &text);
+        port.event(KAFKA_SHRUNK, &text);
         self.shrinkage =
-            Some(ConnectorProblem { kind: SHRUNK.to_owned(), text, since_ms: self.now.as_millis() });
+            Some(ConnectorProblem { kind: KAFKA_SHRUNK.to_owned(), text, since_ms: self.now.as_millis() });
     }
 
     /// Ends a seek. I5: if Kafka no longer has the offset that the partition had, that is reported.
@@ -427,6 +468,7 @@ impl Consumer {
         // I2: a partition that was created later had to be read whole.
         let from = if is_new { from } else { from.max(0) };
         if offset < from {
+            partition.has_shrunk = true;
             let text = format!(
                 "partition {} of `{}` has shrunk: the node was at offset {from}, and continues at {offset}",
                 of.partition, of.topic
@@ -453,29 +495,6 @@ impl Consumer {
         }
         if is_new {
             self.store_starts();
-        }
-    }
-
-    /// Stops the partition, unless the module names an offset behind the batch.
-    fn on_unreadable_batch(&mut self, of: &TopicPartition, error: &BatchError, port: &mut dyn Port) {
-        let Some(partition) = self.partitions.get_mut(of) else { return };
-        let text = format!(
-            "the batch at offset {} in partition {} of `{}` {error}",
-            partition.next, of.partition, of.topic
-        );
-        let topic = self.config.topics.iter().rfind(|topic| topic.name == of.topic);
-        let skip = topic.and_then(|topic| topic.skip_to.iter().find(|(number, _)| *number == of.partition));
-        match skip {
-            Some(&(_, offset)) if partition.next < offset => {
-                port.event("kafka-skipped", &format!("{text}; reading continues at {offset}, by `skipTo`"));
-                partition.next = offset;
-                partition.last_epoch = None;
-                partition.is_dirty = true;
-            }
-            _ => {
-                partition.stopped_until = Some(self.now + STOPPED_TIME);
-                self.brokers.report(self.now, of, "kafka-batch", text);
-            }
         }
     }
 
@@ -523,7 +542,7 @@ impl Consumer {
             match end {
                 None => self.queue.push_front((of, fetched, index)),
                 Some(Ok(_)) => self.brokers.mend(&of),
-                Some(Err(error)) => self.on_unreadable_batch(&of, &error, port),
+                Some(Err(error)) => self.on_unreadable_batch(&of, &error, fetched.batch_end, port),
             }
         }
     }
@@ -697,7 +716,7 @@ impl Connector for Consumer {
                 }
             }
             ConnectorInput::Notice(Notice::LossAccepted) => {
-                self.partitions.values_mut().for_each(|it| it.is_dirty |= it.missed.take().is_some());
+                self.partitions.values_mut().for_each(Partition::accept_loss);
                 self.gap = None;
                 self.shrinkage = None;
             }
@@ -747,13 +766,7 @@ impl Connector for Consumer {
             frame.delete(&partition_key(self.name.as_str(), &of));
         }
         for (of, partition) in self.partitions.iter_mut().filter(|(_, partition)| partition.is_dirty) {
-            let position = Position {
-                next: partition.next,
-                topic_id: partition.topic_id,
-                last_epoch: partition.last_epoch,
-                missed: partition.missed,
-                witness: partition.identity.witness(),
-            };
+            let position = partition.position();
             frame.put(&partition_key(self.name.as_str(), of), |out| encode(&position, out));
             self.cuts.extend((0 <= position.next).then(|| (epoch, of.clone(), position.next)));
             partition.is_dirty = false;
@@ -790,7 +803,6 @@ impl Connector for Consumer {
     }
 }
 
-const SHRUNK: &str = "kafka-shrunk";
 /// How long a transaction may hold up a partition without an alarm: the default timeout of Java's producer.
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
 /// What the worker gets between two looks at its memory, in bytes of messages (chosen).
@@ -806,5 +818,3 @@ const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// How often the group gets offsets that have not changed (chosen).
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 const LAST_REPORT_EVERY: Duration = Duration::from_millis(100);
-/// The time after which a batch that cannot be read is fetched again.
-const STOPPED_TIME: Duration = Duration::from_secs(60);

@@ -56,6 +56,8 @@ pub(super) struct Producer {
     /// The number and size of all records.
     count: u64,
     bytes: usize,
+    /// The records that Kafka has refused since the start.
+    refused: u64,
     /// Unix time less runtime time, in milliseconds, unless the clock is only a guess.
     clock_ms: Option<i64>,
     /// Whether a broker has refused the time of a batch since the start.
@@ -89,6 +91,7 @@ impl Producer {
             finished: Vec::new(),
             count: 0,
             bytes: 0,
+            refused: 0,
             clock_ms: None,
             is_time_refused: false,
             now,
@@ -276,6 +279,10 @@ impl Producer {
             ) => {
                 lane.give_up_reading(now);
             }
+            (Action::Fetch { .. }, code::THROTTLED) => {
+                let free_at = self.brokers.quota.as_ref().map_or(now, |quota| quota.until);
+                lane.on_read_refused(now, free_at);
+            }
             (Action::Produce, 0 | code::DUPLICATE_SEQUENCE) => delivered = lane.acknowledge(now, part.offset),
             (Action::Produce, code::INVALID_TIMESTAMP) if !self.is_time_refused => {
                 port.event("kafka-clock", "Kafka refuses this board's time, so records leave without one");
@@ -292,6 +299,7 @@ impl Producer {
                             &format!(". It takes about {bytes} bytes; raise the topic's `max.message.bytes`");
                     }
                     port.dead_letter(record.letter(&of.topic), Reason::new("refused", text));
+                    self.refused += 1;
                     self.finish(&record);
                 }
             }
@@ -485,6 +493,7 @@ impl Connector for Producer {
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let outbox_in_flight = self.lanes.values().map(|lane| lane.in_batch() as u64).sum();
         let mut status = self.brokers.status(ConnectorStatus { outbox_in_flight, ..general });
+        status.published = status.published.saturating_sub(self.refused);
         status.problems.extend(self.stranded.clone());
         Some(status)
     }

@@ -10,11 +10,13 @@ pub(super) struct Quota {
     /// Shortly after the end of the last throttle.
     pub(super) until: Instant,
     longest: Duration,
+    /// The first and the last fetch that were refused since one has brought records.
+    refused: Option<(Instant, Instant)>,
 }
 
 impl Quota {
     pub(super) fn new(now: Instant) -> Self {
-        Self { since: now, until: now, longest: Duration::MIN }
+        Self { since: now, until: now, longest: Duration::MIN, refused: None }
     }
 
     /// Notes a throttle that lasts from `now` to `end`.
@@ -23,14 +25,33 @@ impl Quota {
         self.longest = self.longest.max(end.saturating_duration_since(now));
     }
 
-    /// Whether the waits are so long that an operator would take the connector for stuck.
+    pub(super) fn on_fetch_refused(&mut self, now: Instant) {
+        let first = self.refused.map_or(now, |(first, _)| first);
+        self.refused = Some((first, now));
+    }
+
+    pub(super) fn on_records(&mut self) {
+        self.refused = None;
+    }
+
+    /// Whether an operator would take the connector for stuck.
     pub(super) fn is_tight(&self) -> bool {
-        TIGHT <= self.longest
+        TIGHT <= self.longest || self.is_starved()
+    }
+
+    /// Kafka does not count a fetch that it refuses, so a batch beyond its window's allowance never arrives.
+    fn is_starved(&self) -> bool {
+        self.refused.is_some_and(|(first, last)| first + STARVED_TIME <= last)
     }
 
     pub(super) fn problem(&self) -> ConnectorProblem {
         let ms = self.longest.as_millis();
-        let text = format!("the node is over its quota at Kafka, which has it wait up to {ms} ms at a time");
+        let text = if self.is_starved() {
+            "Kafka delivers no records, because the next batch is larger than the node's quota allows at once"
+                .to_owned()
+        } else {
+            format!("the node is over its quota at Kafka, which has it wait up to {ms} ms at a time")
+        };
         ConnectorProblem { kind: QUOTA.to_owned(), text, since_ms: self.since.as_millis() }
     }
 }
@@ -39,3 +60,24 @@ pub(super) const QUOTA: &str = "kafka-quota";
 /// Bridges the few requests between one throttle and the next (chosen).
 const LINGER: Duration = Duration::from_secs(10);
 const TIGHT: Duration = Duration::from_secs(5);
+/// Kafka measures a quota over 11 seconds by default. Earlier fetches cannot be the cause for longer.
+pub(super) const STARVED_TIME: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetches_that_stay_refused_beyond_the_brokers_window_are_not_called_a_pace() {
+        let mut quota = Quota::new(Instant::MIN);
+        for second in 0..30 {
+            quota.on_fetch_refused(Instant::from_secs(second));
+            assert!(!quota.is_tight());
+        }
+        quota.on_fetch_refused(Instant::from_secs(30));
+        assert!(quota.is_tight() && quota.problem().text.contains("delivers no records"));
+        quota.on_records();
+        quota.on_fetch_refused(Instant::from_secs(99));
+        assert!(!quota.is_tight());
+    }
+}

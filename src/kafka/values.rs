@@ -29,7 +29,7 @@ pub(super) fn position_of(key: &[u8], value: &[u8]) -> Option<(u64, i32, Positio
     Some((incarnation, number.try_into().ok()?, minicbor::decode(value).ok()?))
 }
 
-#[derive(Encode, Decode)]
+#[derive(Default, Encode, Decode)]
 pub(super) struct Position {
     /// The offset of the next record, or -2 for the partition's beginning.
     #[n(0)]
@@ -46,6 +46,9 @@ pub(super) struct Position {
     /// The last record that was read, if the brokers have no topic ids.
     #[n(4)]
     pub(super) witness: Option<Witness>,
+    /// Whether the partition has lost records that were read, until the operator accepts that.
+    #[n(5)]
+    pub(super) has_shrunk: Option<bool>,
 }
 
 /// A record by which an ingress recognises its partition. Kafka never changes the record at an offset.
@@ -114,23 +117,16 @@ mod tests {
         #[derive(Debug, PartialEq, Decode)]
         struct Released(#[n(0)] i64, #[n(1)] u64, #[n(2)] Option<i32>, #[n(3)] Option<i64>);
         let witness = Some(Witness { offset: 8, hash: 7 });
-        let position = Position { next: 9, topic_id: 0, last_epoch: None, missed: None, witness };
+        let position = Position { next: 9, witness, has_shrunk: Some(true), ..Position::default() };
         let bytes = minicbor::to_vec(position).unwrap();
-        assert_eq!(bytes, b"\x85\x09\x00\xf6\xf6\x82\x08\x07");
+        assert_eq!(bytes, b"\x86\x09\x00\xf6\xf6\x82\x08\x07\xf5");
         assert_eq!(minicbor::decode::<Released>(&bytes).unwrap(), Released(9, 0, None, None));
     }
 
     #[test]
     fn offsets_are_told_from_batches() {
         let key = partition_key("a/b", &TopicPartition::default()).to_vec();
-        let position = minicbor::to_vec(Position {
-            next: 1,
-            topic_id: 0,
-            last_epoch: None,
-            missed: None,
-            witness: None,
-        })
-        .unwrap();
+        let position = minicbor::to_vec(Position { next: 1, ..Position::default() }).unwrap();
         assert!(position_of(&key, &position).is_some());
         assert!(position_of(&key, b"\x86\x61t\x01\x02\x03\x04\x82\x05\x06").is_none());
     }
@@ -138,12 +134,11 @@ mod tests {
     #[test]
     fn stored_values_have_golden_bytes() {
         let position = |last_epoch| {
-            minicbor::to_vec(Position { next: 300, topic_id: 7, last_epoch, missed: None, witness: None })
-                .unwrap()
+            minicbor::to_vec(Position { next: 300, topic_id: 7, last_epoch, ..Position::default() }).unwrap()
         };
         assert_eq!(position(None), b"\x82\x19\x01\x2c\x07");
         assert_eq!(position(Some(2)), b"\x83\x19\x01\x2c\x07\x02");
-        let missed = Position { next: 1, topic_id: 7, last_epoch: None, missed: Some(9), witness: None };
+        let missed = Position { next: 1, topic_id: 7, missed: Some(9), ..Position::default() };
         assert_eq!(minicbor::to_vec(missed).unwrap(), b"\x84\x01\x07\xf6\x09");
         let record = StoredRecord { topic: "t", key: None, value: Some(b"v"[..].into()), message_id: "m" };
         assert_eq!(minicbor::to_vec(record).unwrap(), b"\x84\x61t\xf6\x41v\x61m");

@@ -559,12 +559,16 @@ pub(super) mod code {
     pub(in crate::kafka) const NETWORK: i16 = 13;
     pub(in crate::kafka) const NOT_ENOUGH_REPLICAS: i16 = 19;
     pub(in crate::kafka) const TOPIC_FORBIDDEN: i16 = 29;
+    pub(in crate::kafka) const GROUP_FORBIDDEN: i16 = 30;
+    pub(in crate::kafka) const CLUSTER_FORBIDDEN: i16 = 31;
     pub(in crate::kafka) const INVALID_TIMESTAMP: i16 = 32;
     /// Also stands for a request that the broker does not offer.
     pub(in crate::kafka) const UNSUPPORTED_VERSION: i16 = 35;
     pub(in crate::kafka) const DUPLICATE_SEQUENCE: i16 = 46;
     /// Stands for the empty answer to a fetch that is over its quota. Kafka has no such code.
     pub(in crate::kafka) const THROTTLED: i16 = i16::MIN;
+    /// The topic does not exist, by its name or by its id, or it is forbidden.
+    pub(in crate::kafka) const OF_TOPIC: [i16; 3] = [UNKNOWN_TOPIC, 100, TOPIC_FORBIDDEN];
     /// The batch is too large (twice), for an invalid topic, or has an invalid record.
     pub(in crate::kafka) const UNFIT: [i16; 4] = [MESSAGE_TOO_LARGE, 18, 17, 87];
     /// The sequence number, the producer's epoch (twice) or its id (twice) is refused.
@@ -582,7 +586,9 @@ pub(super) fn describe(error: i16) -> String {
         22 | 25 | 27 => {
             "another consumer uses it; give this ingress a `consumerGroupId` of its own".to_owned()
         }
-        code::TOPIC_FORBIDDEN | 30 | 31 => "the broker's access list (ACL) forbids it".to_owned(),
+        code::TOPIC_FORBIDDEN | code::GROUP_FORBIDDEN | code::CLUSTER_FORBIDDEN => {
+            "the broker's access list (ACL) forbids it".to_owned()
+        }
         _ => match ResponseError::try_from_code(error) {
             Some(name) => format!("the broker says {name} ({error})"),
             None => "the broker's answer is incomplete".to_owned(),

@@ -58,7 +58,7 @@ class Records(unittest.TestCase):
         seen, noon = [], datetime(2026, 3, 1, 12, tzinfo=timezone.utc)
         harness = Harness(program(lambda _, message: seen.append(fogfun.record(message))), start=noon)
         written = noon - timedelta(hours=1, milliseconds=1)
-        harness.send("a/f", "x", 1, properties=[("id", b"\xff\x00"), ("id", "")], timestamp=written)
+        harness.send("a/f", "x", 1, properties=[("id", b"\xff\x00"), ("id", None)], timestamp=written)
         harness.send("a/f", "x", 1, topic="t")
         self.assertEqual([(it.time, it.timestamp) for it in seen], [(noon, written), (noon, None)])
         self.assertEqual(seen[0].headers, [("id", b"\xff\x00"), ("id", b"")])

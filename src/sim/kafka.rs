@@ -25,6 +25,8 @@ pub struct Kafka {
     pub unreadable: Option<&'static str>,
     /// The error with which the brokers refuse all batches of the producer ids up to this one.
     pub refusal: Option<(i16, i64)>,
+    /// The error code in the answer to each offset that the group is told.
+    pub commit_error: i16,
     /// The throttle time in the answer to each batch.
     pub throttle_ms: u32,
     /// When each request has arrived that was answered with a throttle time.
@@ -259,7 +261,7 @@ impl Kafka {
                 out.put_i64(self.group.get(&key).copied().unwrap_or(-1));
                 put_text("", out);
             }
-            out.put_i16(0);
+            out.put_i16(if is_commit { self.commit_error } else { 0 });
         });
         out.put_bytes(0, if is_commit { 0 } else { 2 });
     }

@@ -87,7 +87,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 AlarmKind::KafkaGap => (AlarmKind::KafkaGap, GAP_ADVICE),
                 AlarmKind::KafkaShrunk => (
                     AlarmKind::KafkaShrunk,
-                    "Kafka has lost records that this node has counted. Give the topic replicas. If you have created it again, read it under a new id (docs/reference/kafka.md). A restart ends this alarm.",
+                    "Kafka has lost records that this node has counted. Give the topic replicas. If you have created it again, read it under a new id (docs/reference/kafka.md). Then accept the loss while the node runs.",
                 ),
                 AlarmKind::KafkaTransaction => (
                     AlarmKind::KafkaTransaction,
@@ -95,7 +95,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 ),
                 AlarmKind::KafkaQuota => (
                     AlarmKind::KafkaQuota,
-                    "Raise the quota of this user or `client.id` at Kafka. The node goes on at that pace, and nothing is lost.",
+                    "Raise the quota of this user or `client.id` at Kafka. What waits is kept, but Kafka's retention goes on.",
                 ),
                 AlarmKind::KafkaBatch => (
                     AlarmKind::KafkaBatch,
@@ -128,7 +128,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 ),
             };
             let need = Need::new(kind, format!("{}: {}", session.name, problem.text), advice);
-            let need = if need.kind == AlarmKind::KafkaGap {
+            let need = if matches!(need.kind, AlarmKind::KafkaGap | AlarmKind::KafkaShrunk) {
                 need.with_command("fogfun doctor --accept")
             } else {
                 need

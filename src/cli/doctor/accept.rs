@@ -14,7 +14,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
     let running =
         ask::running(data, &AdminRequest::Status)?.map(|it| Status::decode(&it).unwrap_or_default());
     let Accepted { lost, rebuilt } = match &running {
-        Some(status) => of_running(data, status.node.degraded.clone())?,
+        Some(status) => of_running(data, status.node.degraded.as_ref().or(status.shrinkage()).cloned())?,
         None => repair::accept(data, Duration::ZERO)?,
     };
     // Only the workers of an active node can accept a gap.

@@ -76,7 +76,7 @@ fn decode<'a>(
     headers: &Arc<Headers>,
 ) -> Result<Decoded<'a>, Undecodable> {
     let topic = topic.ok_or_else(|| invalid("topic", "the ingress no longer names the topic"))?;
-    let value = value.ok_or_else(|| invalid("no-value", "the record has no value: it is a tombstone"))?;
+    let value = value.ok_or_else(|| invalid("no-value", TOMBSTONE))?;
     let id = match key.filter(|key| !key.is_empty()) {
         None if topic.targets.is_empty() => None,
         None => return Err(invalid("id", "the record has no key, which would be the id of its targets")),
@@ -109,6 +109,7 @@ fn invalid(kind: &'static str, text: &str) -> Undecodable {
     Undecodable::Invalid(Reason::new(kind, text))
 }
 
+const TOMBSTONE: &str = "the record has no value: it is a tombstone. `ignoreTombstones: true` in the topic's entry passes over those";
 /// The header in which a dead letter keeps the record's key.
 const KEY: &str = "key";
 /// The bytes of a record's key and headers: as many as an MQTT record has for its topic and properties.

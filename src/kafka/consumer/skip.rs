@@ -1,9 +1,54 @@
-//! Moves a consumer whose intake is closed to the ends of its partitions, without reading the records.
+//! The two ways in which a consumer leaves records unread because the operator says so: it passes a batch
+//! that it cannot read, or it moves to the ends of its partitions while its intake is closed.
 
-use super::Consumer;
+use embassy_time::Duration;
+
 use super::identity::Identity;
+use super::{Consumer, Seek};
+use crate::connector::Port;
+use crate::kafka::batch::BatchError;
+use crate::kafka::wire::TopicPartition;
 
 impl Consumer {
+    /// Stops the partition, unless the module names an offset behind the batch. `batch_end` is known if the
+    /// batch's head has arrived. A mistyped offset then costs no further record.
+    pub(super) fn on_unreadable_batch(
+        &mut self,
+        of: &TopicPartition,
+        error: &BatchError,
+        batch_end: Option<i64>,
+        port: &mut dyn Port,
+    ) {
+        let Some(partition) = self.partitions.get_mut(of) else { return };
+        let TopicPartition { topic, partition: number } = of;
+        let text =
+            format!("the batch at offset {} in partition {number} of `{topic}` {error}", partition.next);
+        let topic = self.config.topics.iter().rfind(|it| it.name == *topic);
+        let skip = topic.and_then(|topic| topic.skip_to.iter().find(|(named, _)| named == number));
+        let named = skip.map(|(_, offset)| *offset).filter(|offset| partition.next < *offset);
+        let target = named.map(|offset| batch_end.map_or(offset, |end| end.min(offset)));
+        let text = match (target, partition.end, batch_end) {
+            (Some(_), None, _) => {
+                partition.seek = Some(Seek::Back);
+                return;
+            }
+            (Some(offset), Some(end), _) if offset <= end => {
+                port.event("kafka-skipped", &format!("{text}; reading continues at {offset}, by `skipTo`"));
+                partition.next = offset;
+                partition.last_epoch = None;
+                partition.is_dirty = true;
+                return;
+            }
+            (Some(offset), Some(end), _) => {
+                format!("{text}; `skipTo` names {offset}, but the partition ends at {end}")
+            }
+            (None, _, Some(end)) => format!("{text}; `skipTo: {{partition-{number}: {end}}}` passes it"),
+            (None, _, None) => text,
+        };
+        partition.stopped_until = Some(self.now + STOPPED_TIME);
+        self.brokers.report(self.now, of, "kafka-batch", text);
+    }
+
     /// Has the ends measured again, so that a skip passes all records that exist now.
     pub(in crate::kafka) fn forget_ends(&mut self) {
         self.partitions.values_mut().for_each(|partition| partition.end = None);
@@ -28,3 +73,6 @@ impl Consumer {
         true
     }
 }
+
+/// The time after which a batch that cannot be read is fetched again.
+const STOPPED_TIME: Duration = Duration::from_secs(60);

@@ -21,6 +21,7 @@ use embassy_time::{Duration, Instant};
 
 use super::record::Record;
 use crate::kafka::batch::{self, Stamp, Writer};
+use crate::kafka::quota::STARVED_TIME;
 use crate::kafka::values::StoredBatch;
 use crate::kafka::wire::code;
 use crate::state::epoch::Epoch;
@@ -44,6 +45,8 @@ pub(super) struct Lane {
     /// What must be read before anything else is sent.
     between: Option<Between>,
     doubt: Option<Doubt>,
+    /// Since when a quota refuses each attempt to read back.
+    refused_since: Option<Instant>,
 }
 
 /// The number of results that may be in the partition twice.
@@ -223,6 +226,7 @@ impl Lane {
 
     /// Looks for the batch in fetched ones. `end` is the partition's end. Returns the delivered records.
     pub(super) fn read_back(&mut self, now: Instant, mut fetched: Bytes, end: i64) -> Vec<Record> {
+        self.refused_since = None;
         if let Some(Between { mut offsets, stamp, count }) = self.between.take() {
             while let Ok(Some(found)) = batch::Batch::take(&mut fetched)
                 && found.stamp != stamp
@@ -255,8 +259,17 @@ impl Lane {
         Vec::new()
     }
 
+    /// A quota for fetching may never admit the batch, and must not stop the egress. `free_at` is when the
+    /// broker takes the next request.
+    pub(super) fn on_read_refused(&mut self, now: Instant, free_at: Instant) {
+        if *self.refused_since.get_or_insert(now) + STARVED_TIME <= now {
+            self.give_up_reading(free_at);
+        }
+    }
+
     /// The batch cannot be read back. It is repeated, and only its stamp prevents a duplicate.
     pub(super) fn give_up_reading(&mut self, now: Instant) {
+        self.refused_since = None;
         if let Some(between) = self.between.take() {
             self.doubt = Some(between.count);
         } else if let Some(batch) = &mut self.batch {
@@ -384,6 +397,17 @@ mod tests {
             lane.refuse(code::CORRUPT);
         }
         assert!(lane.is_unfit(code::CORRUPT));
+    }
+
+    #[test]
+    fn a_batch_that_a_quota_keeps_from_being_read_back_is_repeated_after_the_wait_and_doubted() {
+        let at = Instant::from_secs;
+        let mut lane = unsure();
+        lane.on_read_refused(at(0), at(25));
+        lane.on_read_refused(at(25), at(50));
+        assert!(lane.need(at(50)) == Some(Need::ReadBack) && lane.take_doubt().is_none());
+        lane.on_read_refused(at(50), at(75));
+        assert!(lane.need(at(75)) == Some(Need::Send) && lane.take_doubt() == Some(1));
     }
 
     #[test]

@@ -121,7 +121,7 @@ class Harness:
         captures: Optional[Dict[str, str]] = None,
         time: Optional[datetime] = None,
         retained: bool = False,
-        properties: Sequence[Tuple[str, Union[str, bytes]]] = (),
+        properties: Sequence[Tuple[str, Union[str, bytes, None]]] = (),
         timestamp: Optional[datetime] = None,
     ) -> Effects:
         """Calls a function with bytes or any JSON-compatible value. `caller` is the sender's type and id.
@@ -249,6 +249,8 @@ class Harness:
         return self._start_ms + self._clock.now_ms
 
     def _milliseconds(self, time: datetime) -> int:
+        if not isinstance(time, datetime):
+            raise TypeError(f"a time must be a datetime, not {time!r}")
         return round(in_zone(time, self._zone).timestamp() * 1000)
 
     def _spec(self, function: str, name: str) -> Any:
@@ -269,12 +271,13 @@ class Harness:
         captures: Dict[str, str],
         time: Optional[datetime],
         retained: bool,
-        properties: Sequence[Tuple[str, Union[str, bytes]]],
+        properties: Sequence[Tuple[str, Union[str, bytes, None]]],
     ) -> bytes:
         time_ms = self._milliseconds(time) if time else self._unix_ms()
         headers = [("topic", topic), ("retained", json.dumps(bool(retained))), ("time", str(time_ms))]
         headers += [(f"capture.{name}", text) for name, text in captures.items()]
-        return encode_headers([*headers, *((f"property.{name}", content) for name, content in properties)])
+        # A Kafka header may have no value, which a node passes on as an empty one.
+        return encode_headers([*headers, *((f"property.{name}", content or b"") for name, content in properties)])
 
     def _reached_by(self, schedule: Any) -> List[Address]:
         """Leaves out the targets that another program serves."""

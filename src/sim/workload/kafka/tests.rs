@@ -116,7 +116,7 @@ fn timers_wait_after_a_start_until_each_partition_is_read_to_its_end() {
 #[test]
 fn a_batch_beyond_the_bound_stops_only_its_partition() {
     // A batch with an even number of records is compressed.
-    for records in [1, 2] {
+    for (records, remedy) in [(1, ""), (2, "; `skipTo: {partition-1: 2}` passes it")] {
         let mut books = calm(&[]);
         books.await_start().unwrap();
         let logs = books.simulation.kafka().topic("in");
@@ -125,7 +125,7 @@ fn a_batch_beyond_the_bound_stops_only_its_partition() {
         books.count(0, "a", 3);
         books.assert_balanced();
         let expected = "the batch at offset 0 in partition 1 of `in` takes more than 131072 bytes of memory";
-        assert_eq!(books.problems(), [expected]);
+        assert_eq!(books.problems(), [format!("{expected}{remedy}")]);
     }
 }
 
@@ -143,6 +143,7 @@ fn a_record_without_a_key_or_too_large_for_kafka_is_a_dead_letter() {
         letters.len() == 2 && letters.concat().contains("no key") && letters.concat().contains("TooLarge"),
         "{letters:?}"
     );
+    assert_eq!(books.sessions().iter().map(|session| session.published).sum::<u64>(), 8 * 20);
 }
 
 #[test]
@@ -218,6 +219,9 @@ fn a_partition_that_loses_its_tail_is_not_read_again() {
         books.problems(),
         ["partition 0 of `in` has shrunk: the node was at offset 6, and continues at 3"]
     );
+    books.simulation.stop();
+    books.assert_balanced();
+    assert!(books.problems().concat().contains("partition 0 of `in` has lost records"));
 }
 
 #[test]
@@ -303,6 +307,43 @@ fn skip_to_passes_an_unreadable_batch_and_leaves_the_other_partitions_alone() {
         books.assert_balanced();
         assert!(books.problems().is_empty());
         assert_eq!(books.simulation.logged["kafka-skipped"].len(), 1);
+    }
+}
+
+#[test]
+fn a_skip_to_beyond_the_end_of_the_partition_loses_no_good_record() {
+    // Only the compressed batch, with two records, arrives and tells where it ends.
+    for records in [1, 2] {
+        let mut books = calm(&[]);
+        books.await_start().unwrap();
+        books.simulation.kafka().topic("in")[1]
+            .write(&vec![("huge".to_owned(), "x".repeat(200_000)); records], None);
+        books.count(1, "b", 3);
+        books.pass(Duration::from_secs(5));
+        let skip_to = |offset: usize| {
+            let keys = format!("topic: in, skipTo: {{partition-1: {offset}}},");
+            application(&MODULE.replace("topic: in,", &keys))
+        };
+        books.simulation.restart_with(skip_to(410));
+        books.pass(Duration::from_secs(20));
+        if records == 1 {
+            assert!(books.problems().concat().ends_with("`skipTo` names 410, but the partition ends at 4"));
+            books.simulation.restart_with(skip_to(1));
+        }
+        books.assert_balanced();
+        assert!(books.problems().is_empty());
+    }
+}
+
+#[test]
+fn a_topic_that_refuses_the_groups_offsets_is_not_blamed_on_the_group() {
+    for (error, is_of_group) in [(3, false), (29, false), (30, true)] {
+        let mut books = calm(&[]);
+        books.await_start().unwrap();
+        books.simulation.kafka().commit_error = error;
+        books.count(0, "a", 3);
+        books.assert_balanced();
+        assert_eq!(books.problems().concat().contains("the consumer group"), is_of_group, "{error}");
     }
 }
 
