@@ -45,6 +45,8 @@ pub struct FlinkStatus {
     pub lacks_discarded: bool,
     /// Whether results were discarded, and no job has answered since.
     pub awaits_start: bool,
+    /// Since when results are held back, in milliseconds of runtime time.
+    pub held_since_ms: Option<u64>,
 }
 
 impl FlinkStatus {

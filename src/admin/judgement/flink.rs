@@ -46,7 +46,11 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
     }));
     if flink.has_restarted {
         let (text, advice) = flink.restart_words();
-        needs.push(Need::new(AlarmKind::FlinkRestarted, text.to_owned(), advice));
+        let since_ms = flink.held_since_ms.and_then(|since| clock.wall(since));
+        needs.push(Need {
+            since_ms,
+            ..Need::new(AlarmKind::FlinkRestarted, text.to_owned(), advice).halting()
+        });
     }
     if flink.is_renamed {
         let text = format!("module.yaml has another `name` for Flink, but the node keeps `{}`", flink.name);
@@ -117,7 +121,12 @@ mod tests {
     fn trouble_and_a_lost_checkpoint_need_the_operator() {
         let flink =
             json!({ "step": "moved", "trouble": "a/b: down", "has_restarted": true, "is_renamed": true });
-        assert_eq!(kinds("connected", flink), ["flink-trouble", "flink-restarted", "flink-renamed"]);
+        assert_eq!(kinds("connected", flink), ["flink-restarted", "flink-trouble", "flink-renamed"]);
+    }
+
+    #[test]
+    fn a_node_that_holds_the_results_is_stalled() {
+        assert!(judged("connected", json!({ "step": "moved", "has_restarted": true })).is_stalled());
     }
 
     #[test]

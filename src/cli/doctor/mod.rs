@@ -172,6 +172,8 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Findin
     for kafka in specification.kafka.iter().map(|kafka| kafka.config.clone()).chain(gateway) {
         findings.push(judge::kafka(&kafka, kafka_probe::examine(&kafka)));
     }
+    // Flink's two topics are probed one by one, mostly with the same finding.
+    findings.dedup();
     for (_, config) in specification.of_kind::<EgressConfig>() {
         findings.push(judge::http_egress(&config, egress::probe(&config)));
     }

@@ -37,6 +37,9 @@ pub(super) struct Guard {
     /// When a mark has shown that Flink has skipped records, until the operator accepts that.
     #[n(4)]
     gap_ms: Option<u64>,
+    /// When the present hold was first reported.
+    #[n(5)]
+    held_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
@@ -75,7 +78,17 @@ impl Guard {
         }
     }
 
+    /// Returns true once for each hold.
+    pub(super) fn take_new_hold(&mut self, now: Instant) -> bool {
+        let is_new = self.is_held() && self.held_ms.is_none();
+        if is_new {
+            self.held_ms = Some(now.as_millis());
+        }
+        is_new
+    }
+
     pub(super) fn release(&mut self, now: Instant) {
+        self.held_ms = None;
         self.hold = Hold::Released { at_ms: now.as_millis() };
         self.lacks_discarded = false;
         self.marks.begin_anew(now);
@@ -84,6 +97,7 @@ impl Guard {
     /// Ends the hold. The next job must go on behind the last hello and marks that were answered before it.
     pub(super) fn on_discarded(&mut self) {
         self.hold = Hold::Open;
+        self.held_ms = None;
         self.has_lost_state = false;
         self.lacks_discarded = false;
         self.answers.on_discarded();
@@ -163,6 +177,10 @@ impl Guard {
 
     pub(super) fn is_held(&self) -> bool {
         self.hold == Hold::Held
+    }
+
+    pub(super) fn held_ms(&self) -> Option<u64> {
+        self.held_ms
     }
 
     pub(super) fn released_ms(&self) -> Option<u64> {

@@ -54,8 +54,8 @@ pub(super) struct Move {
     pub(super) has_missed_move: bool,
     /// The number of partitions of the topic to Flink; 0 while it is unknown.
     pub(super) partitions: usize,
-    /// Whether a gap has yet to be logged.
-    is_gap_new: bool,
+    /// What has yet to be logged, each with its kind.
+    events: Vec<(&'static str, String)>,
     timeout: Option<Instant>,
 }
 
@@ -96,7 +96,7 @@ impl Move {
             lagging: None,
             has_missed_move: false,
             partitions: 0,
-            is_gap_new: false,
+            events: Vec::new(),
             timeout: None,
         };
         match steps.progress.step {
@@ -146,6 +146,7 @@ impl Move {
                 self.begin(now, name == order::MOVE_ANYWAY)
             }
             order::MOVE_ANYWAY if self.is_held() => {
+                self.events.push((DECIDED, "the operator lets the held results pass".to_owned()));
                 self.progress.guard.release(now);
                 self.progress.is_outdated = false;
                 self.is_dirty = true;
@@ -162,6 +163,7 @@ impl Move {
     }
 
     pub(super) fn on_discarded(&mut self) {
+        self.events.push((DECIDED, "the operator has discarded the held results".to_owned()));
         self.progress.guard.on_discarded();
         self.is_dirty = true;
         self.hellos.heard = None;
@@ -260,7 +262,7 @@ impl Move {
                 self.refuse(Refusal::Other(refusal::JOB_WENT_BACK));
             }
             Verdict::WrongJob => self.hold(),
-            Verdict::FirstGap => self.is_gap_new = true,
+            Verdict::FirstGap => self.events.extend(self.gap().map(|gap| (KAFKA_GAP, gap.text))),
         }
     }
 
@@ -367,10 +369,12 @@ impl Move {
         if self.marks_due(has_room).is_some_and(|due| due <= now) {
             self.send_marks(now);
         }
-        if std::mem::take(&mut self.is_gap_new)
-            && let Some(gap) = self.gap()
-        {
-            port.event(KAFKA_GAP, &gap.text);
+        if self.progress.guard.take_new_hold(now) {
+            self.is_dirty = true;
+            port.event("flink-restarted", self.status().restart_words().0);
+        }
+        for (kind, text) in self.events.drain(..) {
+            port.event(kind, &text);
         }
         self.step.ask_at.take_if(|at| *at <= now);
         if !self.is_asking
@@ -542,6 +546,7 @@ impl Move {
             trouble: self.trouble.as_ref().filter(|_| self.has_begun()).cloned(),
             is_renamed: self.name() != self.config.name,
             has_restarted: guard.is_held(),
+            held_since_ms: guard.held_ms(),
             has_lost_state: guard.is_held() && guard.has_lost_state(),
             lacks_discarded: guard.lacks_discarded(),
             awaits_start: guard.is_returning() && self.hellos.heard.is_none() && !self.is_held(),
@@ -555,6 +560,7 @@ impl Move {
     }
 }
 
+const DECIDED: &str = "flink-decided";
 /// How long the check and the rest may take. A Flink that has just been started answers within that time.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// The pauses between two queries, in which the workers do their other work.

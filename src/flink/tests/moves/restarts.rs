@@ -62,6 +62,7 @@ fn m7_of_an_older_checkpoint_only_the_results_before_the_first_mark_repeat() {
     rig.pass(60_000);
     let status = rig.status();
     assert!(status.has_restarted && !status.has_lost_state, "{status:?}");
+    assert!(status.held_since_ms.is_some() && rig.simulation.logged.contains_key("flink-restarted"));
     let results = rig.results();
     assert!((0..12).all(|id| results[&id.to_string()].len() <= 5 + 1), "{results:?}");
 }
