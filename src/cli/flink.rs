@@ -70,6 +70,10 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
             return Err(format!("{what}. {advice}").into());
         }
         give(data, order::MOVE_ANYWAY)?;
+        print("The node delivers the held results now.");
+        if flink.has_moved() {
+            return Ok(Exit::Done);
+        }
     } else if flink.is_here() {
         print(
             "From step 2 on, no messages come in. Until step 3 is done, you can cancel with `fogfun flink move --cancel`.",

@@ -12,6 +12,7 @@ use embassy_time::{Duration, Instant};
 use super::parcel::{Parcel, key_of};
 use super::{FlinkConfig, FunctionsLeft, LaggingBoards, order};
 use crate::admin::ConnectorStatus;
+use crate::admin::judgement::AlarmKind;
 use crate::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::connector::io::{self, ConnectorInput, Intake, Notice, SessionStart};
 use crate::connector::moving::{FAILED, GATEWAY, OPERATION, PHASE_KEY, RELAYED, TIMER};
@@ -322,6 +323,12 @@ impl Connector for Gateway {
         };
         status.problems.extend(self.steps.gap());
         let mut flink = self.steps.status();
+        if flink.has_restarted || flink.awaits_start {
+            // The operator stops the job then. Its open transaction ends with the next start.
+            status
+                .problems
+                .retain(|problem| !matches!(problem.kind.as_str().into(), AlarmKind::KafkaTransaction));
+        }
         flink.round_trip_ms.take_if(|_| !status.is_connected());
         Some(ConnectorStatus { flink: Some(flink), published: 0, outbox_in_flight: 0, ..status })
     }

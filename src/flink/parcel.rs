@@ -97,6 +97,9 @@ pub struct Receipt {
     /// Why the entries were not taken.
     #[n(2)]
     pub refusal: Option<String>,
+    /// In the answer to a mark: the trial of the first mark under its key that the job's state remembers.
+    #[n(3)]
+    pub first_mark: Option<u64>,
 }
 
 impl Parcel {
@@ -142,7 +145,7 @@ impl States {
             None => self.function_type.clone(),
         };
         let refusal = refusal.map(|why| format!("{what}: {why}"));
-        Receipt { number: self.number, trial: self.trial, refusal }
+        Receipt { number: self.number, trial: self.trial, refusal, first_mark: None }
     }
 }
 
@@ -151,4 +154,6 @@ pub(super) fn key_of(id: &str) -> &[u8] {
     if id.is_empty() { b"-" } else { id.as_bytes() }
 }
 
+/// The keys of marks begin with this.
+pub(super) const MARK_PREFIX: &str = "mark-";
 const VERSION: u8 = 1;

@@ -333,7 +333,7 @@ impl Consumer {
         let reset = Some(Seek::Time(self.config.reset));
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
         if let Action::OffsetCommit(_) = action {
-            // The metadata or the fetch reports what is wrong with a topic, and the offsets are repeated later.
+            // The metadata or a fetch reports what is wrong with a topic. The offsets are repeated later.
             let error = if code::OF_TOPIC.contains(&part.error) { 0 } else { part.error };
             partition.reported = (error == 0).then_some(asked);
             return self.brokers.note_group(now, error);

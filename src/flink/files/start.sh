@@ -96,7 +96,9 @@ list_checkpoints() {
     [ -n "$found" ] || fail "there is no complete checkpoint in $checkpoints"
     echo "The last checkpoint of each start, newest first:"
     echo "$found" | while IFS= read -r checkpoint; do
-        echo "  $(date -r "$checkpoint/_metadata" '+%Y-%m-%d %H:%M:%S %Z')  $checkpoint"
+        # A job that runs may have replaced the checkpoint meanwhile.
+        written=$(date -r "$checkpoint/_metadata" '+%Y-%m-%d %H:%M:%S %Z' 2>/dev/null) || continue
+        echo "  $written  $checkpoint"
     done
     echo "After a wrong start, take the newest one from before that start, and run: $self --from CHECKPOINT"
     # No job has started, which a service with an empty variable behind `--from` must not take for success.

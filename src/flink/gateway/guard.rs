@@ -5,7 +5,8 @@
 //!                                     └──── the results are discarded ─────────────────────▶ Open
 //! ```
 //! Invariants:
-//! - M7: once a hello or a mark is answered again, no result passes until the operator has decided.
+//! - M7: once a hello or a mark is answered again, or by a job that has lost its state, no result passes
+//!   until the operator has decided.
 //! - M8: a mark that follows a missing one is reported until the operator accepts the loss.
 //! - M9: results are also held once a job goes on behind a mark whose answer was discarded.
 //!
@@ -109,8 +110,9 @@ impl Guard {
         self.answers.stamp(now)
     }
 
-    /// Whether the next hello must claim the job. One that goes on without its state is claimed again, so that
-    /// the next loss is noticed too. Data of an earlier version does not say whether a released job has a claim.
+    /// Whether the next hello must claim the job. One that goes on without its state is claimed again, so
+    /// that the next loss is noticed too. Data of an earlier version does not say whether a released job has
+    /// a claim.
     pub(super) fn wants_claim(&self) -> bool {
         self.released_ms().is_some() && (self.has_lost_state || !self.answers.has_seen_claim())
     }
@@ -127,14 +129,9 @@ impl Guard {
                 Verdict::Pass
             }
             Answer::InOrder => Verdict::Pass,
-            // The operator may have agreed to repeats, but not yet to this.
-            Answer::StateLost if !self.has_lost_state => {
-                self.has_lost_state = true;
-                self.end_release();
-                Verdict::WrongJob
-            }
             Answer::Repeated => Verdict::WentBack,
-            Answer::Unclaimed | Answer::StateLost => Verdict::WrongJob,
+            Answer::Unclaimed => Verdict::WrongJob,
+            Answer::StateLost => self.on_lost_state(),
         }
     }
 
@@ -151,7 +148,12 @@ impl Guard {
         self.marks.send(now, partitions)
     }
 
-    pub(super) fn judge_mark(&mut self, now: Instant, trial: u64) -> Verdict {
+    /// `first_mark` is missing in the answer of an older `serve`.
+    pub(super) fn judge_mark(&mut self, now: Instant, trial: u64, first_mark: Option<u64>) -> Verdict {
+        // Such an answer does not count, because the right job will give it again.
+        if first_mark.is_some_and(|first_mark| self.marks.has_forgotten(first_mark)) {
+            return self.on_lost_state();
+        }
         match self.marks.judge(trial) {
             Mark::Repeated => {
                 self.end_release();
@@ -205,6 +207,15 @@ impl Guard {
 
     pub(super) fn gap_ms(&self) -> Option<u64> {
         self.gap_ms
+    }
+
+    fn on_lost_state(&mut self) -> Verdict {
+        // The operator may have agreed to repeats, but not yet to this.
+        if !self.has_lost_state {
+            self.has_lost_state = true;
+            self.end_release();
+        }
+        Verdict::WrongJob
     }
 
     fn end_release(&mut self) {

@@ -9,10 +9,13 @@
 //! ```
 //! Hellos cannot do this: they use one partition, and Kafka trims each partition at its own time. A mark
 //! travels as a trial for the door, which every version of `serve` answers with a receipt under the same key.
+//! The door also names the first mark of the partition that the job's state remembers. If that becomes a
+//! later one, the job has started empty (M7).
 
 use embassy_time::{Duration, Instant};
 use minicbor::{Decode, Encode};
 
+use crate::flink::parcel::MARK_PREFIX;
 use crate::kafka::pair::partition_of;
 
 #[derive(Default, Encode, Decode)]
@@ -29,6 +32,9 @@ pub(super) struct Marks {
     /// The first round after the last discard. A partition has caught up once it has answered this one.
     #[n(3)]
     after_discard: Option<u64>,
+    /// The first round that the job remembers in each partition, once an answer has named it.
+    #[n(4)]
+    remembered: Vec<Option<u64>>,
     /// When the last round left. `None` makes the next one due at once.
     #[cbor(skip)]
     sent_at: Option<Instant>,
@@ -76,9 +82,21 @@ impl Marks {
         keys.into_iter().zip(trials).collect()
     }
 
+    /// Takes the first mark that the job remembers in a partition. Returns whether it has remembered an
+    /// earlier one before.
+    pub(super) fn has_forgotten(&mut self, first_mark: u64) -> bool {
+        let (partition, round) = partition_and_round(first_mark);
+        self.remembered.resize(self.answered.len(), None);
+        let Some(remembered) = self.remembered.get_mut(partition) else { return false };
+        if remembered.is_some_and(|first| first < round) {
+            return true;
+        }
+        *remembered = Some(round);
+        false
+    }
+
     pub(super) fn judge(&mut self, trial: u64) -> Mark {
-        let round = trial & ((1 << ROUND_BITS) - 1);
-        let partition = usize::try_from(trial >> ROUND_BITS).unwrap_or(usize::MAX);
+        let (partition, round) = partition_and_round(trial);
         let Some(answered) = self.answered.get_mut(partition) else { return Mark::InOrder };
         let before = *answered;
         let is_returning = self.after_discard.is_some_and(|first| before < first);
@@ -120,8 +138,14 @@ impl Marks {
         self.sent = self.answered.iter().copied().fold(self.sent.max(now.as_millis()), u64::max);
         self.checked_from = self.sent + 1;
         self.after_discard = None;
+        self.remembered.clear();
         self.hasten();
     }
+}
+
+fn partition_and_round(trial: u64) -> (usize, u64) {
+    let partition = usize::try_from(trial >> ROUND_BITS).unwrap_or(usize::MAX);
+    (partition, trial & ((1 << ROUND_BITS) - 1))
 }
 
 /// Returns a key for each partition of a topic that has this many.
@@ -129,7 +153,7 @@ fn keys(partitions: usize) -> Vec<String> {
     let mut keys = vec![String::new(); partitions.min(PARTITIONS_MAX)];
     let mut number = 0_u64;
     while keys.iter().any(String::is_empty) {
-        let key = format!("mark-{number}");
+        let key = format!("{MARK_PREFIX}{number}");
         let place = partition_of(key.as_bytes(), partitions).and_then(|partition| keys.get_mut(partition));
         if let Some(place) = place.filter(|place| place.is_empty()) {
             *place = key;
@@ -141,7 +165,7 @@ fn keys(partitions: usize) -> Vec<String> {
 
 /// The bits of a trial's number that hold the round. The others hold the partition.
 const ROUND_BITS: u32 = 48;
-/// The partitions that get marks (chosen: Flink's key groups). Each takes 9 bytes in the stored progress.
+/// The partitions that get marks (chosen: Flink's key groups). Each takes 18 bytes in the stored progress.
 const PARTITIONS_MAX: usize = 128;
 /// The records of this time can repeat or vanish before a mark shows it (chosen: the pause of hellos).
 const BUSY_PAUSE: Duration = Duration::from_secs(5);

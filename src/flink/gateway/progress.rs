@@ -46,7 +46,7 @@ pub(super) struct Progress {
     #[n(12)]
     #[cbor(default)]
     pub(super) is_outdated: bool,
-    #[n(13)]
+    #[n(18)]
     #[cbor(default)]
     pub(super) guard: Guard,
 }

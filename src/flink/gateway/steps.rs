@@ -286,9 +286,9 @@ impl Move {
     }
 
     pub(super) fn on_receipt(&mut self, now: Instant, receipt: Receipt) {
-        let Receipt { number, trial, refusal } = receipt;
+        let Receipt { number, trial, refusal, first_mark } = receipt;
         if let Some(trial) = trial.filter(|_| number == self.number_of_marks()) {
-            let verdict = self.progress.guard.judge_mark(now, trial);
+            let verdict = self.progress.guard.judge_mark(now, trial, first_mark);
             return self.on_verdict(verdict);
         }
         let is_own = number == self.progress.number && 0 < self.progress.awaited;

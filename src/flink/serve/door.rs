@@ -1,14 +1,14 @@
 //! FogFun's own two functions on Flink: the door, which gets every parcel of the node, and the reception.
 //!
-//! The door has no state. The reception has one address, which answers hellos and remembers which move has
-//! claimed the job (M6).
+//! The door remembers only the first mark of each partition, by which the node notices a loss of state (M7).
+//! The reception has one address, which answers hellos and remembers which move has claimed the job (M6).
 
 use super::Functions;
 use super::batch::{Batch, Next, own_address};
 use crate::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use crate::connector::REPLY_TYPE;
 use crate::flink::DOOR;
-use crate::flink::parcel::{Parcel, Receipt, Welcome};
+use crate::flink::parcel::{MARK_PREFIX, Parcel, Receipt, Welcome};
 use crate::limits::DELAY_MS_MAX;
 use crate::remote::server::Response;
 use crate::state::key::address_of;
@@ -16,10 +16,17 @@ use crate::state::value::{StateValue, decode_delayed, decode_unsent};
 use crate::value::{TypeName, TypedValue, UnknownFields, Value};
 
 pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> Next {
+    let mut first_mark = None;
+    if batch.address.id().starts_with(MARK_PREFIX) {
+        let Some(stored) = batch.request.state(FIRST_MARK) else {
+            return Next::Reply(Response::missing(FIRST_MARK, i64::TYPENAME));
+        };
+        first_mark = stored.and_then(number_in);
+    }
     for position in 0..batch.request.count() {
         let Some(envelope) = batch.request.message(position) else { break };
         let parcel = TypedValue::new(Parcel::TYPENAME, envelope.argument.value.clone().unwrap_or_default());
-        if let Err(why) = pass_one_on(batch, functions, &parcel) {
+        if let Err(why) = pass_one_on(batch, functions, &parcel, &mut first_mark) {
             batch.answer.dead_letter(&batch.address, envelope, why, 1);
         }
     }
@@ -31,6 +38,7 @@ fn pass_one_on(
     batch: &mut Batch<'_>,
     functions: &dyn Functions,
     value: &TypedValue,
+    first_mark: &mut Option<u64>,
 ) -> Result<(), &'static str> {
     let Batch { answer, address: door, now_ms, .. } = batch;
     match &Parcel::decode(value.bytes())? {
@@ -44,6 +52,14 @@ fn pass_one_on(
             }
             (target, letter) => answer.dead_letter(&target, letter, UNBOUND, 1),
         },
+        Parcel::States(mark) if mark.function_type == DOOR.as_str() && door.id().starts_with(MARK_PREFIX) => {
+            if let (None, Some(trial)) = (*first_mark, mark.trial) {
+                *first_mark = Some(trial);
+                answer.response.set(FIRST_MARK, Some(&state_of(trial)));
+            }
+            let receipt = Receipt { first_mark: *first_mark, ..mark.receipt(None) };
+            answer.for_node(door.id(), &Parcel::Receipt(receipt));
+        }
         Parcel::States(states) => match address_of(&states.function_type, &states.id).ok_or(MALFORMED)? {
             target if is_bound(functions, target.function_type()) && !answer.reaches(&target) => {
                 answer.for_node(door.id(), &Parcel::Receipt(states.receipt(Some(NAMESPACE_NOT_IN_FLINK))))
@@ -60,7 +76,7 @@ fn pass_one_on(
             }
             let delay_ms = due_ms.saturating_sub(*now_ms).min(DELAY_MS_MAX);
             answer.delay_at_door(delay_ms, &target, &message, token.as_deref());
-            let receipt = Receipt { number: *number, trial: None, refusal: None };
+            let receipt = Receipt { number: *number, trial: None, refusal: None, first_mark: None };
             answer.for_node(door.id(), &Parcel::Receipt(receipt));
         }
         Parcel::Hello(_) => answer.response.send(&own_address(RECEPTION, "hello"), value),
@@ -73,16 +89,12 @@ pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> Next {
     let Some(stored) = batch.request.state(OWNER) else {
         return Next::Reply(Response::missing(OWNER, i64::TYPENAME));
     };
-    let mut owner = stored.and_then(|stored| i64::decode(&stored.value).ok()).map(i64::cast_unsigned);
+    let mut owner = stored.and_then(number_in);
     for envelope in (0..batch.request.count()).filter_map(|position| batch.request.message(position)) {
         let Ok(Parcel::Hello(hello)) = Parcel::decode(envelope.argument.bytes()) else { continue };
         if hello.claims && owner.is_none() {
             owner = Some(hello.number);
-            let typename = i64::TYPENAME.into();
-            let value = hello.number.cast_signed().encode();
-            let state =
-                StateValue { typename, value, expires_at_ms: None, unknown_fields: UnknownFields::NONE };
-            batch.answer.response.set(OWNER, Some(&state));
+            batch.answer.response.set(OWNER, Some(&state_of(hello.number)));
         }
         let fingerprint = batch.deployment.outline.fingerprint;
         let now_ms = batch.now_ms;
@@ -92,6 +104,16 @@ pub(super) fn welcome(batch: &mut Batch<'_>, trouble: Option<String>) -> Next {
     batch.finish()
 }
 
+fn state_of(number: u64) -> StateValue {
+    let typename = i64::TYPENAME.into();
+    let value = number.cast_signed().encode();
+    StateValue { typename, value, expires_at_ms: None, unknown_fields: UnknownFields::NONE }
+}
+
+fn number_in(state: &StateValue) -> Option<u64> {
+    i64::decode(&state.value).ok().map(i64::cast_unsigned)
+}
+
 pub(super) fn is_bound(functions: &dyn Functions, function_type: &TypeName) -> bool {
     *function_type != REPLY_TYPE && functions.binds_function(function_type)
 }
@@ -99,4 +121,5 @@ pub(super) fn is_bound(functions: &dyn Functions, function_type: &TypeName) -> b
 pub(super) const RECEPTION: TypeName = TypeName::from_static("fogfun/reception");
 pub(super) const UNBOUND: &str = "the application has no such function";
 const OWNER: &str = "owner";
+const FIRST_MARK: &str = "first_mark";
 const MALFORMED: &str = "the parcel is malformed";

@@ -27,7 +27,15 @@ fn parcels_keep_their_bytes() {
         ("welcome", Parcel::Welcome(welcome)),
         ("states", Parcel::States(States { number: 1, trial: None, function_type, id, now_ms: 4, entries })),
         ("timer", Parcel::Timer(1, 5, delayed.into())),
-        ("receipt", Parcel::Receipt(Receipt { number: 1, trial: Some(6), refusal: Some("no".into()) })),
+        (
+            "receipt",
+            Parcel::Receipt(Receipt {
+                number: 1,
+                trial: Some(6),
+                refusal: Some("no".into()),
+                first_mark: None,
+            }),
+        ),
     ] {
         let path = format!("{}/tests/fuzz/corpus/flink_request/{name}", env!("CARGO_MANIFEST_DIR"));
         let golden = std::fs::read(path).unwrap();

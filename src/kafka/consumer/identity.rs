@@ -1,8 +1,8 @@
 //! Notices that a topic was created again, at a broker that gives topics no id.
 //!
-//! The last record that was read is the *witness*. After a start and after an error it is fetched again before
-//! reading goes on. Another record in its place proves that this is another topic, or one that has lost
-//! records. A witness that is gone proves nothing, because retention and compaction remove records.
+//! The last record that was read is the *witness*. After a start and after an error it is fetched again
+//! before reading goes on. Another record in its place proves that this is another topic, or one that has
+//! lost records. A witness that is gone proves nothing, because retention and compaction remove records.
 
 use crate::kafka::batch::Fetched;
 use crate::kafka::values::Witness;

@@ -68,6 +68,26 @@ fn m7_of_an_older_checkpoint_only_the_results_before_the_first_mark_repeat() {
 }
 
 #[test]
+fn m7_of_a_job_without_its_state_only_the_results_before_the_first_mark_pass() {
+    let mut rig = settled();
+    let before = rig.results();
+    rig.stops_at = |_| true;
+    for _ in 0..4 {
+        rig.count_all();
+        rig.pass(6_000);
+    }
+    lose_state(&mut rig);
+    // No hello is answered, as when its partition is the last that the job works off.
+    rig.job.state.offsets[partition_of(b"hello", 2).unwrap()] = i64::MAX;
+    rig.stops_at = |_| false;
+    assert!(rig.until(|status| status.has_restarted).has_lost_state);
+    rig.pass(10_000);
+    for (id, results) in rig.results() {
+        assert!(results.len() <= before[&id].len() + 1, "{id}: {results:?}");
+    }
+}
+
+#[test]
 fn m7_discarded_results_come_once_from_the_right_checkpoint() {
     for has_checkpoint in [true, false] {
         let mut rig = settled();
