@@ -45,6 +45,7 @@ mod platform;
 pub mod probes;
 mod read;
 pub mod reasons;
+pub mod referral;
 mod schedules;
 pub mod sentences;
 mod states;

@@ -340,6 +340,23 @@ pub struct HttpServerStatus {
     pub bytes_received: u64,
 }
 
+/// The HTTP connections that a standby passes on to the active board.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct HttpRelayStatus {
+    pub connections_open: u64,
+    pub connections_max: u64,
+    /// The connections that were passed on since the start.
+    pub passed: u64,
+    /// The connections that the standby has answered with 503, or has closed because bytes waited too long.
+    pub not_passed: u64,
+    /// Where and why the last connection was not passed on; empty if all were.
+    pub last_refusal: String,
+    pub last_refusal_age_ms: u64,
+    /// Each port that the standby keeps closed, with the reason.
+    pub closed: Vec<String>,
+}
+
 /// The cluster as this board sees it. Boards are given by name.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
@@ -410,6 +427,9 @@ pub struct ClusterStatus {
     /// The connections that this standby could not pass on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_passed: Option<u64>,
+    /// On a standby whose module has HTTP ports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub http_relay: Option<HttpRelayStatus>,
     /// Why this standby or spare does not reach the active board's listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay_failure: Option<String>,
@@ -429,7 +449,7 @@ impl ClusterStatus {
             "links" | "set_aside" | "twins" | "other_number" | "starting" => true,
             "stopping" | "replacement" => true,
             "spare" | "joins" => is_founding,
-            "relay_failure" => true,
+            "relay_failure" | "http_relay" => true,
             "waits" | "away" => is_founding || is_member,
             "outside" => !is_founding,
             "brings" => self.brings,
@@ -599,6 +619,7 @@ mod tests {
         for cluster in [
             json!(null),
             json!({ "waits": "two", "joins": true, "spare": true, "away": ["attic"], "other_number": "5" }),
+            json!({ "spare": true, "http_relay": { "passed": 1, "closed": ["older"] } }),
             json!({ "spare": true, "passed": 2, "not_passed": 0 }),
             json!({ "majority": 2, "number": 7, "latched": "full", "boards": [{ "faults": [{}] }] }),
             json!({ "outside": "elsewhere", "brings": true, "number": 7 }),

@@ -12,7 +12,7 @@ use super::words::count;
 use super::{Exit, Failure, ask, print};
 use crate::Module;
 use crate::admin::judgement::{AlarmKind, judge};
-use crate::admin::{AdminRequest, FlinkStatus, FlinkStep, Status};
+use crate::admin::{AdminRequest, FlinkStatus, FlinkStep, Status, referral};
 use crate::connector::moving::GATEWAY;
 use crate::flink::order;
 use crate::host::process::clock::wall_ms;
@@ -186,7 +186,9 @@ fn give(data: &Path, order: &str) -> Result<u64, Failure> {
 fn active(data: &Path) -> Result<Status, Failure> {
     let status = of_running(data)?;
     if !status.node.serving {
-        return Err(format!("{}; run this on the active board", judge(&status, wall_ms()).headline).into());
+        return Err(referral::of_status(&status)
+            .unwrap_or_else(|| judge(&status, wall_ms()).headline)
+            .into());
     }
     Ok(status)
 }

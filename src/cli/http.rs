@@ -1,7 +1,7 @@
 //! What `status` says about the module's HTTP ports.
 
-use super::words::{count, duration};
-use crate::admin::status::HttpServerStatus;
+use super::words::{count, duration, grouped};
+use crate::admin::status::{HttpRelayStatus, HttpServerStatus};
 use crate::host::process::logger::printable;
 
 /// The rows of `status`: how many requests were refused, and why the last one was. None if there was none.
@@ -15,6 +15,21 @@ pub(super) fn rows(served: &HttpServerStatus) -> Vec<(&'static str, String)> {
         ("HTTP", format!("{} refused, the last {age} ago:", count(refused, "request"))),
         ("", printable(&served.last_refusal, &[]).to_string()),
     ]
+}
+
+/// The rows of a standby, which passes its HTTP connections on to the active board.
+pub(super) fn standby_rows(relay: &HttpRelayStatus) -> Vec<(&'static str, String)> {
+    let HttpRelayStatus { connections_open: open, connections_max: bound, .. } = relay;
+    let passed = count(relay.passed, "connection");
+    let mut rows =
+        vec![("HTTP", format!("{passed} passed on to the active board; {open} of {bound} are open"))];
+    rows.extend(relay.closed.iter().map(|text| ("", printable(text, &[]).to_string())));
+    if 0 < relay.not_passed {
+        let age = duration(relay.last_refusal_age_ms);
+        rows.push(("", format!("{} not passed on, the last {age} ago:", grouped(relay.not_passed))));
+        rows.push(("", printable(&relay.last_refusal, &[]).to_string()));
+    }
+    rows
 }
 
 #[cfg(test)]

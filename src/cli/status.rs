@@ -126,8 +126,13 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     let own = copies(node).into_iter().find(|copy| copy.is_here).and_then(|copy| copy.computes);
     let own = own.or_else(|| node.compute.as_ref().map(computes));
     let boards = boards.chain(own.map(|words| ("Computes", words)));
-    if !node.serving && node.cluster.is_some() {
-        return boards.chain(super::listener::standby_row(status)).chain(not_shown(status)).collect();
+    if let Some(cluster) = node.cluster.as_ref().filter(|_| !node.serving) {
+        let http = cluster.http_relay.iter().flat_map(super::http::standby_rows);
+        return boards
+            .chain(super::listener::standby_row(status))
+            .chain(http)
+            .chain(not_shown(status))
+            .collect();
     }
     let mqtt = || status.sessions().filter(|session| session.peer.is_none());
     let connected = mqtt().filter(|session| session.is_connected()).count();

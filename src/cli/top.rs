@@ -15,7 +15,7 @@ use super::terminal::{BOLD, Colour, FAINT, can_draw, fit, paint, put, redraw, si
 use super::words::{count, grouped};
 use super::{Exit, Failure, ask};
 use crate::admin::judgement::{Judgement, judge};
-use crate::admin::{AdminRequest, FunctionStatus, Status};
+use crate::admin::{AdminRequest, FunctionStatus, Status, referral};
 use crate::host::process::clock::wall_ms;
 use crate::small_map::SmallMap;
 
@@ -56,6 +56,11 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     let status = Status::decode(&line)?;
     history.add(Moment::of(&status), status.node.uptime_ms);
     let mut lines = answer(&judge(&status, wall_ms()), data, NEEDS_MAX, width, colour);
+    if let Some(text) = referral::of_status(&status) {
+        // The advice may end with a command, which must not be cut off.
+        lines.extend(text.split_inclusive(": ").map(|part| fit(part.trim_end(), width)));
+        return Ok(lines);
+    }
     for (name, at) in [("come in", Series::In), ("go out", Series::Out)] {
         let line = format!("{:>9} a minute {name:<7}  {}", grouped(history.rate(&at)), history.line(&at));
         lines.push(fit(&line, width));

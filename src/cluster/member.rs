@@ -367,8 +367,7 @@ impl Member {
             row.folded = status.folded;
             row.checkpoint = status.checkpoint;
             row.is_log_damaged = status.is_log_damaged.then_some(true);
-            let has_listener = row.listener_port.is_some_and(|port| 0 < port);
-            row.leads_in = (has_listener && status.leader == Some(self.own)).then_some(status.term);
+            row.leads_in = (row.has_ports() && status.leader == Some(self.own)).then_some(status.term);
             row.given_up = store.and_then(|store| store.given_up);
             row.faults = faults::of(now, store, status);
             row.obstacles = Some(self.obstacles(store, &status.members));

@@ -15,7 +15,7 @@
 //! The shell supplies this board's own row, and the links.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use embassy_time::{Duration, Instant};
 use minicbor::{Decode, Encode};
@@ -88,7 +88,7 @@ pub struct PeerInfo {
     /// A fingerprint of the listener's file of users and its access list.
     #[n(18)]
     pub users: Option<u64>,
-    /// The term in which the board leads, if it has the listener. A spare gets no Raft messages that say so.
+    /// The term in which the board leads, if it has ports. A spare gets no Raft messages that say so.
     #[n(19)]
     pub leads_in: Option<u64>,
     /// Why the board cannot pass clients on to the leader's listener.
@@ -106,12 +106,20 @@ pub struct PeerInfo {
     /// How many committed entries the board has given up because the others had lost them.
     #[n(24)]
     pub given_up: Option<u64>,
+    /// The names and addresses of the module's HTTP ports; `None` if it has none.
+    #[n(25)]
+    pub http_ports: Option<Vec<(String, SocketAddr)>>,
     /// Set by the leader while a board asks to join.
     #[n(26)]
     pub admission: Option<Admission>,
 }
 
 impl PeerInfo {
+    /// Whether the board has ports to which followers pass their clients on.
+    pub fn has_ports(&self) -> bool {
+        self.listener_port.is_some_and(|port| 0 < port) || self.http_ports.is_some()
+    }
+
     /// Names the code that differs between two boards. A binary's name includes its platform, so across
     /// platforms only the versions are compared.
     pub fn other_code(&self, other: &Self) -> Vec<String> {

@@ -5,6 +5,7 @@ mod cluster;
 mod compute;
 mod cuts;
 mod fitness;
+mod http;
 mod listener;
 mod lost_logs;
 mod no_broker;

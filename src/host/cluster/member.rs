@@ -85,7 +85,7 @@ pub enum Report {
     },
     /// A summary of which board serves and which are away, sent shortly after it changes.
     Summary(String),
-    /// Sent whenever the routes change, if the module has the listener.
+    /// Sent whenever the routes change, if the module has the listener or an HTTP port.
     Routes(Routes),
 }
 
@@ -174,7 +174,7 @@ impl MemberThread {
     /// The routes depend on the same facts, and follow at the end of this turn.
     fn summarise_soon(&mut self) {
         self.summary_due.get_or_insert_with(|| now() + SETTLING_TIME);
-        self.are_routes_stale = self.member.about().listener_port.is_some_and(|port| 0 < port);
+        self.are_routes_stale = self.member.about().has_ports();
     }
 
     fn report_routes(&mut self) {

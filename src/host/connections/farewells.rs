@@ -247,7 +247,7 @@ mod tests {
             run(is_listener(&broker, &listener, Some(&relay)))
         };
         assert!(is_at([0; 4], broker.port) && !is_at([0; 4], 1) && !is_at([192, 0, 2, 1], broker.port));
-        relay.set_routes(Routes { leader: None, linked: vec![[127, 0, 0, 1].into()] });
+        relay.set_routes(Routes { linked: vec![[127, 0, 0, 1].into()], ..Routes::default() });
         assert!(is_at([192, 0, 2, 1], broker.port));
     }
 

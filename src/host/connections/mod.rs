@@ -1,6 +1,7 @@
 //! Sockets and TLS: the connections to brokers, the listener's clients, and what all servers share.
 
 pub(super) mod accept;
+pub(super) mod age;
 pub(super) mod dial;
 pub(super) mod farewells;
 pub mod kafka_probe;
@@ -8,6 +9,7 @@ pub mod listener;
 pub mod mqtt_client;
 pub mod network;
 pub mod reactor;
+pub(super) mod relaying;
 pub(super) mod rivals;
 pub mod server;
 pub(super) mod stream;

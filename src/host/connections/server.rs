@@ -5,6 +5,7 @@
 //! [`send_after_commit`](crate::connector::Port::send_after_commit) or
 //! [`send_now`](crate::connector::Port::send_now).
 
+use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
@@ -28,6 +29,8 @@ pub struct ServerStart<'a> {
     /// Runs the server's tasks.
     pub executor: &'a Rc<LocalExecutor<'static>>,
     pub inbox: &'a Arc<Inbox<Event>>,
+    /// The HTTP ports that this board has opened as a follower, by their addresses in the module.
+    pub http_ports: &'a [(SocketAddr, TcpListener)],
 }
 
 /// The sockets of all connectors of one kind.

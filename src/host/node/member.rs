@@ -10,6 +10,7 @@ mod follower;
 mod open;
 mod reports;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use embassy_time::Instant;
 use smol::LocalExecutor;
+use smol::future::or;
 
 use self::follower::Follower;
 use self::open::{Opened, Standing, seconds};
@@ -39,7 +41,8 @@ use crate::host::cluster::{outside, replace};
 use crate::host::compute;
 use crate::host::connections::listener::Ports;
 use crate::host::connections::listener::relay::Relay;
-use crate::host::operator::admin;
+use crate::host::http::ingress::relay::HttpRelay;
+use crate::host::operator::{admin, page};
 use crate::host::process::clock::{Clock, now, wall_ms};
 use crate::host::process::inbox::Inbox;
 use crate::host::process::notify::{StartProgress, Supervisor};
@@ -59,6 +62,8 @@ pub struct ClusterOptions {
     pub key: ClusterKey,
     /// Names or addresses of the boards, possibly including this one.
     pub peers: Vec<String>,
+    /// Whether `peers` names this machine, so that other boards may run on it.
+    pub shares_machine: bool,
     /// The port on which this board listens for the others.
     pub port: u16,
     /// The number of boards that found the cluster.
@@ -86,6 +91,8 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), String> {
     let Opened { ports, store, recovered, reader, standing } = open::open(&start, &others, &supervisor)?;
 
     let reload = start.reload.clone();
+    // A board on the same machine needs the page's port when it is active.
+    let page = start.page.filter(|_| !others.shares_machine);
     let about = start::about(&recovered, &start.board);
     let store_path = StorePath::default();
     let snapshots = Source::new(store_path.clone(), reader.clone(), recovered.identity, start.kept.clone());
@@ -100,7 +107,8 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), String> {
     supervisor.ready();
 
     let follower = Follower::new(&board, &services, snapshots, about);
-    let following = smol::future::or(follower.wait_for_lead(), board.pass_clients_on(ports.as_ref()));
+    let relaying = or(board.pass_clients_on(ports.as_ref()), board.serve_http(&services, page));
+    let following = or(follower.wait_for_lead(), relaying);
     let elected = smol::block_on(board.executor.run(following));
     let served = match elected {
         Ok(Some(lead)) => {
@@ -118,6 +126,7 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), String> {
 /// What a board keeps from its start to its end, as a follower and as the leader.
 struct Board {
     relay: Arc<Relay>,
+    http_relay: Rc<HttpRelay>,
     /// The inbox of the member thread.
     orders: Arc<Inbox<Order>>,
     programs: Programs,
@@ -159,8 +168,10 @@ impl Board {
         let orders = Arc::<Inbox<Order>>::default();
         readiness::watch(&application, &executor, main, &orders);
         let relay = Relay::new(Arc::clone(main));
+        let http_relay = Rc::new(HttpRelay::new(http_ports(&application), Arc::clone(main)));
         let board = Self {
             relay,
+            http_relay,
             orders,
             programs,
             executor,
@@ -285,6 +296,7 @@ impl Board {
                 twin_of: standing.is_twin.then_some(BoardId(recovered.identity)),
                 listener_port: Some(listener.map_or(0, |listener| listener.port)),
                 listener_address: listener.and_then(|it| it.address).filter(|it| !it.is_unspecified()),
+                http_ports: Some(http_ports(&self.application)).filter(|ports| !ports.is_empty()),
                 ..PeerInfo::default()
             },
         }
@@ -297,7 +309,17 @@ impl Board {
         };
         let report = |why| self.orders.input(MemberInput::RelayFailure(why));
         let probe = async { match self.relay.probe(report).await {} };
-        Err(smol::future::or(self.relay.run(ports, listener.connections_max), probe).await)
+        Err(or(self.relay.run(ports, listener.connections_max), probe).await)
+    }
+
+    /// Passes HTTP clients on to the active board, and names that board at the page's address. Never returns.
+    async fn serve_http(
+        &self,
+        services: &Services,
+        page: Option<SocketAddr>,
+    ) -> Result<Option<Lead>, String> {
+        let notice = page::notice::serve(page, &self.data, &services.paths.main);
+        match or(self.http_relay.run(), notice).await {}
     }
 
     /// Builds the node and runs it. It continues where the last leader stopped, as after a crash.
@@ -308,6 +330,7 @@ impl Board {
             executor: Rc::clone(&self.executor),
             programs: self.programs.clone(),
             relay: Arc::clone(&self.relay),
+            http_ports: self.http_relay.take_ports(),
             orders: Arc::clone(&self.orders),
             clock: lead.handoff.runtime.read(now()).map(Clock::start),
             suspects: lead.suspects,
@@ -346,4 +369,9 @@ impl Board {
         clock_file::note_stop(&self.data);
         closed
     }
+}
+
+/// The name and the address of each of the module's HTTP ports.
+fn http_ports(application: &Application) -> Vec<(String, SocketAddr)> {
+    application.http.iter().map(|port| (port.name.as_str().to_owned(), port.listen)).collect()
 }

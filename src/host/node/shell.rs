@@ -105,6 +105,8 @@ pub struct Joined {
     pub executor: Rc<LocalExecutor<'static>>,
     pub programs: Programs,
     pub relay: Arc<Relay>,
+    /// The open HTTP ports, by their addresses in the module. Clients may wait there.
+    pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
     /// The inbox of the cluster thread, which connects the node, its store and the other boards.
     pub orders: Arc<Inbox<Order>>,
     /// The invocations during which other boards crashed.
@@ -198,7 +200,9 @@ impl Shell {
         };
         let http = HttpClient::new(endpoints, &executor, Arc::clone(inbox));
         let http = http.with_module(application, programs.clone());
-        let node = ServerStart { application, boot: config.boot, executor: &executor, inbox };
+        let http_ports = config.member.as_mut().map(|member| std::mem::take(&mut member.http_ports));
+        let http_ports = &http_ports.unwrap_or_default();
+        let node = ServerStart { application, boot: config.boot, executor: &executor, inbox, http_ports };
         let relay = config.member.as_ref().map(|member| Arc::clone(&member.relay));
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
         let servers = SERVERS.iter().map(|start| start(&node)).chain(listener).collect();

@@ -48,6 +48,15 @@ pub(crate) fn refused(refusal: &Refusal, methods: &'static str) -> Response<Whol
     response
 }
 
+/// The bytes of a response with the status 503, for a connection whose request is not parsed.
+pub(crate) fn unavailable(text: &str) -> String {
+    let length = text.len() + 1;
+    format!(
+        "HTTP/1.1 503 Service Unavailable\r\nretry-after: {RETRY_AFTER_SECONDS}\r\nconnection: close\r\n\
+         content-type: {PLAIN_TEXT}\r\ncontent-length: {length}\r\n\r\n{text}\n"
+    )
+}
+
 pub(crate) fn fetched(payload: String) -> Response<Whole> {
     whole(StatusCode::OK, Some(PLAIN_TEXT), payload.into())
 }

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use super::view::View;
 use super::{Names, now};
 use crate::admin::judgement::THIS_BOARD;
-use crate::admin::{AdminReply, AdminRequest};
+use crate::admin::{AdminReply, AdminRequest, referral};
 use crate::cluster::{BoardId, LifeWatch, Member, Refusal};
 use crate::host::cluster::links::Links;
 use crate::host::process::clock::wall_ms;
+use crate::host::process::platform::platform;
 
 /// Answers with the number of boards affected.
 pub(super) fn change(
@@ -78,7 +79,10 @@ impl View<'_> {
         let state = self.state();
         match refusal {
             Refusal::NotMember => state,
-            Refusal::NotLeader => format!("run this on the active board: {state}"),
+            Refusal::NotLeader => match self.member.membership().status().and_then(|status| status.leader) {
+                Some(leader) => referral::for_command(&platform(), Some(&self.name_of(leader))),
+                None => format!("run this on the active board: {state}"),
+            },
             Refusal::NoNewBoards => match &self.outsiders()[..] {
                 [] => "start two new boards first, with empty data directories".to_owned(),
                 names => format!(

@@ -13,7 +13,7 @@ use crate::cluster::membership::{Newcomer, Stage};
 use crate::cluster::peer_info::{Fault, PeerInfo, Table};
 use crate::cluster::{BoardId, Member, MemberStatus, Members, Membership};
 use crate::host::cluster::links::Links;
-use crate::host::cluster::routes::{Route, Routes};
+use crate::host::cluster::routes::{HttpRoute, Linked, Route, Routes};
 use crate::host::compute::status_of;
 use crate::host::process::clock::wall_ms;
 use crate::small_map::SmallMap;
@@ -174,7 +174,7 @@ impl<'m> View<'m> {
         }
     }
 
-    /// The way to the leader's listener, and the boards that may pass connections on to this one.
+    /// The ways to the leader's ports, and the boards that may pass connections on to this one.
     pub(super) fn routes(&self) -> Routes {
         let route = || {
             let (term, leader) = self.leader()?;
@@ -184,7 +184,18 @@ impl<'m> View<'m> {
             Some(Route { term, from, to: SocketAddr::new(about.listener_address.unwrap_or(host), port) })
         };
         let linked = self.links.boards().into_iter().filter_map(|board| Some(self.links.ends(board)?.1));
-        Routes { leader: route(), linked: linked.collect() }
+        Routes { leader: route(), linked: linked.collect(), http: self.http_routes() }
+    }
+
+    fn http_routes(&self) -> Vec<HttpRoute> {
+        let describe = |board: BoardId| {
+            let (from, host) = self.links.ends(board.0)?;
+            Some(Linked { from, host, http_ports: self.table.of(board)?.http_ports.as_deref() })
+        };
+        let leader = self.leader().and_then(|(term, board)| Some((term, describe(board)?)));
+        let linked: Vec<_> = self.links.boards().into_iter().map(BoardId).filter_map(describe).collect();
+        let ports = self.member.about().http_ports.iter().flatten();
+        ports.map(|(name, own)| HttpRoute::choose(name, *own, leader, &linked)).collect()
     }
 
     /// The twins that are shut out and connect to this board: the id that each has copied, and its name.

@@ -9,7 +9,6 @@
 //! bytes that a turn reads. On a follower, the [`relay`] has the ports instead.
 
 mod admissions;
-mod age;
 mod files;
 mod logins;
 mod ports;
@@ -33,6 +32,7 @@ use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustls::ServerConfig;
 use smol::{Async, LocalExecutor, Task};
 
+use super::age;
 use super::reactor::Reactor;
 use super::server::{ConnectorServer, ServerStart};
 use crate::admin::status::HostStatus;

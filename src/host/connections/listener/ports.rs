@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::host::connections::relaying::SEND_BUFFER_BYTES;
 use crate::host::process::platform::platform;
 use crate::mqtt::listener::ListenerConfig;
 
@@ -160,7 +161,5 @@ pub fn files_needed(config: &ListenerConfig) -> u64 {
 const FILES_RESERVED: u64 = 256;
 /// All devices of a house return at once after a power cut.
 const BACKLOG: i32 = 1_024;
-/// Containers count the kernel's buffers as memory.
-pub(super) const SEND_BUFFER_BYTES: usize = 64 * 1024;
 /// The silence after which TCP looks for a dead client that has no keep-alive of its own.
 const KEEP_ALIVE: Duration = Duration::from_secs(300);

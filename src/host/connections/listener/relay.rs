@@ -14,29 +14,26 @@
 //! Invariants:
 //! - A connection is passed once: the relay closes one that begins like a PROXY line.
 //! - A connection ends with the term in which it was passed. Without a leader, new ones wait unaccepted.
-//! - The leader's side is closed only if the client's side has ended. Otherwise it is reset, even if this
-//!   process is killed. So the leader can tell a follower that stops from a client that is gone.
-//! - An idle connection has no buffer, and a busy one at most one chunk in each direction.
+//!
+//! [`relaying`](crate::host::connections::relaying) carries the bytes.
 
 mod probe;
 
-use std::cell::Cell;
-use std::io::{self, ErrorKind, Read};
-use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use smol::channel::{Receiver, Sender};
 use smol::future::{or, poll_fn, yield_now};
-use smol::io::AsyncWriteExt;
-use smol::{Async, LocalExecutor, Timer};
+use smol::{Async, LocalExecutor};
 
-use super::age::established_at;
 use super::ports::{self, Accepted, Ports, Transport};
 use crate::host::cluster::routes::{Route, Routes};
+use crate::host::connections::age::established_at;
+use crate::host::connections::relaying::{LEADERLESS_TIME_MAX, Waits, carry, dial, read};
 use crate::host::connections::timeout::timeout;
 use crate::host::event::Event;
 use crate::host::process::clock;
@@ -239,15 +236,14 @@ async fn pass(Accepted { stream, peer, transport }: Accepted, route: Route) -> i
     if first.first() == PROXY.as_bytes().first() {
         return Err(io::Error::other("another board takes this standby for the active one"));
     }
-    let leader = timeout(SETUP_TIME_MAX, dial(route)).await.unwrap_or(Err(ErrorKind::TimedOut.into()));
+    let leader = dial(route, SETUP_TIME_MAX).await;
     let leader = leader.map_err(|error| io::Error::other(format!("{}: {error}", route.to)))?;
     let reached_at = established_at(client.get_ref(), &clock::now);
     let waited = established_at(leader.get_ref(), &clock::now).saturating_duration_since(reached_at);
     let mut line = proxy_line(peer, client.get_ref().local_addr()?, waited, transport).into_bytes();
     line.extend(first);
-    let has_ended = Cell::new(false);
-    or(copy(line, &client, &leader, &has_ended), copy(Vec::new(), &leader, &client, &has_ended)).await;
-    Ok(())
+    // The leader recognises outdated connections, and closes those of clients that do not read.
+    carry(line, &client, &leader, Waits::default()).await
 }
 
 /// Version 1 of HAProxy's protocol, with one or two more words.
@@ -268,65 +264,10 @@ fn proxy_line(
     }
 }
 
-async fn dial(Route { from, to, .. }: Route) -> io::Result<Async<TcpStream>> {
-    let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-    let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;
-    sockopt::set_tcp_nodelay(&socket, true)?;
-    sockopt::set_socket_send_buffer_size(&socket, ports::SEND_BUFFER_BYTES)?;
-    // Closing the socket resets the connection, until `copy` has passed on the client's end.
-    sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
-    // If this fails, the kernel chooses the address, which is mostly the same.
-    let _unbound = rustix::net::bind(&socket, &SocketAddr::new(from, 0));
-    match rustix::net::connect(&socket, &to) {
-        Err(rustix::io::Errno::INPROGRESS) => {}
-        other => other?,
-    }
-    let stream = Async::new(TcpStream::from(socket))?;
-    stream.writable().await?;
-    stream.get_ref().take_error()?.map_or(Ok(stream), Err)
-}
-
-/// Writes `chunk`, then all that `from` sends. The direction that ends first leaves the other some time: a
-/// client may close behind its last record, and the leader behind its reason.
-async fn copy(
-    mut chunk: Vec<u8>,
-    from: &Async<TcpStream>,
-    mut to: &Async<TcpStream>,
-    has_ended: &Cell<bool>,
-) {
-    while to.write_all(&chunk).await.is_ok() {
-        drop(chunk);
-        yield_now().await;
-        let Some(next) = read(from).await else { break };
-        chunk = next;
-    }
-    let _resets_otherwise = sockopt::set_socket_linger(to.get_ref(), None);
-    let _closed_already = to.get_ref().shutdown(Shutdown::Write);
-    if !has_ended.replace(true) {
-        Timer::after(LINGER).await;
-    }
-}
-
-/// Returns `None` once the stream has ended or broken.
-async fn read(from: &Async<TcpStream>) -> Option<Vec<u8>> {
-    let read_chunk = |mut stream: &TcpStream| {
-        let mut chunk = [0; CHUNK_BYTES];
-        stream.read(&mut chunk).map(|count| chunk[..count].to_vec())
-    };
-    from.read_with(read_chunk).await.ok().filter(|chunk| !chunk.is_empty())
-}
-
 const PROXY: &str = "PROXY ";
 const TLS: &str = "tls";
-/// The bytes of one read. A thousand clients that stall in both directions hold 8 MiB.
-const CHUNK_BYTES: usize = 4 * 1024;
 /// How long a client may take for its first byte, as at the listener, and the leader to accept.
 const SETUP_TIME_MAX: Duration = Duration::from_secs(5);
-/// How long connections stay while this board hears no leader: the time of several elections (chosen).
-const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
-/// How long one direction of a connection outlasts the other (chosen).
-const LINGER: Duration = Duration::from_secs(5);
 /// The pause after `accept` fails, for example because the process is out of files.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 

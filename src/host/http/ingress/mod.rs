@@ -12,10 +12,11 @@
 //! - Every refusal is reported to the operator, with its reason.
 //!
 //! Authentication is left to a proxy, and compression is not supported. `http::server` parses requests and
-//! builds responses, without sockets.
+//! builds responses, without sockets. On a follower, the [`relay`] has the ports instead.
 
 mod exchange;
 mod refusals;
+pub(in crate::host) mod relay;
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind};
@@ -45,11 +46,17 @@ use crate::value::{Address, TypedValue};
 use crate::worker::io::ConnectorIndex;
 
 pub fn start(node: &ServerStart<'_>) -> Box<dyn ConnectorServer> {
-    Box::new(HttpPorts::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox)))
+    let ports =
+        HttpPorts::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox));
+    let bound =
+        node.http_ports.iter().filter_map(|(listen, socket)| Some((*listen, socket.try_clone().ok()?)));
+    Box::new(HttpPorts { bound: bound.collect(), ..ports })
 }
 
 pub struct HttpPorts {
     shared: Rc<Shared>,
+    /// The sockets that this board has opened as a follower, until the server starts.
+    bound: Vec<(SocketAddr, TcpListener)>,
     listeners: Vec<Task<()>>,
 }
 
@@ -84,7 +91,7 @@ impl HttpPorts {
             under_way: RefCell::new(SmallMap::new()),
             queues: RefCell::new(queues),
         };
-        Self { shared: Rc::new(shared), listeners: Vec::new() }
+        Self { shared: Rc::new(shared), bound: Vec::new(), listeners: Vec::new() }
     }
 
     fn serve(&mut self, config: Arc<HttpConfig>, listener: Async<TcpListener>) {
@@ -118,7 +125,11 @@ impl ConnectorServer for HttpPorts {
     fn start(&mut self) -> Result<(), String> {
         for port in self.shared.application.http.clone() {
             let refusal = |error| refusal_to_listen(port.name.as_str(), port.listen, &error);
-            let listener = Async::<TcpListener>::bind(port.listen).map_err(refusal)?;
+            let listener = match self.bound.iter().position(|(listen, _)| *listen == port.listen) {
+                Some(at) => Async::new(self.bound.swap_remove(at).1),
+                None => Async::<TcpListener>::bind(port.listen),
+            };
+            let listener = listener.map_err(refusal)?;
             self.serve(port.config, listener);
         }
         Ok(())

@@ -39,10 +39,13 @@ impl Refusals {
     }
 
     pub(super) fn add_status(&self, status: &mut HttpServerStatus) {
-        if let Some((at, text)) = &*self.last.borrow() {
-            status.last_refusal.clone_from(text);
-            status.last_refusal_age_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
-        }
+        (status.last_refusal, status.last_refusal_age_ms) = self.last().unwrap_or_default();
+    }
+
+    /// The last refusal, and its age in milliseconds.
+    pub(super) fn last(&self) -> Option<(String, u64)> {
+        let (at, text) = self.last.borrow().clone()?;
+        Some((text, u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)))
     }
 }
 

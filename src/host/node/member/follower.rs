@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::os::unix::net::UnixStream;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -11,7 +12,7 @@ use embassy_time::Instant;
 use super::{Board, Lead};
 use crate::admin::judgement::{THIS_BOARD, gets_copy, has_vote};
 use crate::admin::status::{ClusterStatus, HostStatus};
-use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status};
+use crate::admin::{AdminAnswer, AdminReply, AdminRequest, Status, referral};
 use crate::cluster::{MemberOutput, ReplicatedInput};
 use crate::engine::Delivery;
 use crate::engine::node::NodeInput;
@@ -20,6 +21,7 @@ use crate::host::compute::Compute;
 use crate::host::connections::listener::relay::Relay;
 use crate::host::connections::timeout::timeout;
 use crate::host::event::{Event, Paths};
+use crate::host::http::ingress::relay::HttpRelay;
 use crate::host::node::recover;
 use crate::host::node::shell::common_status;
 use crate::host::node::snapshot::{self, Source};
@@ -44,6 +46,7 @@ pub(super) struct Follower {
     application: Arc<Application>,
     programs: Programs,
     relay: Arc<Relay>,
+    http_relay: Rc<HttpRelay>,
 }
 
 impl Follower {
@@ -58,6 +61,7 @@ impl Follower {
             application: Arc::clone(&board.application),
             programs: board.programs.clone(),
             relay: Arc::clone(&board.relay),
+            http_relay: Rc::clone(&board.http_relay),
         }
     }
 
@@ -132,15 +136,13 @@ impl Follower {
         node.programs = self.programs.status();
         let [passed, not_passed] =
             self.relay.counts().map(|it| self.application.listener.as_ref().and(Some(it)));
+        let http_relay = self.http_relay.status();
         let asked = move |cluster: ClusterStatus| {
             let reply = if question == AdminRequest::Status {
-                node.cluster = Some(ClusterStatus { passed, not_passed, ..cluster });
+                node.cluster = Some(ClusterStatus { passed, not_passed, http_relay, ..cluster });
                 AdminAnswer::Status(Box::new(Status { node, workers: Vec::new() }))
             } else {
-                let text = match cluster.serves {
-                    Some(name) => format!("this board is a standby: run this on the active board, {name}"),
-                    None => "no board is active: `fogfun status` says why".to_owned(),
-                };
+                let text = referral::for_command(&node.platform, cluster.serves.as_deref());
                 AdminAnswer::Reply(AdminReply::Error { text })
             };
             // A client that went away needs no answer.

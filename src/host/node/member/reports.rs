@@ -9,6 +9,7 @@ use crate::cluster::{MemberInput, MemberOutput, RaftEvent, ReplicatedOutput, Res
 use crate::host::cluster::copy::{CopyJob, REPAIRED};
 use crate::host::cluster::member::{Order, Report};
 use crate::host::cluster::outside::{self, GIVES_WAY, LEFT_BEHIND, TWIN};
+use crate::host::cluster::routes::HttpRoute;
 use crate::host::compute::Compute;
 use crate::host::connections::listener::relay::Relay;
 use crate::host::event::Event;
@@ -31,6 +32,7 @@ pub(super) struct ReportRouter {
     copy_jobs: Sender<CopyJob>,
     compute: Option<Compute>,
     relay: Arc<Relay>,
+    set_http_routes: Box<dyn Fn(Vec<HttpRoute>) + Send>,
     prober: Arc<Prober>,
     notes: Arc<NotesFile>,
     supervisor: Supervisor,
@@ -50,6 +52,7 @@ impl ReportRouter {
             copy_jobs,
             compute: services.compute.clone(),
             relay: Arc::clone(&board.relay),
+            set_http_routes: board.http_relay.route_setter(),
             prober: Prober::new(&board.application),
             notes: Arc::clone(&services.notes),
             supervisor: services.supervisor.clone(),
@@ -69,7 +72,10 @@ impl ReportRouter {
                 }
             }
             Report::Alarm { kind, text } => self.main.push(Event::Alarm { kind, text: text.into() }),
-            Report::Routes(routes) => self.relay.set_routes(routes),
+            Report::Routes(routes) => {
+                (self.set_http_routes)(routes.http.clone());
+                self.relay.set_routes(routes);
+            }
             Report::Summary(text) => {
                 log::info!("{text}");
                 self.supervisor.status(&text);

@@ -44,17 +44,19 @@ const SECURITY: [(&str, &str); 4] = [
 ];
 
 pub(super) async fn answer(shared: &Rc<Shared>, mut request: Request<Incoming>) -> Response<ResponseBody> {
-    let mut response = match serve(shared, &mut request).await {
-        Ok(response) => response,
-        Err(refusal) => {
-            let mut response = json_answer(refusal.status, &json!({ "error": refusal.text }));
-            if refusal.status == StatusCode::UNAUTHORIZED {
-                let asks = HeaderValue::from_static("Basic realm=\"fogfun\", charset=\"UTF-8\"");
-                response.headers_mut().insert(WWW_AUTHENTICATE, asks);
-            }
-            response
-        }
-    };
+    serve(shared, &mut request).await.map_or_else(|refusal| refused(&refusal), secured)
+}
+
+pub(super) fn refused(refusal: &Refusal) -> Response<ResponseBody> {
+    let mut response = json_answer(refusal.status, &json!({ "error": refusal.text }));
+    if refusal.status == StatusCode::UNAUTHORIZED {
+        let asks = HeaderValue::from_static("Basic realm=\"fogfun\", charset=\"UTF-8\"");
+        response.headers_mut().insert(WWW_AUTHENTICATE, asks);
+    }
+    secured(response)
+}
+
+fn secured(mut response: Response<ResponseBody>) -> Response<ResponseBody> {
     for (name, value) in SECURITY {
         response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }

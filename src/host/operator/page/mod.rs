@@ -12,6 +12,7 @@
 mod answer;
 mod auth;
 mod id_counts;
+pub(in crate::host) mod notice;
 mod watch;
 
 use std::cell::RefCell;

@@ -4,15 +4,14 @@
 //! A probe opens a connection and sends nothing, which the listener neither logs nor counts. It runs without
 //! any client too: the operator learns of a closed port before a device depends on this board.
 
-use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use smol::Timer;
 
-use super::{Relay, SETUP_TIME_MAX, dial};
+use super::{Relay, SETUP_TIME_MAX};
 use crate::host::cluster::routes::Route;
-use crate::host::connections::timeout::timeout;
+use crate::host::connections::relaying::dial;
 
 impl Relay {
     /// Probes until the future is dropped. After each probe, `report` gets the reason why clients cannot be
@@ -43,7 +42,7 @@ impl Relay {
 }
 
 async fn try_route(route: Route) -> Result<(), String> {
-    match timeout(SETUP_TIME_MAX, dial(route)).await.unwrap_or(Err(ErrorKind::TimedOut.into())) {
+    match dial(route, SETUP_TIME_MAX).await {
         Ok(_connection) => Ok(()),
         Err(error) => Err(format!("{}: {}", route.to, error.kind())),
     }
@@ -87,6 +86,7 @@ mod tests {
 
     use super::*;
     use crate::host::cluster::routes::Routes;
+    use crate::host::connections::timeout::timeout;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

@@ -1,10 +1,13 @@
 //! Relays on loopback, with a plain socket in the leader's place.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, Write};
-use std::net::Ipv4Addr;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, TcpStream};
+
+use rustix::net::sockopt;
 
 use super::*;
+use crate::host::connections::relaying::CHUNK_BYTES;
 use crate::mqtt::listener::ListenerConfig;
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -33,7 +36,7 @@ impl Follower {
     }
 
     fn follow(&self, term: u64, to: SocketAddr) {
-        self.relay.set_routes(Routes { leader: Some(Route { term, from: HERE, to }), linked: Vec::new() });
+        self.relay.set_routes(Routes { leader: Some(Route { term, from: HERE, to }), ..Routes::default() });
     }
 
     fn client(&self) -> TcpStream {
@@ -162,7 +165,7 @@ fn clients_beyond_the_bound_are_closed_and_counted() {
 #[test]
 fn a_leader_believes_only_a_whole_proxy_line_of_a_linked_board() {
     let relay = Relay::new(Arc::default());
-    relay.set_routes(Routes { leader: None, linked: vec![HERE] });
+    relay.set_routes(Routes { linked: vec![HERE], ..Routes::default() });
     for (client, own, transport) in [
         ("192.0.2.7:50000", "192.0.2.1:1883", Transport::Plain),
         ("[2001:db8::7]:1", "[2001:db8::1]:8883", Transport::Tls),

@@ -1,5 +1,5 @@
-//! When a TCP connection was established. The kernel completes the handshake while the process is frozen or
-//! does not accept, so the time of `accept` says nothing about that.
+//! When a TCP connection was established, and when its last bytes arrived. The kernel takes both while the
+//! process is frozen, so the times of `accept` and `read` say nothing about that.
 //!
 //! Linux reports how long ago a socket last sent data. Until it first does, that counts from the handshake.
 
@@ -13,7 +13,7 @@ pub(super) fn established_at(stream: &TcpStream, now: &dyn Fn() -> Instant) -> I
     let mut attempts = 0;
     loop {
         let before = now();
-        let age = time_since_last_send(stream);
+        let age = Duration::from_millis(tcp_info(stream)[LAST_DATA_SENT].into());
         attempts += 1;
         // If the process was suspended between the two readings, they do not fit together.
         if now() <= before + READING_TIME_MAX || attempts == ATTEMPTS_MAX {
@@ -22,19 +22,25 @@ pub(super) fn established_at(stream: &TcpStream, now: &dyn Fn() -> Instant) -> I
     }
 }
 
-/// Returns zero if the kernel does not tell.
+/// How long ago the kernel last received data on this connection.
+pub(in crate::host) fn time_since_last_receive(stream: &TcpStream) -> std::time::Duration {
+    std::time::Duration::from_millis(tcp_info(stream)[LAST_DATA_RECEIVED].into())
+}
+
+/// The beginning of `struct tcp_info`. Returns zeros if the kernel does not tell.
 #[expect(unsafe_code, reason = "rustix has no TCP_INFO")]
-fn time_since_last_send(stream: &TcpStream) -> Duration {
-    // The beginning of `struct tcp_info`, up to `tcpi_last_data_sent` in milliseconds.
-    let mut info = [0_u32; 12];
+fn tcp_info(stream: &TcpStream) -> [u32; LAST_DATA_RECEIVED + 1] {
+    let mut info = [0_u32; LAST_DATA_RECEIVED + 1];
     let mut length = libc::socklen_t::try_from(size_of_val(&info)).unwrap_or(0);
     let to = info.as_mut_ptr().cast();
     // SAFETY: the kernel writes at most `length` bytes to `info`, and any bytes are valid integers.
     unsafe { libc::getsockopt(stream.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, to, &raw mut length) };
-    let [.., last_data_sent_ms] = info;
-    Duration::from_millis(last_data_sent_ms.into())
+    info
 }
 
+/// The places of `tcpi_last_data_sent` and `tcpi_last_data_recv`, which are in milliseconds.
+const LAST_DATA_SENT: usize = 11;
+const LAST_DATA_RECEIVED: usize = 13;
 /// A reading takes microseconds, unless the process is suspended.
 const READING_TIME_MAX: Duration = Duration::from_millis(2);
 const ATTEMPTS_MAX: u32 = 4;

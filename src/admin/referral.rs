@@ -1,0 +1,60 @@
+//! Sends the operator from a standby to the active board, for a command or for the live page.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::{Platform, Status};
+
+/// Why a command does not work on this standby, and where it does. `active` is the active board's name.
+pub fn for_command(platform: &Platform, active: Option<&str>) -> String {
+    match active {
+        Some(name) => format!("this board is a standby: {}", run_on(platform, name)),
+        None => NO_BOARD.to_owned(),
+    }
+}
+
+/// Like [`for_command`], for a command that works from the status alone. `None` unless it is a standby's.
+pub fn of_status(status: &Status) -> Option<String> {
+    let active = status.node.cluster.as_ref()?.serves.as_deref();
+    status.is_standby().then(|| for_command(&status.node.platform, active))
+}
+
+/// Tells the operator to run a command on the active board `name`.
+pub fn run_on(platform: &Platform, name: &str) -> String {
+    let how = pod_of(platform, name).map(|pod| format!(": `kubectl exec {pod} -- /fogfun ...`"));
+    format!("run this on the active board, {name}{}", how.unwrap_or_default())
+}
+
+/// What a standby says at the port of the page.
+pub fn for_page(platform: &Platform, active: Option<&str>, port: u16) -> String {
+    let Some(name) = active else { return NO_BOARD.to_owned() };
+    let how = pod_of(platform, name).map(|pod| format!(": `kubectl port-forward {pod} {port}`"));
+    format!("this board is a standby: open the page of the active board, {name}{}", how.unwrap_or_default())
+}
+
+/// The pod of a board. Its name in `--peers` may go on with the Service and a port. An address names no pod.
+fn pod_of<'a>(platform: &Platform, name: &'a str) -> Option<&'a str> {
+    let is_address = name.parse::<SocketAddr>().is_ok() || name.parse::<IpAddr>().is_ok();
+    let is_pod = matches!(platform, Platform::Pod) && !is_address && !name.contains(' ');
+    name.split(['.', ':']).next().filter(|_| is_pod)
+}
+
+const NO_BOARD: &str = "no board is active: `fogfun status` says why";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pod_with_a_name_gets_a_line_for_kubectl() {
+        let plain = |name: &str| format!("run this on the active board, {name}");
+        assert_eq!(run_on(&Platform::Machine, "attic"), plain("attic"));
+        assert_eq!(run_on(&Platform::Pod, "10.0.0.1:7077"), plain("10.0.0.1:7077"));
+        for name in ["fogfun-1", "fogfun-1.fogfun-peers", "fogfun-1:7000"] {
+            assert_eq!(
+                run_on(&Platform::Pod, name),
+                plain(name) + ": `kubectl exec fogfun-1 -- /fogfun ...`"
+            );
+            assert!(for_page(&Platform::Pod, Some(name), 80).ends_with("`kubectl port-forward fogfun-1 80`"));
+        }
+    }
+}

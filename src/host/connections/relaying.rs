@@ -1,0 +1,127 @@
+//! Carries a client's bytes between a follower and the leader, for the relays of the listener and of HTTP.
+//!
+//! This module knows no protocol. Each relay decides which connections it passes, and when they end.
+//!
+//! Invariants:
+//! - The leader's side is closed only if the client's side has ended. Otherwise it is reset, even if this
+//!   process is killed. So the leader can tell a follower that stops from a client that is gone.
+//! - An idle connection has no buffer, and a busy one at most one chunk in each direction.
+
+use std::cell::Cell;
+use std::io::{self, ErrorKind, Read};
+use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use smol::future::{or, yield_now};
+use smol::io::AsyncWriteExt;
+use smol::{Async, Timer};
+
+use super::age::time_since_last_receive;
+use super::timeout::timeout;
+use crate::host::cluster::routes::Route;
+
+/// How long bytes may wait at the follower. `None` sets no limit.
+#[derive(Clone, Copy, Default)]
+pub(in crate::host) struct Waits {
+    /// How long the client's bytes may lie unread while the leader has room, as in a frozen process.
+    pub(in crate::host) read_max: Option<Duration>,
+    /// How long the client may take to make room for a chunk of the leader.
+    pub(in crate::host) write_max: Option<Duration>,
+}
+
+/// Connects to the leader.
+pub(in crate::host) async fn dial(route: Route, time_max: Duration) -> io::Result<Async<TcpStream>> {
+    timeout(time_max, connect(route)).await.unwrap_or(Err(ErrorKind::TimedOut.into()))
+}
+
+/// Sends `first` to the leader, and then copies both ways until the connection ends in any way. Fails only if
+/// one of the `waits` is exceeded.
+pub(in crate::host) async fn carry(
+    first: Vec<u8>,
+    client: &Async<TcpStream>,
+    leader: &Async<TcpStream>,
+    waits: Waits,
+) -> io::Result<()> {
+    let has_ended = Cell::new(false);
+    let up = copy(first, client, leader, Waits { write_max: None, ..waits }, &has_ended);
+    let down = copy(Vec::new(), leader, client, Waits { read_max: None, ..waits }, &has_ended);
+    or(up, down).await
+}
+
+/// Returns `None` once the stream has ended or broken.
+pub(in crate::host) async fn read(from: &Async<TcpStream>) -> Option<Vec<u8>> {
+    let read_chunk = |mut stream: &TcpStream| {
+        let mut chunk = [0; CHUNK_BYTES];
+        stream.read(&mut chunk).map(|count| chunk[..count].to_vec())
+    };
+    from.read_with(read_chunk).await.ok().filter(|chunk| !chunk.is_empty())
+}
+
+async fn connect(Route { from, to, .. }: Route) -> io::Result<Async<TcpStream>> {
+    let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+    let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;
+    sockopt::set_tcp_nodelay(&socket, true)?;
+    sockopt::set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES)?;
+    // Closing the socket resets the connection, until `copy` has passed on the client's end.
+    sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
+    // If this fails, the kernel chooses the address, which is mostly the same.
+    let _unbound = rustix::net::bind(&socket, &SocketAddr::new(from, 0));
+    match rustix::net::connect(&socket, &to) {
+        Err(rustix::io::Errno::INPROGRESS) => {}
+        other => other?,
+    }
+    let stream = Async::new(TcpStream::from(socket))?;
+    stream.writable().await?;
+    stream.get_ref().take_error()?.map_or(Ok(stream), Err)
+}
+
+/// Writes `chunk`, then all that `from` sends. The direction that ends first leaves the other some time: a
+/// client may close behind its last record, and the leader behind its reason.
+async fn copy(
+    mut chunk: Vec<u8>,
+    from: &Async<TcpStream>,
+    to: &Async<TcpStream>,
+    waits: Waits,
+    has_ended: &Cell<bool>,
+) -> io::Result<()> {
+    while write(to, chunk, waits.write_max).await? {
+        // Bytes that have waited for room at the other side are not late.
+        let ready_since = Instant::now();
+        yield_now().await;
+        let Some(next) = read(from).await else { break };
+        if let Some(time_max) = waits.read_max
+            && time_max < ready_since.elapsed()
+            && time_max < time_since_last_receive(from.get_ref())
+        {
+            return Err(io::Error::other(format!("its bytes had waited for more than {time_max:?}")));
+        }
+        chunk = next;
+    }
+    let _resets_otherwise = sockopt::set_socket_linger(to.get_ref(), None);
+    let _closed_already = to.get_ref().shutdown(Shutdown::Write);
+    if !has_ended.replace(true) {
+        Timer::after(LINGER).await;
+    }
+    Ok(())
+}
+
+/// Returns whether the stream has taken the chunk. Fails only if that takes longer than `time_max`.
+async fn write(mut to: &Async<TcpStream>, chunk: Vec<u8>, time_max: Option<Duration>) -> io::Result<bool> {
+    let written = async { Ok(to.write_all(&chunk).await.is_ok()) };
+    let late = async {
+        time_max.map_or_else(Timer::never, Timer::after).await;
+        Err(io::Error::other("it does not read its answers"))
+    };
+    or(written, late).await
+}
+
+/// How long connections stay while this board hears no leader: the time of several elections (chosen).
+pub(in crate::host) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
+/// The kernel's buffer for each socket of the listener and of a relay. Containers count it as memory.
+pub(in crate::host) const SEND_BUFFER_BYTES: usize = 64 * 1024;
+/// The bytes of one read. A thousand clients that stall in both directions hold 8 MiB.
+pub(in crate::host) const CHUNK_BYTES: usize = 4 * 1024;
+/// How long one direction of a connection outlasts the other (chosen).
+const LINGER: Duration = Duration::from_secs(5);

@@ -1,0 +1,284 @@
+//! A follower's side of the module's HTTP ports: it passes each connection on to the same port of the leader.
+//!
+//! ```text
+//! client ─▶ follower ── the client's bytes ─▶ leader
+//!        ◀─    │     ◀─ the leader's bytes ──
+//!              └─ no leader, no way to it, or no room: 503
+//! ```
+//! The relay parses no HTTP, so every answer but its own 503 comes from the leader, after the commit. The
+//! ingress has no use for a client's address, so the relay sends no PROXY line, unlike that of the listener.
+//!
+//! Invariants:
+//! - The relay answers only a connection of which it has passed no byte. Any other one it can only close.
+//! - A connection ends with the term in which it was passed, and the relay never repeats a request.
+//! - Bytes that have waited here for [`WAIT_MAX`] are not passed, because their client may have sent newer
+//!   ones through another board.
+//! - All ports together have at most [`CONNECTIONS_MAX`] connections. That also ends a circle of followers.
+//! - A port is closed while its [route](HttpRoute) says so.
+
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
+use std::io::{self, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt;
+use smol::channel::{Receiver, Sender};
+use smol::future::{or, yield_now};
+use smol::{Async, LocalExecutor, Task, Timer};
+
+use super::refusals::Refusals;
+use crate::admin::status::HttpRelayStatus;
+use crate::host::cluster::routes::{HttpRoute, Route};
+use crate::host::connections::accept::serve_clients;
+use crate::host::connections::age::time_since_last_receive;
+use crate::host::connections::relaying::{LEADERLESS_TIME_MAX, SEND_BUFFER_BYTES, Waits, carry, dial, read};
+use crate::host::connections::timeout::timeout;
+use crate::host::event::Event;
+use crate::host::process::inbox::Inbox;
+use crate::http::server::{CONNECTIONS_MAX, Times, answer};
+
+/// The HTTP ports of a follower, on thread 0.
+pub(in crate::host) struct HttpRelay {
+    ports: Vec<Rc<Port>>,
+    /// The newest routes that the member thread has sent.
+    routes: (Sender<Vec<HttpRoute>>, Receiver<Vec<HttpRoute>>),
+    account: Rc<Account>,
+}
+
+/// What the ports count together.
+struct Account {
+    /// The weak count is the number of connected clients.
+    clients: Rc<()>,
+    passed: Cell<u64>,
+    not_passed: Cell<u64>,
+    refusals: Refusals,
+}
+
+struct Port {
+    name: String,
+    listen: SocketAddr,
+    account: Rc<Account>,
+    route: Cell<HttpRoute>,
+    leaderless_since: Cell<Option<Instant>>,
+    term: RefCell<Option<Term>>,
+    socket: RefCell<Socket>,
+}
+
+/// The route of the connections that are being passed. Dropping this ends them.
+struct Term {
+    route: Route,
+    /// Nothing is ever sent.
+    end: (Sender<Infallible>, Receiver<Infallible>),
+}
+
+enum Socket {
+    /// With the reason, for `status`.
+    Closed(String),
+    Open {
+        listener: TcpListener,
+        _accepting: Task<()>,
+    },
+}
+
+impl HttpRelay {
+    /// `ports` has the name and the address of each port.
+    pub(in crate::host) fn new(ports: Vec<(String, SocketAddr)>, main: Arc<Inbox<Event>>) -> Self {
+        let account = Rc::new(Account {
+            clients: Rc::default(),
+            passed: Cell::new(0),
+            not_passed: Cell::new(0),
+            refusals: Refusals::new(main),
+        });
+        let port = |(name, listen)| {
+            Rc::new(Port {
+                name,
+                listen,
+                account: Rc::clone(&account),
+                route: Cell::new(HttpRoute::NoLeader),
+                leaderless_since: Cell::new(None),
+                term: RefCell::new(None),
+                socket: RefCell::new(Socket::Closed("this board is starting".to_owned())),
+            })
+        };
+        let ports = ports.into_iter().map(port).collect();
+        Self { ports, routes: smol::channel::bounded(1), account }
+    }
+
+    /// Returns a function by which another thread sets the routes, one for each port.
+    pub(in crate::host) fn route_setter(&self) -> Box<dyn Fn(Vec<HttpRoute>) + Send> {
+        let sender = self.routes.0.clone();
+        Box::new(move |routes| drop(sender.force_send(routes)))
+    }
+
+    /// Passes connections until the future is dropped, which closes them. The ports stay open.
+    pub(in crate::host) async fn run(&self) -> Infallible {
+        let executor = Rc::new(LocalExecutor::new());
+        executor.run(self.follow_routes(&executor)).await
+    }
+
+    /// Gives up the open ports, with the clients that wait there, once this board is the leader.
+    pub(in crate::host) fn take_ports(&self) -> Vec<(SocketAddr, TcpListener)> {
+        let take = |port: &Rc<Port>| match port.socket.replace(Socket::Closed(String::new())) {
+            Socket::Open { listener, .. } => Some((port.listen, listener)),
+            Socket::Closed(_) => None,
+        };
+        self.ports.iter().filter_map(take).collect()
+    }
+
+    /// Returns `None` if the module has no HTTP port.
+    pub(in crate::host) fn status(&self) -> Option<HttpRelayStatus> {
+        let closed = self.ports.iter().filter_map(|port| match &*port.socket.borrow() {
+            Socket::Closed(why) => Some(format!("port {} is closed here: {why}", port.listen.port())),
+            Socket::Open { .. } => None,
+        });
+        let (last_refusal, last_refusal_age_ms) = self.account.refusals.last().unwrap_or_default();
+        (!self.ports.is_empty()).then(|| HttpRelayStatus {
+            connections_open: Rc::weak_count(&self.account.clients) as u64,
+            connections_max: CONNECTIONS_MAX as u64,
+            passed: self.account.passed.get(),
+            not_passed: self.account.not_passed.get(),
+            last_refusal,
+            last_refusal_age_ms,
+            closed: closed.collect(),
+        })
+    }
+
+    async fn follow_routes(&self, executor: &Rc<LocalExecutor<'static>>) -> Infallible {
+        loop {
+            let now = Instant::now();
+            let due = self.ports.iter().filter_map(|port| port.follow_route(now, executor)).min();
+            let is_due = async {
+                due.map_or_else(Timer::never, Timer::at).await;
+                None
+            };
+            let routes = or(async { self.routes.1.recv().await.ok() }, is_due).await;
+            for (port, route) in self.ports.iter().zip(routes.unwrap_or_default()) {
+                port.route.set(route);
+            }
+        }
+    }
+}
+
+impl Port {
+    /// Brings the socket and the connections in line with the route. Returns when to do that again.
+    fn follow_route(self: &Rc<Self>, now: Instant, executor: &Rc<LocalExecutor<'static>>) -> Option<Instant> {
+        let leaderless_since = self.leaderless_since.take();
+        match self.route.get() {
+            HttpRoute::To(route) => {
+                if self.term.borrow().as_ref().is_none_or(|term| term.route != route) {
+                    self.term.replace(Some(Term { route, end: smol::channel::bounded(1) }));
+                }
+            }
+            HttpRoute::NoLeader => {
+                let since = leaderless_since.unwrap_or(now);
+                self.leaderless_since.set(Some(since));
+                // A leader that was only late keeps its clients. A board that has just started does not know
+                // yet whether another one on this machine needs the port.
+                if now < since + LEADERLESS_TIME_MAX {
+                    return Some(since + LEADERLESS_TIME_MAX);
+                }
+                self.term.replace(None);
+            }
+            HttpRoute::Closed(why) => {
+                self.term.replace(None);
+                self.socket.replace(Socket::Closed(why.to_owned()));
+                return None;
+            }
+        }
+        let error = self.open(executor).err()?;
+        self.socket.replace(Socket::Closed(format!("cannot listen at {}: {error}", self.listen)));
+        Some(now + LISTEN_AGAIN_AFTER)
+    }
+
+    fn open(self: &Rc<Self>, executor: &Rc<LocalExecutor<'static>>) -> io::Result<()> {
+        if matches!(*self.socket.borrow(), Socket::Open { .. }) {
+            return Ok(());
+        }
+        let listener = TcpListener::bind(self.listen)?;
+        let watched = Async::new(listener.try_clone()?)?;
+        let accept = async move || watched.accept().await.map(|(client, _)| client);
+        let serving = Rc::clone(self);
+        let serve = move |client| Rc::clone(&serving).serve(client);
+        let full = Rc::clone(self);
+        let on_full = move |client: Async<TcpStream>| {
+            full.refuse(
+                client.get_ref(),
+                &format!("all {CONNECTIONS_MAX} connections of this standby are in use"),
+            );
+        };
+        let clients = &self.account.clients;
+        let _accepting =
+            serve_clients(self.name.clone(), clients, CONNECTIONS_MAX, executor, accept, serve, on_full);
+        self.socket.replace(Socket::Open { listener, _accepting });
+        Ok(())
+    }
+
+    async fn serve(self: Rc<Self>, client: Async<TcpStream>) {
+        let _late_at_worst = client.get_ref().set_nodelay(true);
+        let _larger_at_worst = sockopt::set_socket_send_buffer_size(client.get_ref(), SEND_BUFFER_BYTES);
+        let Some(Some(first)) = timeout(Times::default().head, read(&client)).await else { return };
+        let Err(why) = self.pass(first, &client).await else { return };
+        self.refuse(client.get_ref(), &why);
+        // Closing a socket with unread bytes resets it, and the client might then miss the answer.
+        let discard = async {
+            while read(&client).await.is_some() {
+                yield_now().await;
+            }
+        };
+        timeout(WAIT_MAX, discard).await;
+    }
+
+    /// Passes a connection until it ends. Fails only if the leader has got none of its bytes.
+    async fn pass(&self, first: Vec<u8>, client: &Async<TcpStream>) -> Result<(), String> {
+        let (route, end) = self.current_term().ok_or("no board is active")?;
+        let leader = dial(route, WAIT_MAX).await.map_err(|error| {
+            format!("this standby cannot reach the active board at {}: {}", route.to, error.kind())
+        })?;
+        if end.is_closed() {
+            return Err("the active board has changed".to_owned());
+        }
+        if WAIT_MAX < time_since_last_receive(client.get_ref()) {
+            return Err(format!("the request has waited at this standby for more than {WAIT_MAX:?}"));
+        }
+        self.account.passed.set(self.account.passed.get() + 1);
+        let ended = async {
+            let _closed = end.recv().await;
+            Ok(())
+        };
+        let waits = Waits { read_max: Some(WAIT_MAX), write_max: Some(Times::default().write) };
+        if let Err(error) = or(ended, carry(first, client, &leader, waits)).await {
+            self.report(&format!("this standby has closed a client's connection: {error}"));
+        }
+        Ok(())
+    }
+
+    /// The route for a new connection, and a channel that closes when the connection must end.
+    fn current_term(&self) -> Option<(Route, Receiver<Infallible>)> {
+        let term = self.term.borrow();
+        let term = term.as_ref().filter(|term| self.route.get() == HttpRoute::To(term.route))?;
+        Some((term.route, term.end.1.clone()))
+    }
+
+    /// Answers with 503, without waiting.
+    fn refuse(&self, mut client: &TcpStream, why: &str) {
+        self.report(&format!("a client got 503: {why}"));
+        let answer = answer::unavailable(why);
+        let _best_effort = client.write(answer.as_bytes()).and_then(|_| client.shutdown(Shutdown::Write));
+    }
+
+    fn report(&self, text: &str) {
+        self.account.not_passed.set(self.account.not_passed.get() + 1);
+        self.account.refusals.report(&self.name, text);
+    }
+}
+
+/// How long a request may wait at a follower. Chosen: time to repeat a SYN, and less than clients wait.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// The pause after a port could not be opened (chosen).
+const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,59 @@
+//! A standby's answer at the page's address: 503, with the name of the active board.
+//!
+//! A standby does not pass the page on, because each board has its own users, and by default serves the page
+//! only on loopback. The notice needs the same login as the page.
+
+use std::convert::Infallible;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use hyper::body::Incoming;
+use hyper::{Request, StatusCode};
+use smol::{Async, LocalExecutor};
+
+use super::auth::{Authenticator, USERS_FILE};
+use super::{CLIENTS_MAX, answer};
+use crate::admin::{AdminAnswer, AdminRequest, referral};
+use crate::host::event::Event;
+use crate::host::http::server::{HttpServer, RequestsPerConnection};
+use crate::host::operator::admin;
+use crate::host::process::inbox::Inbox;
+use crate::http::server::request::Refusal;
+
+/// Answers at `address` until the future is dropped, which frees the port. A port in use is left alone.
+pub(in crate::host) async fn serve(
+    address: Option<SocketAddr>,
+    data: &Path,
+    inbox: &Arc<Inbox<Event>>,
+) -> Infallible {
+    let executor = Rc::new(LocalExecutor::new());
+    let authenticator = address.map(|address| Rc::new(Authenticator::new(data.join(USERS_FILE), address)));
+    if let Some(authenticator) = authenticator
+        && let Ok(listener) = Async::<TcpListener>::bind(authenticator.address())
+    {
+        let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::One, inbox);
+        let inbox = Arc::clone(inbox);
+        let handler = async move |request: Request<Incoming>| {
+            let refusal = match authenticator.authenticate(request.headers()).await {
+                Ok(_) => refer(&inbox, authenticator.address().port()).await,
+                Err(refusal) => refusal,
+            };
+            answer::refused(&refusal)
+        };
+        server.serve("page", listener, &executor, handler).detach();
+    }
+    executor.run(std::future::pending()).await
+}
+
+async fn refer(inbox: &Inbox<Event>, port: u16) -> Refusal {
+    let text = match admin::request(inbox, AdminRequest::Status).await {
+        Some(AdminAnswer::Status(status)) => {
+            let active = status.node.cluster.as_ref().and_then(|cluster| cluster.serves.as_deref());
+            referral::for_page(&status.node.platform, active, port)
+        }
+        _ => "the node is stopping".to_owned(),
+    };
+    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)
+}
