@@ -29,6 +29,8 @@ services:
     ports:
       - { target: 1883, published: 1883, protocol: tcp, mode: host }
       - { target: 8883, published: 8883, protocol: tcp, mode: host }
+      # Every board takes records over HTTP, if the module has such an ingress with `address: 0.0.0.0`.
+      # - { target: 8090, published: 8090, protocol: tcp, mode: host }
     configs:
       - { source: module, target: /etc/fogfun/module.yaml }
       - { source: access, target: /etc/fogfun/access.acl }

@@ -29,6 +29,8 @@ services:
       # Prefer the address of the broker's board: after a network outage, Swarm's DNS fails for a minute.
       BROKER: "${BROKER:-mosquitto}"
     networks: [inside]
+    # Every board takes records over HTTP, if the module has such an ingress with `address: 0.0.0.0`.
+    # ports: [{ target: 8090, published: 8090, protocol: tcp, mode: host }]
     configs:
       - { source: module, target: /etc/fogfun/module.yaml }
     secrets:
