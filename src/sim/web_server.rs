@@ -11,6 +11,8 @@ use crate::http::egress::Request;
 pub(crate) struct WebServer {
     /// The server answers 400 to a body or a line with this text.
     pub(crate) refuses: Option<&'static str>,
+    /// The server answers 500 to each request for this URL.
+    pub(crate) fails_for: Option<String>,
     /// For each URL, the bodies or the lines that were new, in the order of their arrival.
     taken: BTreeMap<String, Vec<Vec<u8>>>,
     keys: BTreeSet<String>,
@@ -31,6 +33,9 @@ pub enum Mistake {
 impl WebServer {
     /// Handles a request, and returns the status and the body of the answer.
     pub(super) fn handle(&mut self, url: &str, request: &Request) -> (u16, &'static str) {
+        if self.fails_for.as_deref() == Some(url) {
+            return (500, "broken");
+        }
         let is_bad =
             |body: &[u8]| self.refuses.is_some_and(|text| String::from_utf8_lossy(body).contains(text));
         let taken = self.taken.entry(url.to_owned()).or_default();

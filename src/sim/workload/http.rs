@@ -3,6 +3,8 @@
 //! Each record makes its id send its count as a request, and as a point without a time. The server refuses
 //! the results of some records. It must take all others once and in order, and each point at a time of its
 //! own. Each refused result must be a dead letter.
+//!
+//! In a third of the runs, the server fails for one id until the requests of all other ids have arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +34,8 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     let mut simulation = Simulation::new(plan, application, vec![Client::connect("publisher")]);
     simulation.set_recorder(recorder);
     simulation.web_server().refuses = Some(BAD);
+    let stuck = case.seed.is_multiple_of(3).then_some(0);
+    simulation.web_server().fails_for = stuck.map(url_of);
     if !simulation.run_until_subscribed() {
         return Err("the ingress never subscribes".to_owned());
     }
@@ -52,6 +56,13 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         simulation.run_until(simulation.now() + Duration::from_millis(random.u64(0..600)));
     }
     simulation.heal();
+    if stuck.is_some() {
+        let others = published.iter().filter(|(id, _)| Some(**id) != stuck);
+        settle(&mut simulation, 0, |simulation| {
+            others.clone().try_for_each(|(id, payloads)| check_requests(simulation, *id, payloads))
+        })?;
+        simulation.web_server().fails_for = None;
+    }
     settle(&mut simulation, 0, |simulation| check(simulation, &published))?;
     Ok(simulation)
 }
@@ -60,18 +71,10 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 type Published = BTreeMap<u8, Vec<&'static str>>;
 
 fn check(simulation: &mut Simulation, published: &Published) -> Result<(), String> {
-    let server = simulation.web_server();
-    let texts = |url: &str| -> Vec<String> {
-        server.taken(url).iter().map(|body| String::from_utf8_lossy(body).into_owned()).collect()
-    };
-    let lines = texts("http://web/write");
+    let lines = taken(simulation, "http://web/write");
     for (id, payloads) in published {
-        let good = (1..).zip(payloads).filter(|(_, text)| **text != BAD);
-        let counts: Vec<u64> = good.map(|(count, _)| count).collect();
-        let bodies = texts(&format!("http://web/out/{id}"));
-        if !bodies.iter().cloned().eq(counts.iter().map(|count| format!("{count} good"))) {
-            return Err(format!("the requests of id {id} are {bodies:?}, but its counts are {counts:?}"));
-        }
+        check_requests(simulation, *id, payloads)?;
+        let counts = good_counts(payloads);
         let series = format!("m,id={id} count=");
         let points =
             lines.iter().filter_map(|line| line.strip_prefix(&series)?.split_once(",text=\"good\" "));
@@ -89,6 +92,27 @@ fn check(simulation: &mut Simulation, published: &Published) -> Result<(), Strin
         Some(AdminReply::DeadLetters { letters, .. }) if letters.len() == refused => Ok(()),
         other => Err(format!("{refused} results were refused, but the dead letters are {other:?}")),
     }
+}
+
+fn check_requests(simulation: &mut Simulation, id: u8, payloads: &[&str]) -> Result<(), String> {
+    let counts = good_counts(payloads);
+    let bodies = taken(simulation, &url_of(id));
+    if !bodies.iter().cloned().eq(counts.iter().map(|count| format!("{count} good"))) {
+        return Err(format!("the requests of id {id} are {bodies:?}, but its counts are {counts:?}"));
+    }
+    Ok(())
+}
+
+fn good_counts(payloads: &[&str]) -> Vec<u64> {
+    (1..).zip(payloads).filter(|(_, text)| **text != BAD).map(|(count, _)| count).collect()
+}
+
+fn taken(simulation: &mut Simulation, url: &str) -> Vec<String> {
+    simulation.web_server().taken(url).iter().map(|body| String::from_utf8_lossy(body).into_owned()).collect()
+}
+
+fn url_of(id: u8) -> String {
+    format!("http://web/out/{id}")
 }
 
 fn count(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
