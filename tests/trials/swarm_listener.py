@@ -107,12 +107,16 @@ class RoamingGuests(Guests):
         self.knocks = collections.defaultdict(list)
         self.is_away = threading.Event()
         program = (sys.executable, "-B", ROOT / "tests/trials/swarm_devices.py")
-        command = switch.client(*program, authority, ",".join(GUESTS), *map(str, self.ports), *addresses)
-        with self.heard_path.open("w") as heard:
+        self.command = switch.client(*program, authority, ",".join(GUESTS), *map(str, self.ports), *addresses)
+        self.start_devices()
+
+    def start_devices(self) -> None:
+        with self.heard_path.open("a") as heard:
+            size = heard.tell()
             self.devices = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=heard, text=True, bufsize=1
+                self.command, stdin=subprocess.PIPE, stdout=heard, text=True, bufsize=1
             )
-        wait_until("the house has subscribed", lambda: self.heard_path.read_text("utf-8"))
+        wait_until("the house has subscribed", lambda: self.heard_path.stat().st_size > size)
 
     def knock(self) -> None:
         while not self.is_away.is_set():

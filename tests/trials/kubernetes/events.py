@@ -112,13 +112,13 @@ class Events:
         return "two removed boards returned with their old volumes, and joined with new ones"
 
     def backup(self) -> str:
-        # A restore forgets what came after the snapshot, so the guests pause.
+        # A restore forgets what came after the snapshot, and ends the MQTT sessions. So the guests pause.
         self.guests.go()
         self.guests.wait_for_all()
-        # The last greetings complete their handshakes.
-        time.sleep(2)
+        self.guests.stop_devices()
         for number in (1, 2, 3):
             self.greeter.follow(GUIDE, "Back up and restore", number)
+        self.guests.start_devices()
         self.guests.come()
         time.sleep(2)
         return "all volumes were deleted, and a snapshot was restored"

@@ -63,10 +63,13 @@ class ServiceGuests(RoamingGuests):
             self.repeated += 1
             time.sleep(0.2)
 
+    def stop_devices(self) -> None:
+        self.devices.stdin.close()
+        assert self.devices.wait() == 0, "an MQTT client has failed"
+
     def leave(self) -> str:
         """Ends the clients, and describes the books if they balance."""
         self.go()
         visits = self.check()
-        self.devices.stdin.close()
-        self.devices.wait()
+        self.stop_devices()
         return f"{visits} visits, {len(self.rings)} of them over HTTP, were each counted and greeted once"
