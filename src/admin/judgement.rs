@@ -173,6 +173,9 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(progress::of_progress(status, &clock, &needs));
     }
     listener::mention_qos_0(status, &mut needs);
+    if node.platform == super::Platform::Pod {
+        needs.iter_mut().for_each(boards::fit_to_pod);
+    }
     if node.platform.is_contained() {
         for need in &mut needs {
             need.command.take_if(|command| *command == KERNEL_LOG);

@@ -38,7 +38,10 @@ impl View<'_> {
 
     /// Why this new board is not a member yet.
     pub(super) fn waits_to_join(&self, founding: &Founding) -> String {
-        if self.is_spare(founding) {
+        let replacement = self.admission().and_then(|admission| admission.replacement);
+        if replacement.is_some_and(|it| founding.may_join() && it.new == self.own()) {
+            "this board is a spare, and will replace a member that is unreachable".to_owned()
+        } else if self.is_spare(founding) {
             WAITS_AS_SPARE.to_owned()
         } else if founding.may_join() {
             WAITS_FOR_PARTNER.to_owned()
