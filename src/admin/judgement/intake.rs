@@ -19,16 +19,16 @@ pub fn words(why: &IntakeLimit) -> (&'static str, &'static str) {
             "Fix the cause, then retry or drop them.",
         ),
         IntakeLimit::Records => (
-            "The node accepts no messages, because messages that wait for a broker fill the memory",
-            "Restore the connection to the broker, or raise `memory_bytes` in the board file and restart.",
+            "The node accepts no messages, because messages that wait for a broker or a server fill the memory",
+            "Restore the connection to it, or raise `memory_bytes` in the board file and restart.",
         ),
         IntakeLimit::Messages => (
             "The node accepts no messages, because too many messages wait for functions",
             "Fix the functions that fail or do not answer, and the node resumes.",
         ),
         IntakeLimit::Backlog => (
-            "The node accepts no messages, because too many records wait on storage for a broker",
-            "Check that the broker is connected and keeps up, and repair any damage. For longer outages, raise `base_bytes` in the board file.",
+            "The node accepts no messages, because too many records wait on storage for a broker or a server",
+            "Check that it is connected and keeps up, and repair any damage. For longer outages, raise `base_bytes` in the board file.",
         ),
         IntakeLimit::Timers => (
             "The node accepts no messages, because timers fill the memory",

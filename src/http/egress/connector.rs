@@ -161,15 +161,17 @@ impl Egress {
             let troubles =
                 || self.lanes.troubles().filter(|(_, it)| it.last.cause.needs_operator() == needs_operator);
             let (sender, oldest) = troubles().min_by_key(|(_, trouble)| trouble.since)?;
-            let whose = match (sender, troubles().count()) {
-                (Sender::Caller(Some(caller)), 1) if self.is_full => {
-                    format!("the results of {caller} fill the memory, and all results")
-                }
-                (Sender::Caller(Some(caller)), 1) => format!("the results of {caller}"),
-                (Sender::Caller(_), senders @ 2..) if self.is_full => {
-                    format!("the results of {senders} senders fill the memory, and all results")
+            let whose = match (sender, troubles().count() - 1) {
+                (Sender::Caller(Some(caller)), 0) => format!("the results of {caller}"),
+                (Sender::Caller(Some(caller)), 1) => format!("the results of {caller} and of another sender"),
+                (Sender::Caller(Some(caller)), others) => {
+                    format!("the results of {caller} and of {others} other senders")
                 }
                 _ => "results".to_owned(),
+            };
+            let whose = match sender {
+                Sender::Caller(_) if self.is_full => format!("{whose} fill the memory, and all results"),
+                _ => whose,
             };
             let text = format!("{whose} for {} wait, because {}", self.config.url.origin(), oldest.last.text);
             Some(ConnectorProblem { kind: kind.to_owned(), text, since_ms: oldest.since.as_millis() })
@@ -267,7 +269,10 @@ impl Connector for Egress {
         let Some((finished, failure)) = self.lanes.give_up() else { return false };
         let text = format!("the operator has set it aside, because {}", failure.text);
         self.batches.forget_refusal();
+        let sender = finished[0].1.sender();
         self.finish(finished, Some(&Failure { text, ..failure }), port);
+        // The sender's next result may fail too, so it gets no more memory for this one.
+        self.tally.on_failure(&sender);
         true
     }
 

@@ -8,6 +8,9 @@
 //! ```
 //! Invariant: a lane has at least one record, and is in exactly one of the three places.
 //!
+//! Lanes that repeat a failed request wait in a line of their own. The two lines take turns, and repeats
+//! leave one connection free. So the wait of a sound sender does not grow with the number of stuck ones.
+//!
 //! A 403 or 404 may concern the whole egress or one id. It is blamed on the id only if the server takes a
 //! request of another sender in the meantime, and afterwards refuses this sender again.
 //!
@@ -28,7 +31,11 @@ use crate::small_map::SmallMap;
 #[derive(Debug)]
 pub(super) struct Lanes {
     lanes: BTreeMap<Sender, Lane>,
+    /// The ready lanes without a `trouble`, and those with one.
     ready: VecDeque<Sender>,
+    ready_again: VecDeque<Sender>,
+    /// Whether the last request that has started was a repeat.
+    was_repeat: bool,
     resting: BTreeSet<(Instant, Sender)>,
     in_flight: SmallMap<u64, Attempt>,
     pace: Pace,
@@ -71,6 +78,7 @@ pub(super) struct Trouble {
 struct Attempt {
     sender: Sender,
     began: Instant,
+    is_repeat: bool,
     /// The pause and the number of taken requests when it started.
     pause: Duration,
     taken: u64,
@@ -110,6 +118,8 @@ impl Lanes {
         Self {
             lanes: BTreeMap::new(),
             ready: VecDeque::new(),
+            ready_again: VecDeque::new(),
+            was_repeat: false,
             resting: BTreeSet::new(),
             in_flight: SmallMap::new(),
             pace: Pace::OPEN,
@@ -132,16 +142,19 @@ impl Lanes {
     /// Starts the next request, if one is due. Returns its number, its sender and that sender's records.
     pub(super) fn start(&mut self, now: Instant) -> Option<(u64, Sender, &VecDeque<Numbered>)> {
         while self.resting.first().is_some_and(|(until, _)| *until <= now) {
-            self.ready.extend(self.resting.pop_first().map(|(_, sender)| sender));
+            self.ready_again.extend(self.resting.pop_first().map(|(_, sender)| sender));
         }
         if REQUESTS_MAX <= self.in_flight.len() || now < self.pace.next_start() {
             return None;
         }
-        let sender = self.ready.pop_front()?;
-        shrink(&mut self.ready);
+        let is_repeat = self.may_repeat() && (!self.was_repeat || self.ready.is_empty());
+        let line = if is_repeat { &mut self.ready_again } else { &mut self.ready };
+        let sender = line.pop_front()?;
+        shrink(line);
+        self.was_repeat = is_repeat;
         self.started += 1;
-        let attempt =
-            Attempt { sender: sender.clone(), began: now, pause: self.pace.on_start(now), taken: self.taken };
+        let pause = self.pace.on_start(now);
+        let attempt = Attempt { sender: sender.clone(), began: now, is_repeat, pause, taken: self.taken };
         self.in_flight.insert(self.started, attempt);
         let records = &self.lanes[&sender].records;
         Some((self.started, sender, records))
@@ -149,9 +162,21 @@ impl Lanes {
 
     /// When [`start`](Self::start) has something to do, unless an answer comes first.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let is_paced = !self.ready.is_empty() && self.in_flight.len() < REQUESTS_MAX;
+        let is_ready = !self.ready.is_empty() || self.may_repeat();
+        let is_paced = is_ready && self.in_flight.len() < REQUESTS_MAX;
         let rested = self.resting.first().map(|(until, _)| *until);
         rested.into_iter().chain(is_paced.then(|| self.pace.next_start())).min()
+    }
+
+    fn may_repeat(&self) -> bool {
+        let repeats = || self.in_flight.values().filter(|attempt| attempt.is_repeat).count();
+        !self.ready_again.is_empty() && repeats() < REQUESTS_MAX - 1
+    }
+
+    /// Returns a lane to the line from which its request has started.
+    fn requeue(&mut self, attempt: Attempt) {
+        let line = if attempt.is_repeat { &mut self.ready_again } else { &mut self.ready };
+        line.push_back(attempt.sender);
     }
 
     pub(super) fn sender_of(&self, request: u64) -> Option<&Sender> {
@@ -192,7 +217,7 @@ impl Lanes {
                 return Vec::new();
             }
             Verdict::Again => {
-                self.ready.push_back(attempt.sender);
+                self.requeue(attempt);
                 return Vec::new();
             }
             Verdict::Taken(count) => {
@@ -218,7 +243,7 @@ impl Lanes {
         let (sender, trouble) = self.troubles().min_by_key(|(_, trouble)| trouble.since)?;
         let sender = sender.clone();
         let failure = trouble.last.clone();
-        self.ready.retain(|ready| *ready != sender);
+        self.ready_again.retain(|ready| *ready != sender);
         self.resting.retain(|(_, resting)| *resting != sender);
         self.in_flight.retain(|_, attempt| attempt.sender != sender);
         Some((self.finish(sender, 1), failure))
@@ -242,7 +267,7 @@ impl Lanes {
         self.pace.on_failure(now, attempt.pause, failure);
         if failure.cause == Cause::Unreachable {
             self.unreachable = Some(failure.text.clone());
-            return self.ready.push_back(attempt.sender);
+            return self.requeue(attempt);
         }
         self.unreachable = None;
         let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };

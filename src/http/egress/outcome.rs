@@ -152,9 +152,10 @@ fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 const NOT_FOLLOWED: &str = "The node follows at most five redirects, and none to another server";
 const NO_PROOF: &str = "That does not say whether the server has carried out the request";
 const LOGIN: &str = "That looks like a login page";
-const LOGIN_PARTS: [&str; 6] = ["authenticat", "authoriz", "login", "logon", "oauth", "signin"];
+const LOGIN_PARTS: [&str; 8] =
+    ["authenticat", "authoriz", "login", "logon", "oauth", "session/new", "sessions/new", "signin"];
 /// These count only as whole words, because they are parts of many others.
-const LOGIN_WORDS: [&str; 6] = ["auth", "oidc", "saml", "session", "sessions", "sso"];
+const LOGIN_WORDS: [&str; 4] = ["auth", "oidc", "saml", "sso"];
 /// The longest pause that a server can ask for. Chosen: one wrong answer must not stop an egress for days.
 const RETRY_AFTER_SECONDS_MAX: u64 = 3_600;
 
@@ -177,17 +178,24 @@ mod tests {
     fn an_answer_is_quoted_without_secrets() {
         assert_eq!(failure(401, &[], "no topsecret\n").text, "the server answers 401 Unauthorized: no ***");
         assert_eq!(failure(599, &[], "").text, "the server answers 599");
-        let moved = failure(302, &[("location", "https://b/topsecret?session=1")], "");
+        let moved = failure(302, &[("location", "https://b/topsecret?sso=1")], "");
         assert_eq!(moved.text, format!("the server answers 302 Found: to https://b/***. {LOGIN}"));
     }
 
     #[test]
     fn a_302_or_303_is_repeated_only_if_it_leads_to_a_login() {
         let causes = |to| [302, 303].map(|status| failure(status, &[("location", to)], "").cause);
-        for to in ["/done", "/authors/7", "https://b/thanks?id=7", "/"] {
+        for to in ["/done", "/authors/7", "/api/sessions/17", "https://b/thanks?id=7", "/"] {
             assert_eq!(causes(to), [Cause::Refused, Cause::SeeOther], "{to}");
         }
-        for to in ["/Login.aspx", "/users/sign_in", "https://sso.b/", "/anmelden?ziel=%2Fhook", "/?next=/a"] {
+        for to in [
+            "/Login.aspx",
+            "/users/sign_in",
+            "/session/new",
+            "https://sso.b/",
+            "/anmelden?ziel=%2Fhook",
+            "/?next=/a",
+        ] {
             assert_eq!(causes(to), [Cause::Denied; 2], "{to}");
         }
         assert_eq!(failure(303, &[], "").cause, Cause::Denied);

@@ -270,7 +270,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Has an egress make a dead letter of the result that has been failing longest. Returns their number.
     pub(in crate::worker) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
         let Some(index) = self.connectors.find(egress) else {
-            return Err(format!("the egress `{egress}` does not run: `fogfun status` names those that fail"));
+            return Err(format!("no egress `{egress}` runs: start the node, and use the name in its alarm"));
         };
         let mut is_found = false;
         self.drive(now, ConnectorIndex(index), |connector, port| is_found = connector.set_aside(port));

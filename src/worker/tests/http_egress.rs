@@ -393,7 +393,7 @@ fn retry_after_pauses_all_senders_despite_a_success() {
     rig.end(&first[0], answer(Response::builder().status(429).header("retry-after", "90"), ""));
     assert_eq!(rig.end(&first[1], status(200)), []);
     assert_eq!(rig.wait(89_999), []);
-    assert_eq!(bodies(&rig.wait(1)), ["3", "1"]);
+    assert_eq!(bodies(&rig.wait(1)), ["1", "3"]);
 }
 
 #[test]
@@ -405,7 +405,8 @@ fn a_wrong_login_or_address_holds_all_records_and_the_alarm_quotes_the_answer() 
         let open = rig.commit(&[("a", "1"), ("b", "2"), ("a", "3")]);
         rig.serve(open, 60, |_| status(code));
         let alarm = format!(
-            "http-held test/web: results for http://web wait, because the server answers {words}: why"
+            "http-held test/web: the results of test/a/a and of another sender for http://web wait, because the \
+             server answers {words}: why"
         );
         assert_eq!(rig.alarms(), [alarm]);
         assert_eq!(rig.serve(Vec::new(), 70, |_| status(200)).len(), 3);
@@ -544,7 +545,8 @@ fn a_sender_that_hangs_or_fails_with_many_results_holds_up_no_other() {
 
 #[test]
 fn dozens_of_stuck_senders_hold_up_no_other_and_then_all_catch_up() {
-    let mut rig = Rig::small();
+    // The results exceed this share. In a smaller one, the senders' lanes and failures would take half.
+    let mut rig = Rig::with(WorkerLimits { memory_bytes: 2 * 1024 * 1024, ..limits() }, PER_ID);
     let ids: Vec<_> = (0..30).map(|id| format!("stuck {id}")).collect();
     let answer = |request: &Request| status(if is_of(request, "good") { 200 } else { 500 });
     for id in &ids {
@@ -564,8 +566,44 @@ fn dozens_of_stuck_senders_hold_up_no_other_and_then_all_catch_up() {
 }
 
 #[test]
+fn a_rare_result_does_not_queue_behind_the_repeats_of_stuck_senders() {
+    let ids: Vec<_> = (0..40).map(|id| format!("stuck {id}")).collect();
+    for do_repeats_hang in [false, true] {
+        let mut rig = Rig::new(PER_ID);
+        let open = rig.commit(&ids.iter().map(|id| (id.as_str(), "x")).collect::<Vec<_>>());
+        rig.serve(open, 90, |_| status(500));
+        if do_repeats_hang {
+            assert_eq!((0..60).flat_map(|_| rig.wait(1_000)).count(), REQUESTS_MAX - 1);
+        }
+        let open = rig.commit(&[("good", "x")]);
+        let answered = rig.serve(open, 1, |request| status(if is_of(request, "good") { 200 } else { 500 }));
+        assert!(answered.iter().any(|request| is_of(request, "good")), "{do_repeats_hang}");
+    }
+}
+
+#[test]
+fn a_result_that_is_set_aside_earns_its_sender_no_memory() {
+    let mut rig = Rig::small();
+    let answer = |request: &Request| status(if is_of(request, "good") { 200 } else { 500 });
+    for id in numbers(0..10) {
+        rig.flood(&id, 0..1);
+        let open = rig.requests();
+        rig.serve(open, 2, answer);
+        rig.flood(&id, 1..150);
+    }
+    for _ in 0..10 {
+        assert_eq!(rig.set_aside(), AdminReply::Done { count: 1 });
+        let open = rig.commit(&[]);
+        rig.serve(open, 3, answer);
+    }
+    let open = rig.commit(&[("good", "x")]);
+    assert!(rig.serve(open, 3, answer).iter().any(|request| is_of(request, "good")));
+}
+
+#[test]
 fn the_alarm_says_when_stuck_results_fill_the_memory() {
-    for (senders, bytes, whose) in [(1, 30_000, "test/a/0"), (30, 1_000, "30 senders")] {
+    for (senders, bytes, whose) in [(1, 30_000, "test/a/0"), (30, 1_000, "test/a/0 and of 29 other senders")]
+    {
         let mut rig = Rig::with(WorkerLimits { memory_bytes: 256 * 1024, ..limits() }, PER_ID);
         (0..senders).for_each(|id| rig.send(&[(&id.to_string(), &"x".repeat(bytes))]));
         let open = rig.commit(&[]);
