@@ -78,6 +78,11 @@ fn of_board(status: &Status, cluster: &ClusterStatus) -> Result<String, String> 
     if own.keeps_no_copy || status.node.write_blocked().is_some() {
         return Err("this board cannot write to its storage".to_owned());
     }
+    // This stops the rollout of a broken program. A later failure does not count, because a cause that all
+    // boards share would keep all clients out.
+    if let Some(program) = status.node.programs.iter().find(|program| program.has_never_served) {
+        return Err(format!("`{}` has not begun to serve on this board", program.program));
+    }
     if own.serves {
         return Ok("this board is active".to_owned());
     }
@@ -100,7 +105,7 @@ fn why_no_active_board(cluster: &ClusterStatus) -> String {
     if let Some(why) = &cluster.outside {
         return format!("this board is not in the cluster: {why}");
     }
-    if let Some(names) = of_other_key(cluster) {
+    if let Some(names) = of_other_key(cluster).filter(|_| !cluster.joins) {
         return format!("this board reaches no active board, and the cluster key differs on {names}");
     }
     match &cluster.waits {
@@ -182,6 +187,17 @@ mod tests {
             assert!(text.contains(why), "{changes}: {text}");
             assert!(health(&observation, INVOCATION_MAX).is_ok(), "{changes}");
         }
+    }
+
+    #[test]
+    fn a_board_is_not_ready_before_its_program_has_served_once() {
+        let with = |program: Value| {
+            let cluster = json!({ "serves": "attic", "boards": [{ "name": THIS_BOARD }] });
+            readiness(&answered(json!({ "cluster": cluster, "programs": [program] })))
+        };
+        let broken = with(json!({ "program": "f.py", "state": "away", "has_never_served": true }));
+        assert_eq!(broken.unwrap_err(), "`f.py` has not begun to serve on this board");
+        assert!(with(json!({ "program": "f.py", "state": "away" })).is_ok());
     }
 
     #[test]

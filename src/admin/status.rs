@@ -260,6 +260,9 @@ pub struct ProgramStatus {
     /// Time in this state.
     pub for_ms: Option<u64>,
     pub starts: u64,
+    /// Set until the program first serves in this process of the node.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_never_served: bool,
     /// How often the node has replaced the program as hung since it last answered a call.
     pub hangs_in_a_row: u32,
     /// Why the program last ended.

@@ -150,8 +150,9 @@ const STARTS_MS_MAX: u64 = 300_000;
 /// but never one without a reachable majority.
 fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Option<String> {
     let left: Vec<_> = copies.iter().filter(|copy| !names.contains(&copy.name)).collect();
-    // The node itself refuses an even number of boards.
-    if left.len().is_multiple_of(2) {
+    // The node itself refuses an even number of boards, and names that it does not know.
+    let is_known = |name: &String| copies.iter().any(|copy| copy.name == *name);
+    if left.len().is_multiple_of(2) || !names.iter().all(is_known) {
         return None;
     }
     let here = left.iter().filter(|copy| copy.away_ms.is_none()).count();
@@ -210,6 +211,7 @@ mod tests {
         };
         assert_eq!(risk(&[], &["attic", "cellar"], false), None);
         assert_eq!(risk(&["attic", "cellar"], &["attic", "cellar"], false), None);
+        assert_eq!(risk(&["attic", "cellar"], &["nosuch", "other"], false), None);
         assert!(risk(&["attic"], &["cellar", "loft"], false).unwrap().ends_with("add --yes"));
         assert!(risk(&[], &["attic", "cellar", "loft", "shed"], false).unwrap().contains("all state"));
         assert_eq!(risk(&[], &["attic", "cellar", "loft", "shed"], true), None);

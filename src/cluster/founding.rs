@@ -102,6 +102,12 @@ impl Founding {
         self.may_join() && self.others().into_values().any(|boards| self.wanted <= boards)
     }
 
+    /// Whether a majority of the peers' cluster is connected to this board.
+    pub fn reaches_majority(&self) -> bool {
+        let mut clusters = self.heard.values().filter(|list| list.is_founded).map(|list| &list.members);
+        clusters.any(|members| members.majority() <= members.voters.intersection(&self.open).count())
+    }
+
     /// Explains to the operator why this board is not a member yet.
     pub fn waits_for(&self) -> String {
         let there = self.open.len() + 1;

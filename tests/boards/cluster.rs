@@ -283,6 +283,8 @@ fn three_boards_become_five_and_three_again() {
     lost.iter_mut().for_each(Node::start);
     let is_outside = |board: &Node| is_unready(board, "is not in the cluster");
     wait_until("both to know of their removal", node::PATIENCE, || lost.iter().all(is_outside));
+    let snapshot = lost[0].command(&["snapshot", "create", "-"]).stderr;
+    assert!(String::from_utf8_lossy(&snapshot).contains("make the snapshot on a member"));
     let refusal = boards[serving(&boards, None)].command(&["cluster", "add"]).stderr;
     assert!(String::from_utf8_lossy(&refusal).contains("cannot join with its old data"));
     let old = serving(&boards, None);

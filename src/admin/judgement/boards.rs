@@ -27,6 +27,11 @@ fn of_exclusion(cluster: &ClusterStatus) -> Option<Need> {
                     .halting(),
             );
         }
+        // A board that still takes itself for a member cannot make a snapshot without an active board.
+        if 0 < cluster.majority {
+            let advice = "If another board is active, it has all that this one has acknowledged. To rejoin then, restart this one with an empty data directory.";
+            return Some(Need::new(AlarmKind::LeftOut, text, advice).halting());
+        }
         let advice =
             "To rejoin, restart it with an empty data directory. Save its state in a snapshot first.";
         return Some(
@@ -54,7 +59,9 @@ pub(super) fn fit_to_pod(need: &mut Need) {
         Some(_) => {
             "To rejoin, delete the pod's volume claim, and then the pod. If you need its state, first save the output of `fogfun snapshot create -`."
         }
-        None => "To rejoin, delete the pod's volume claim, and then the pod.",
+        None => {
+            "To rejoin, check that another board is active. Then delete this pod's volume claim, and the pod."
+        }
     };
 }
 
@@ -64,7 +71,7 @@ fn of_admission(cluster: &ClusterStatus) -> Option<Need> {
         let text = format!("Boards with a different cluster key: {names}");
         let advice = "Copy the same key file to every board, and restart those whose key changed.";
         return Some(Need {
-            halts: cluster.serves.is_none(),
+            halts: cluster.serves.is_none() && !cluster.joins,
             ..Need::new(AlarmKind::OtherKey, text, advice)
         });
     }
@@ -445,6 +452,7 @@ mod tests {
     fn a_removed_board_saves_its_state_only_if_the_others_lack_some() {
         let command = |why: &str| of(json!({ "outside": why })).needs.remove(0).command;
         assert_eq!(command("they went on without this one, which has no data that they lack"), None);
+        assert_eq!(of(json!({ "outside": "replaced", "majority": 3 })).needs[0].command, None);
         assert_eq!(command("which has 2 epochs that they lack").as_deref(), Some("fogfun snapshot create ."));
     }
 

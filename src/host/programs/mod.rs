@@ -96,6 +96,7 @@ struct Running {
     state: RefCell<State>,
     output: RefCell<Output>,
     starts: Cell<u64>,
+    has_served: Cell<bool>,
     /// The cause of the last exit and the delay after it, until the program serves again.
     ended: RefCell<Option<(String, Duration)>>,
     /// The advice with which the description of the last exit ends.
@@ -156,6 +157,7 @@ impl Programs {
                 state: RefCell::new(State::Starting { since: Instant::now() }),
                 output: RefCell::new(Output::new(program.to_string())),
                 starts: Cell::new(0),
+                has_served: Cell::new(false),
                 ended: RefCell::default(),
                 remedy: Cell::default(),
                 shim: RefCell::default(),
@@ -361,6 +363,7 @@ impl Running {
             log::info!("`{}` is serving", self.program);
         }
         *self.state.borrow_mut() = State::Serving { since: Instant::now() };
+        self.has_served.set(true);
         *self.ended.borrow_mut() = None;
         for endpoint in &self.endpoints {
             self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Serving(*endpoint))));
@@ -447,6 +450,7 @@ impl Running {
             state,
             for_ms: since.map(|since| milliseconds(since.elapsed())),
             starts: self.starts.get(),
+            has_never_served: !self.has_served.get(),
             hangs_in_a_row: self.hangs.borrow().in_a_row(),
             ended: ended.as_ref().map(|(why, _)| why.clone()),
             pause_ms: ended.as_ref().map(|(_, pause)| milliseconds(*pause)),

@@ -33,7 +33,12 @@ impl View<'_> {
     /// leader does not say.
     pub(super) fn is_spare(&self, founding: &Founding) -> bool {
         let is_complete = self.admission().map_or_else(|| founding.is_spare(), |it| it.is_complete);
-        founding.may_join() && is_complete
+        self.can_be_admitted(founding) && is_complete
+    }
+
+    /// Whether the peers have a cluster that may have a leader, without which no board joins.
+    pub(super) fn can_be_admitted(&self, founding: &Founding) -> bool {
+        founding.may_join() && (founding.reaches_majority() || self.admission().is_some())
     }
 
     /// Why this new board is not a member yet.
@@ -43,8 +48,11 @@ impl View<'_> {
             "this board is a spare, and will replace a member that is unreachable".to_owned()
         } else if self.is_spare(founding) {
             WAITS_AS_SPARE.to_owned()
-        } else if founding.may_join() {
+        } else if self.can_be_admitted(founding) {
             WAITS_FOR_PARTNER.to_owned()
+        } else if founding.may_join() {
+            "too few members are reachable to admit this empty board; `fogfun status` on a member says what to do"
+                .to_owned()
         } else {
             founding.waits_for()
         }

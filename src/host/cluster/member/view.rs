@@ -77,7 +77,7 @@ impl<'m> View<'m> {
             Stage::Founding(Newcomer { founding, .. }) => ClusterStatus {
                 waits: Some(self.waits_to_join(founding)),
                 spare: self.is_spare(founding),
-                joins: founding.may_join(),
+                joins: self.can_be_admitted(founding),
                 away: self.links.not_reached(),
                 ..ClusterStatus::default()
             },

@@ -170,6 +170,8 @@ impl Follower {
 fn snapshot_refusal(cluster: &ClusterStatus) -> Option<String> {
     let no_copy = |whom: &str| format!("this board has no copy of the state yet: run this on {whom}");
     match &cluster.serves {
+        // A replaced member still runs Raft, so it would wait for a leader for ever.
+        _ if cluster.outside.is_some() && 0 < cluster.majority => Some(REMOVED.to_owned()),
         // On a board that has left the cluster, the whole log counts.
         _ if cluster.outside.is_some() => None,
         Some(_) if has_vote(cluster) => None,
@@ -179,6 +181,7 @@ fn snapshot_refusal(cluster: &ClusterStatus) -> Option<String> {
     }
 }
 
+const REMOVED: &str = "this board was removed from the cluster: make the snapshot on a member";
 const NO_SNAPSHOT: &str =
     "no board is active, so no snapshot can be made: stop this board, and copy its data directory";
 
