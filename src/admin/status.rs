@@ -433,7 +433,7 @@ pub struct ClusterStatus {
     /// On a standby whose module has HTTP ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_relay: Option<HttpRelayStatus>,
-    /// Why this standby or spare does not reach the active board's listener.
+    /// Why this standby or spare does not reach the active board's listener, or one of its HTTP ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay_failure: Option<String>,
     pub links: LinksStatus,
@@ -499,7 +499,7 @@ pub struct BoardStatus {
     /// Set if that board's file of users for the listener differs from that of the board that was asked.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_other_users: bool,
-    /// Why that board does not reach the active board's listener.
+    /// Why that board does not reach the active board's listener, or one of its HTTP ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -146,6 +146,13 @@ mod tests {
     }
 
     #[test]
+    fn the_fields_between_those_of_the_last_release_and_the_guard_are_skipped() {
+        let stored =
+            b"\0\x8f\x05\x07\xf4\xf6\x00\x01\x02\x80\x80\x64home\xf4\xf6\xf4\x81\x09\x83\x01\x01\x80";
+        assert_eq!(Progress::from_stored(stored).unwrap().number, 7);
+    }
+
+    #[test]
     fn the_progress_of_the_last_release_is_read_with_its_hold() {
         let read = |hold: &[u8]| {
             let stored = [b"\0\x8d\x05\x07\xf4\xf6\x00\x01\x02\x80\x80\x64home", hold, b"\xf4"].concat();

@@ -198,5 +198,7 @@ mod tests {
         assert!(refusal(json!({ "serves": "attic" })).unwrap().ends_with("run this on attic"));
         assert!(refusal(json!({ "joins": true })).unwrap().ends_with("a member of the cluster"));
         assert_eq!(refusal(json!({})).as_deref(), Some(NO_SNAPSHOT));
+        assert_eq!(refusal(json!({ "outside": "left behind" })), None);
+        assert_eq!(refusal(json!({ "outside": "replaced", "majority": 2 })).as_deref(), Some(REMOVED));
     }
 }
