@@ -47,8 +47,9 @@ pub(super) fn mention_qos_0(status: &Status, needs: &mut [Need]) {
 /// Returns one need per board that cannot pass clients on. Only that board itself is stalled.
 pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Need> {
     let need = |name: &str, why: &str| {
-        let text = format!("No client gets in at {name}, which cannot reach the active board's listener");
-        let advice = "Open the listener's port between the boards. If they are linked over IPv6, listen at `address: \"::\"`. Until then, devices must use the active board.";
+        let text =
+            format!("No client gets in at {name} through a port that it cannot reach at the active board");
+        let advice = "Open that port between the boards. If they are linked over IPv6, listen at `address: \"::\"`. Until then, devices must use the active board.";
         Need::new(AlarmKind::RelayFailed, because(text, why), advice)
     };
     let own = cluster.relay_failure.as_deref().map(|why| need(THIS_BOARD, why).halting());

@@ -9,6 +9,7 @@ pub mod listener;
 pub mod mqtt_client;
 pub mod network;
 pub mod reactor;
+pub(super) mod relay_probe;
 pub(super) mod relaying;
 pub(super) mod rivals;
 pub mod server;

@@ -41,6 +41,7 @@ use crate::host::cluster::{outside, replace};
 use crate::host::compute;
 use crate::host::connections::listener::Ports;
 use crate::host::connections::listener::relay::Relay;
+use crate::host::connections::relay_probe::{Relayed, probe};
 use crate::host::http::ingress::relay::HttpRelay;
 use crate::host::operator::{admin, page};
 use crate::host::process::clock::{Clock, now, wall_ms};
@@ -108,7 +109,7 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), String> {
 
     let follower = Follower::new(&board, &services, snapshots, about);
     let relaying = or(board.pass_clients_on(ports.as_ref()), board.serve_http(&services, page));
-    let following = or(follower.wait_for_lead(), relaying);
+    let following = or(follower.wait_for_lead(), or(relaying, board.probe_relays()));
     let elected = smol::block_on(board.executor.run(following));
     let served = match elected {
         Ok(Some(lead)) => {
@@ -307,9 +308,24 @@ impl Board {
         let Some((ports, listener)) = ports.zip(self.application.listener.as_deref()) else {
             return std::future::pending().await;
         };
+        Err(self.relay.run(ports, listener.connections_max).await)
+    }
+
+    /// Tests the ports of the active board to which this board passes clients on. Never returns.
+    async fn probe_relays(&self) -> Result<Option<Lead>, String> {
+        if self.application.listener.is_none() && self.application.http.is_empty() {
+            return std::future::pending().await;
+        }
+        let look = || {
+            let to_listener = self.relay.leader().filter(|_| self.application.listener.is_some());
+            let [_, not_passed] = self.relay.counts();
+            Relayed {
+                routes: to_listener.into_iter().chain(self.http_relay.routes()).collect(),
+                not_passed: not_passed + self.http_relay.not_passed(),
+            }
+        };
         let report = |why| self.orders.input(MemberInput::RelayFailure(why));
-        let probe = async { match self.relay.probe(report).await {} };
-        Err(or(self.relay.run(ports, listener.connections_max), probe).await)
+        match probe(look, report).await {}
     }
 
     /// Passes HTTP clients on to the active board, and names that board at the page's address. Never returns.

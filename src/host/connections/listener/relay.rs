@@ -17,8 +17,6 @@
 //!
 //! [`relaying`](crate::host::connections::relaying) carries the bytes.
 
-mod probe;
-
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -185,7 +183,7 @@ impl Relay {
         let _never_closed = self.changes.1.recv().await;
     }
 
-    fn leader(&self) -> Option<Route> {
+    pub fn leader(&self) -> Option<Route> {
         self.routes().leader
     }
 

@@ -128,6 +128,15 @@ impl HttpRelay {
         self.ports.iter().filter_map(take).collect()
     }
 
+    /// The routes of the ports whose clients are passed on now.
+    pub(in crate::host) fn routes(&self) -> impl Iterator<Item = Route> {
+        self.ports.iter().filter_map(|port| port.current_term()).map(|(route, _)| route)
+    }
+
+    pub(in crate::host) fn not_passed(&self) -> u64 {
+        self.account.not_passed.get()
+    }
+
     /// Returns `None` if the module has no HTTP port.
     pub(in crate::host) fn status(&self) -> Option<HttpRelayStatus> {
         let closed = self.ports.iter().filter_map(|port| match &*port.socket.borrow() {

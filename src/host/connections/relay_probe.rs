@@ -1,51 +1,57 @@
-//! Finds out whether a follower reaches the leader's listener, so that `status` can name a board that admits
-//! no client.
+//! Finds out whether a follower reaches the leader's listener and HTTP ports, so that `status` can name a
+//! board that turns clients away, and that board is not ready.
 //!
-//! A probe opens a connection and sends nothing, which the listener neither logs nor counts. It runs without
-//! any client too: the operator learns of a closed port before a device depends on this board.
+//! A probe opens a connection and sends nothing, which the leader does not log. It runs without any client
+//! too: the operator learns of a closed port before a device depends on this board.
 
-use std::sync::atomic::Ordering;
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use smol::Timer;
 
-use super::{Relay, SETUP_TIME_MAX};
+use super::relaying::dial;
 use crate::host::cluster::routes::Route;
-use crate::host::connections::relaying::dial;
 
-impl Relay {
-    /// Probes until the future is dropped. After each probe, `report` gets the reason why clients cannot be
-    /// passed on, or `None`.
-    pub async fn probe(&self, report: impl Fn(Option<String>)) -> std::convert::Infallible {
-        let mut outage = Outage::default();
+/// What the relays of a follower do at one moment.
+#[derive(PartialEq)]
+pub(in crate::host) struct Relayed {
+    /// One route for each port whose clients they pass on.
+    pub(in crate::host) routes: Vec<Route>,
+    /// The number of clients that they could not pass on.
+    pub(in crate::host) not_passed: u64,
+}
+
+/// Probes until the future is dropped. After each round, `report` gets the reason why clients cannot be
+/// passed on, or `None`.
+pub(in crate::host) async fn probe(
+    look: impl Fn() -> Relayed,
+    report: impl Fn(Option<String>),
+) -> Infallible {
+    let mut outage = Outage::default();
+    loop {
+        let relayed = look();
+        let began = Instant::now();
+        let (failed, why) = first_failure(&relayed.routes).await.unzip();
+        let has_lasted = outage.note(failed, began, Instant::now());
+        report(why.filter(|_| has_lasted && look().routes == relayed.routes));
+        // A new leader, or a client that was not passed on, ends the pause.
+        let due = Instant::now() + if failed.is_some() { PROBE_AGAIN_AFTER } else { PROBE_EVERY };
         loop {
-            let route = self.leader();
-            let not_passed = self.not_passed.load(Ordering::Relaxed);
-            let began = Instant::now();
-            let failure = match route {
-                Some(route) => try_route(route).await.err(),
-                None => None,
-            };
-            let pause = if failure.is_some() { PROBE_AGAIN_AFTER } else { PROBE_EVERY };
-            let has_lasted = outage.note(failure.as_ref().and(route), began, Instant::now());
-            report(failure.filter(|_| has_lasted && self.leader() == route));
-            // A new leader, or a client that was not passed on, ends the pause.
-            let due = Instant::now() + pause;
-            while Instant::now() < due
-                && self.leader() == route
-                && self.not_passed.load(Ordering::Relaxed) == not_passed
-            {
-                Timer::after(PROBE_AGAIN_AFTER).await;
+            Timer::after(PROBE_AGAIN_AFTER).await;
+            if due <= Instant::now() || look() != relayed {
+                break;
             }
         }
     }
 }
 
-async fn try_route(route: Route) -> Result<(), String> {
-    match dial(route, SETUP_TIME_MAX).await {
-        Ok(_connection) => Ok(()),
-        Err(error) => Err(format!("{}: {}", route.to, error.kind())),
+async fn first_failure(routes: &[Route]) -> Option<(Route, String)> {
+    for route in routes {
+        if let Err(error) = dial(*route, DIAL_TIME_MAX).await {
+            return Some((*route, format!("{}: {}", route.to, error.kind())));
+        }
     }
+    None
 }
 
 /// The route on which the latest probes have all failed, and when the first of them began.
@@ -70,6 +76,8 @@ impl Outage {
     }
 }
 
+/// How long a probe waits for its connection: as long as the listener's relay does for a client.
+const DIAL_TIME_MAX: Duration = Duration::from_secs(5);
 /// The interval between probes that succeed, as for brokers.
 const PROBE_EVERY: Duration = Duration::from_secs(20);
 /// The interval between probes that fail, and between looks at the route.
@@ -80,12 +88,10 @@ const OUTAGE_MIN: Duration = Duration::from_secs(5);
 #[cfg(test)]
 mod tests {
     use std::net::{IpAddr, Ipv4Addr, TcpListener};
-    use std::sync::Arc;
 
     use smol::future::or;
 
     use super::*;
-    use crate::host::cluster::routes::Routes;
     use crate::host::connections::timeout::timeout;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -107,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_port_is_reported_without_a_client_until_it_opens() {
+    fn one_closed_port_of_several_is_reported_without_a_client_until_it_opens() {
         // A socket that is bound and does not listen refuses connections, and keeps other tests off its port.
         let port =
             rustix::net::socket(rustix::net::AddressFamily::INET, rustix::net::SocketType::STREAM, None);
@@ -115,10 +121,11 @@ mod tests {
         rustix::net::bind(&port, &std::net::SocketAddr::new(HERE, 0)).unwrap();
         let port = TcpListener::from(port);
         let to = port.local_addr().unwrap();
-        let relay = Relay::new(Arc::default());
-        relay.set_routes(Routes { leader: Some(Route { term: 1, from: HERE, to }), ..Routes::default() });
+        let open = TcpListener::bind((HERE, 0)).unwrap();
+        let routes = [open.local_addr().unwrap(), to].map(|to| Route { term: 1, from: HERE, to });
+        let look = || Relayed { routes: routes.to_vec(), not_passed: 0 };
         let (sender, reports) = smol::channel::unbounded();
-        let probing = async { match relay.probe(|report| sender.try_send(report).unwrap()).await {} };
+        let probing = async { match probe(look, |report| sender.try_send(report).unwrap()).await {} };
         let checking = async {
             let failure = loop {
                 if let Some(failure) = reports.recv().await.unwrap() {
