@@ -25,6 +25,8 @@ class Events:
         self.kubectl = greeter.kubectl
         # Seconds during which the event itself makes greetings impossible.
         self.outage = 0.0
+        # The events in which a guest has waited too long. They fail the trial after the books are checked.
+        self.slow: list[str] = []
 
     def happen(self, name: str) -> str:
         self.outage = 0
@@ -33,7 +35,8 @@ class Events:
         told = getattr(self, name)()
         self.greeter.await_members(3)
         waited = self.guests.longest_wait(begin)
-        assert waited < ListenerEvents.wait_seconds_max + self.outage, f"a guest waited for {waited:.1f} s"
+        if waited >= ListenerEvents.wait_seconds_max + self.outage:
+            self.slow.append(name)
         restarted = [name for name, pod in self.greeter.pods().items() if restarts(pod)]
         assert not restarted, f"Kubernetes had to restart {restarted}"
         repeated = self.guests.repeated - repeated
@@ -58,13 +61,9 @@ class Events:
         return "a change to the functions rolled out, and then one to the module"
 
     def mistake(self) -> str:
-        self.greeter.edit("module.yaml", "usersFile", "usersFiel")
-        self.greeter.type("kubectl apply -k .")
-        self.await_pod("fogfun-2", "fails", restarts)
-        assert "usersFiel" in self.kubectl("logs", "fogfun-2"), "the log does not name the mistake"
-        self.greeter.edit("module.yaml", "usersFiel", "usersFile")
-        self.greeter.type("kubectl apply -k . && kubectl delete pod fogfun-2")
-        return "a module with a mistake stopped its rollout, and was corrected"
+        self.apply_and_correct("module.yaml", "usersFile", "usersFiel")
+        self.apply_and_correct("functions.py", "import fogfun", "import fgofun")
+        return "a mistake in the module and one in the functions stopped their rollouts, and were corrected"
 
     def all(self) -> str:
         begin = time.time()
@@ -123,6 +122,21 @@ class Events:
         time.sleep(2)
         return "all volumes were deleted, and a snapshot was restored"
 
+    def apply_and_correct(self, name: str, right: str, wrong: str) -> None:
+        before = self.greeter.identities()
+        self.greeter.edit(name, right, wrong)
+        self.greeter.type("kubectl apply -k .")
+        log = "kubectl logs fogfun-2 || true"
+        self.await_pod("fogfun-2", "logs the mistake", lambda _: wrong.split()[-1] in self.greeter.type(log))
+        # A rollout that went on would stop the next pod within a few periods of the readiness probe.
+        time.sleep(10)
+        pods = self.greeter.pods().values()
+        ready = {pod["metadata"]["uid"] for pod in pods if is_ready(pod)}
+        assert len(ready) == 2 and ready < before, f"the mistake in {name} has not stopped the rollout"
+        self.greeter.edit(name, wrong, right)
+        self.greeter.type("kubectl apply -k . && kubectl delete pod fogfun-2")
+        self.greeter.await_members(3)
+
     def grow(self) -> None:
         self.greeter.follow(GUIDE, "Scale", 1)
         self.greeter.await_members(5)
@@ -141,7 +155,7 @@ class Events:
 
     def await_removed(self, name: str) -> None:
         ask = f"kubectl exec {name} -- /fogfun status --ready || true"
-        self.await_pod(name, "says that it was removed", lambda _: "removed" in self.greeter.type(ask))
+        self.await_pod(name, "says why it is out", lambda _: "not in the cluster" in self.greeter.type(ask))
         assert not is_ready(self.greeter.pods()[name]), f"{name} is ready, although it was removed"
 
 

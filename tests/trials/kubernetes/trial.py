@@ -55,6 +55,7 @@ def count_through_events(cluster: Cluster, names: list[str]) -> None:
     for name in names:
         claim(events.happen(name))
     claim(guests.leave())
+    assert not events.slow, f"a guest has waited for too long in {events.slow}"
     greeter.remove()
 
 
