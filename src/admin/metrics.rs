@@ -16,6 +16,7 @@ use std::fmt::Write;
 use serde::{Deserialize, Serialize};
 
 use super::copies::{BoardCopy, copies};
+use super::judgement::THIS_BOARD;
 use super::status::{HostStatus, StoreSummary};
 use super::{
     ConnectorStatus, EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, Status, WorkerStatus,
@@ -214,6 +215,11 @@ type Labels = Vec<(&'static str, String)>;
 trait Sink {
     fn head(&mut self, name: &str, kind: &str, help: &str);
     fn sample(&mut self, name: &str, labels: &Labels, value: f64);
+
+    /// The value of the label `board` for the board that is asked.
+    fn own_board<'a>(&self, name: &'a str) -> &'a str {
+        name
+    }
 }
 
 struct Page(String);
@@ -237,6 +243,11 @@ impl Sink for Page {
 struct Topics(SmallMap<String, f64>);
 
 impl Sink for Topics {
+    /// Subscribers rely on the names of these topics.
+    fn own_board<'a>(&self, _: &'a str) -> &'a str {
+        THIS_BOARD
+    }
+
     fn head(&mut self, _: &str, _: &str, _: &str) {}
 
     fn sample(&mut self, name: &str, labels: &Labels, value: f64) {
@@ -281,6 +292,7 @@ impl Exporter<'_> {
         }
         let copies = copies(node);
         let own_name = node.cluster.as_ref().map_or("", |cluster| &cluster.own_name);
+        let own_name = self.sink.own_board(own_name);
         let name = |copy: &BoardCopy| if copy.is_here { own_name.to_owned() } else { copy.name.clone() };
         let boards: Vec<_> = copies.iter().map(|copy| (vec![("board", name(copy))], copy)).collect();
         self.rows(BOARD, &boards);
@@ -477,11 +489,12 @@ mod tests {
 
     #[test]
     fn the_board_that_is_asked_has_its_name_like_the_others() {
-        let boards = json!([{ "name": crate::admin::judgement::THIS_BOARD }, { "name": "cellar" }]);
+        let boards = json!([{ "name": THIS_BOARD }, { "name": "cellar" }]);
         let status = json!({ "node": { "cluster": { "own_name": "attic", "boards": boards } } }).into();
         let page = page(&status, &HostSensors::default());
         assert!(page.contains(r#"{board="attic"}"#) && page.contains(r#"{board="cellar"}"#), "{page}");
         assert!(!page.contains(r#"board="this board""#), "{page}");
+        assert!(values(&status, &HostSensors::default()).contains_key("fogfun_board_here/this board"));
     }
 
     #[test]

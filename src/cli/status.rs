@@ -265,7 +265,10 @@ fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
     {
         return Err(Failure(Exit::Failed, format!("`{}` hangs after every restart", hung.program)));
     }
-    let stall = judgement.needs.iter().find(|need| need.halts && need.kind != AlarmKind::ListenerWaits);
+    // A restart ends neither of these stalls.
+    let awaits_operator =
+        |need: &Need| matches!(need.kind, AlarmKind::ListenerWaits | AlarmKind::FlinkRestarted);
+    let stall = judgement.needs.iter().find(|need| need.halts && !awaits_operator(need));
     if let Some(stall) = stall.filter(|_| status.node.serving && !arguments.serves) {
         return Err(Failure(Exit::Failed, format!("Stalled: {}", stall.text)));
     }
