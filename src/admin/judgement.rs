@@ -20,6 +20,7 @@ mod helpers;
 pub mod intake;
 mod listener;
 pub mod obstacles;
+mod pod;
 mod programs;
 mod progress;
 mod schedules;
@@ -174,7 +175,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     }
     listener::mention_qos_0(status, &mut needs);
     if node.platform == super::Platform::Pod {
-        needs.iter_mut().for_each(boards::fit_to_pod);
+        needs.iter_mut().for_each(pod::fit_advice);
     }
     if node.platform.is_contained() {
         for need in &mut needs {

@@ -50,21 +50,6 @@ fn of_exclusion(cluster: &ClusterStatus) -> Option<Need> {
     None
 }
 
-/// A pod gets an empty data directory only with a new volume, and has no directory for a snapshot.
-pub(super) fn fit_to_pod(need: &mut Need) {
-    if need.kind != AlarmKind::LeftOut {
-        return;
-    }
-    need.advice = match need.command.take() {
-        Some(_) => {
-            "To rejoin, delete the pod's volume claim, and then the pod. If you need its state, first save the output of `fogfun snapshot create -`."
-        }
-        None => {
-            "To rejoin, check that another board is active. Then delete this pod's volume claim, and the pod."
-        }
-    };
-}
-
 /// Reports what keeps a board from joining.
 fn of_admission(cluster: &ClusterStatus) -> Option<Need> {
     if let Some(names) = of_other_key(cluster) {
@@ -454,13 +439,6 @@ mod tests {
         assert_eq!(command("they went on without this one, which has no data that they lack"), None);
         assert_eq!(of(json!({ "outside": "replaced", "majority": 3 })).needs[0].command, None);
         assert_eq!(command("which has 2 epochs that they lack").as_deref(), Some("fogfun snapshot create ."));
-    }
-
-    #[test]
-    fn a_removed_pod_needs_a_new_volume() {
-        let status = json!({ "node": { "platform": "pod", "cluster": { "outside": "replaced" } } });
-        let need = judge(&status.into(), 0).needs.remove(0);
-        assert!(need.advice.contains("volume claim") && need.command.is_none(), "{need:?}");
     }
 
     #[test]

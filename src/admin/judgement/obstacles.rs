@@ -53,7 +53,10 @@ fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Need {
         FaultKind::FunctionsFail => {
             (" when last active", "Fix the functions there, then restart the node there.")
         }
-        _ => ("", "Fix the program there, or start it. The node notices that by itself."),
+        _ => (
+            "",
+            "Fix the program there, or start it. The node notices that by itself, and its log has the program's errors.",
+        ),
     };
     let verb = if when.is_empty() { "cannot" } else { "could not" };
     let names = names.replacen(THIS_BOARD, "This board", usize::from(names.starts_with(THIS_BOARD)));

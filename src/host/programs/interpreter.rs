@@ -5,6 +5,9 @@ use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use crate::admin::Platform;
+use crate::host::process::platform::platform;
+
 /// Returns the `bin` directory of the virtual or conda environment that contains this binary, if any.
 ///
 /// pip and pipx install the binary there, beside the only Python that is sure to have the module `fogfun`.
@@ -30,6 +33,11 @@ pub(super) fn advice(line: &str) -> Option<&'static str> {
             "; install the Python module, then start FogFun again: \
              `python3 -m venv .venv && . .venv/bin/activate && pip install --force-reinstall PATH`, \
              where PATH is FogFun's wheel, or a clone of its repository",
+        );
+    }
+    if line.starts_with("ModuleNotFoundError: ") && platform() == Platform::Pod {
+        return Some(
+            "; correct the import, add the file to kustomization.yaml, or build an image with the package",
         );
     }
     if line.starts_with("ModuleNotFoundError: ") {
