@@ -15,7 +15,7 @@
 //! - A connection is passed once: the relay closes one that begins like a PROXY line.
 //! - A connection ends with the term in which it was passed. Without a leader, new ones wait unaccepted.
 //!
-//! [`relaying`](crate::host::connections::relaying) carries the bytes.
+//! The module `connections::relaying` carries the bytes.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener};

@@ -12,7 +12,7 @@
 //! - Every refusal is reported to the operator, with its reason.
 //!
 //! Authentication is left to a proxy, and compression is not supported. `http::server` parses requests and
-//! builds responses, without sockets. On a follower, the [`relay`] has the ports instead.
+//! builds responses, without sockets. On a follower, the module `relay` has the ports instead.
 
 mod exchange;
 mod refusals;
