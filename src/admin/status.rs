@@ -64,15 +64,18 @@ impl Status {
 
     /// Describes records that an ingress has missed, until the operator accepts that loss.
     pub fn gap(&self) -> Option<&String> {
-        let mut problems = self.sessions().flat_map(|session| &session.problems);
-        let running = problems.find(|problem| problem.kind == super::KAFKA_GAP).map(|problem| &problem.text);
+        let running = self.first_problem(super::KAFKA_GAP);
         running.or_else(|| self.workers.iter().find_map(|worker| worker.gaps.first()))
     }
 
     /// The first report of a Kafka partition that has lost records which the node had read.
     pub fn shrinkage(&self) -> Option<&String> {
+        self.first_problem(super::KAFKA_SHRUNK)
+    }
+
+    fn first_problem(&self, kind: &str) -> Option<&String> {
         let mut problems = self.sessions().flat_map(|session| &session.problems);
-        problems.find(|problem| problem.kind == super::KAFKA_SHRUNK).map(|problem| &problem.text)
+        problems.find(|problem| problem.kind == kind).map(|problem| &problem.text)
     }
 
     pub fn listener(&self) -> Option<&ListenerStatus> {
@@ -440,6 +443,11 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
+    /// Whether the other members have removed or replaced this board, which still takes itself for a member.
+    pub fn is_removed(&self) -> bool {
+        self.outside.is_some() && 0 < self.majority
+    }
+
     /// Whether a board could not serve.
     pub fn has_obstacles(&self) -> bool {
         self.boards.iter().any(|board| !board.obstacles.is_empty())

@@ -28,7 +28,7 @@ fn of_exclusion(cluster: &ClusterStatus) -> Option<Need> {
             );
         }
         // A board that still takes itself for a member cannot make a snapshot without an active board.
-        if 0 < cluster.majority {
+        if cluster.is_removed() {
             let advice = "If another board is active, it has all that this one has acknowledged. To rejoin then, restart this one with an empty data directory.";
             return Some(Need::new(AlarmKind::LeftOut, text, advice).halting());
         }

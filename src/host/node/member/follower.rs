@@ -168,10 +168,10 @@ impl Follower {
 
 /// Why this board cannot make a snapshot, if so.
 fn snapshot_refusal(cluster: &ClusterStatus) -> Option<String> {
-    let no_copy = |whom: &str| format!("this board has no copy of the state yet: run this on {whom}");
+    let no_copy = |board: &str| format!("this board has no copy of the state yet: run this on {board}");
     match &cluster.serves {
         // A replaced member still runs Raft, so it would wait for a leader for ever.
-        _ if cluster.outside.is_some() && 0 < cluster.majority => Some(REMOVED.to_owned()),
+        _ if cluster.is_removed() => Some(REMOVED.to_owned()),
         // On a board that has left the cluster, the whole log counts.
         _ if cluster.outside.is_some() => None,
         Some(_) if has_vote(cluster) => None,
