@@ -17,7 +17,7 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
-      - run: apt-get update && apt-get install -y advancecomp binutils python3-venv python3-pip libc6-arm64-cross libc6-armhf-cross gh
+      - run: apt-get update && apt-get install -y binutils python3-venv python3-pip libc6-arm64-cross libc6-armhf-cross gh
       - run: cross/release --install "${GITHUB_REF_NAME#v}"
       - name: Attach the files
         env:

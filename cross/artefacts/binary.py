@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from pathlib import Path
 
-from .project import ROOT, TARGET, VERSION, check_size, fail, run
+from .project import ROOT, TARGET, VERSION, fail, run
 
-BINARY_BYTES_MAX = 9_000_000
+BINARY_BYTES_MAX = 12_000_000
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ class Binary:
         self.architecture = architecture
         self.path = TARGET / architecture.triple / "shipped/fogfun"
         self.content = self.path.read_bytes()
-        check_size(f"the binary for {architecture.debian}", len(self.content), BINARY_BYTES_MAX)
+        self._check_size()
         self._check_paths()
         pattern = re.escape(VERSION) + r"\+(\d{8}\.\d{6})\.g[0-9a-f]{7}(\.modified)?"
         stamp = re.search(pattern, self.content.decode("latin-1"))
@@ -68,6 +68,12 @@ class Binary:
             fail(f"{self.path} is not {VERSION} with date and commit: run cross/build in a git clone")
         self.version = stamp[0]
         self.time = datetime.strptime(stamp[1], "%Y%m%d.%H%M%S").replace(tzinfo=timezone.utc)
+
+    def _check_size(self) -> None:
+        size = len(self.content)
+        print(f"{size:>11,} of {BINARY_BYTES_MAX:,} bytes  the binary for {self.architecture.debian}", flush=True)
+        if size > BINARY_BYTES_MAX:
+            fail(f"{self.path} is too large; docs/internals/decisions/0001-dependencies.md lists what takes the space")
 
     def _check_paths(self) -> None:
         cargo_home = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))

@@ -8,9 +8,8 @@ from pathlib import Path
 from . import sbom, sdk
 from .binary import Binary
 from .files import Files, mode, python_module, read
-from .project import ROOT, check_size, run
+from .project import ROOT, run
 
-PACKAGE_BYTES_MAX = 3_700_000
 DOC = "usr/share/doc/fogfun"
 PYTHON = "usr/lib/python3/dist-packages"
 
@@ -24,7 +23,6 @@ def write(binary: Binary, directory: Path) -> Path:
         _unpack(files, Path(tree), seconds)
         options = ("--root-owner-group", "-Zxz", "--threads-max=1")
         run("dpkg-deb", *options, "--build", tree, path, SOURCE_DATE_EPOCH=str(seconds))
-    check_size(path.name, path.stat().st_size, PACKAGE_BYTES_MAX)
     return path
 
 

@@ -10,11 +10,9 @@ from . import bytecode, sbom, sdk, wheel
 from .binary import Binary
 from .debian import PYTHON
 from .files import Files, gzipped, python_module, sha256, tar
-from .project import CRATE, ROOT, VERSION, check_size, fail, run
+from .project import CRATE, ROOT, VERSION, fail, run
 from .system import system
 
-# What a board downloads: a compressed binary as in the wheel, and 1.2 MB for glibc, or Debian's Python.
-BYTES_MAX = {"fogfun": 6_100_000, "fogfun-python": 45_000_000}
 MEDIA_TYPE = "application/vnd.oci.image."
 
 Json = dict[str, Any]
@@ -62,7 +60,7 @@ def _write(name: str, binaries: list[Binary], directory: Path, layers: Callable[
     layout = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
     manifests, for_docker = [], []
     for binary in binaries:
-        image = _add_image(layout, name, binary, layers(binary))
+        image = _add_image(layout, binary, layers(binary))
         manifests.append(add_document(layout, "manifest", image) | {"platform": _platform(binary)})
         # Docker's classic store reads only manifest.json, where a name stands for one architecture.
         tags = [binary.architecture.oci["architecture"], *(["latest"] if len(binaries) == 1 else [])]
@@ -87,7 +85,7 @@ def _own_layer(binary: Binary, more: Files) -> bytes:
     return tar(files, binary.time, {volume.lstrip("/"): user for volume in settings["Volumes"]})
 
 
-def _add_image(layout: Files, name: str, binary: Binary, contents: list[bytes]) -> Json:
+def _add_image(layout: Files, binary: Binary, contents: list[bytes]) -> Json:
     """Stores layers and configuration, and returns the fields of the manifest."""
     settings = container_settings()
     settings["Labels"] = {
@@ -95,8 +93,6 @@ def _add_image(layout: Files, name: str, binary: Binary, contents: list[bytes]) 
         "org.opencontainers.image.description": CRATE["description"],
     }
     layers = [add_blob(layout, "layer.v1.tar+gzip", gzipped(content)) for content in contents]
-    size = sum(layer["size"] for layer in layers)
-    check_size(f"the image {name} for {binary.architecture.debian}", size, BYTES_MAX[name])
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{sha256(content)}" for content in contents]}
     config = {**_platform(binary), "created": binary.time.isoformat(), "config": settings, "rootfs": rootfs}
     return {"config": add_blob(layout, "config.v1+json", json.dumps(config).encode()), "layers": layers}

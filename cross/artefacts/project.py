@@ -38,9 +38,3 @@ def run(*command: str | Path, **variables: str) -> str:
         fail(f"{command[0]} is not installed; cross/README.md lists the tools")
     except subprocess.CalledProcessError as error:
         fail(f"`{' '.join(map(str, command))}` failed with exit code {error.returncode}")
-
-
-def check_size(name: str, size: int, size_max: int) -> None:
-    print(f"{size:>11,} of {size_max:,} bytes  {name}", flush=True)
-    if size > size_max:
-        fail(f"{name} is too large; docs/internals/decisions/0001-dependencies.md lists what takes the space")

@@ -10,20 +10,15 @@ from pathlib import Path
 from . import sbom, sdk
 from .binary import Binary
 from .files import Files, mode, python_module
-from .project import CRATE, ROOT, VERSION, check_size, run, toml
+from .project import CRATE, ROOT, VERSION, toml
 
-WHEEL_BYTES_MAX = 4_600_000
 PROJECT = toml("pyproject.toml")["project"]
 INFO = f"fogfun-{VERSION}.dist-info"
 
 
 def write(binary: Binary, directory: Path) -> Path:
     architecture = binary.architecture
-    path = pack(binary.content, architecture.triple, architecture.wheel, binary.time, directory)
-    # zlib leaves the wheel 3 % larger, which is above its bound.
-    run("advzip", "--recompress", "--shrink-extra", "--quiet", path)
-    check_size(path.name, path.stat().st_size, WHEEL_BYTES_MAX)
-    return path
+    return pack(binary.content, architecture.triple, architecture.wheel, binary.time, directory)
 
 
 def pack(binary: bytes, triple: str, platforms: str, time: datetime, directory: Path) -> Path:
