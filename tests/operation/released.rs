@@ -5,6 +5,7 @@
 //! one more, which was too warm and whose alarm was never published. The kitchen also has one more, whose
 //! alarm is a pending timer. One reading of the cellar is a dead letter.
 
+mod classes;
 mod connectors;
 mod python;
 
@@ -191,7 +192,7 @@ fn a_node_goes_on_from_a_released_directory() {
 #[test]
 fn names_of_released_versions_keep_working() {
     let binary = env!("CARGO_BIN_EXE_fogfun");
-    let names = ["251d80b/names.txt", "638647f/names.txt", "0b7a19d/names.txt"].map(released);
+    let names = ["251d80b", "638647f", "0b7a19d", "ef6d19e"].map(|commit| released(commit).join("names.txt"));
     let names = names.map(|path| std::fs::read_to_string(path).unwrap()).concat();
     let lines = names.lines().map(|line| line.split_once(' ').unwrap());
     let mut missing: BTreeSet<(&str, &str)> = lines.collect();

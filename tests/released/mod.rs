@@ -73,3 +73,8 @@ mod commit_0b7a19d {
     #[path = "visitors/main.rs"]
     mod visitors;
 }
+
+#[path = "ef6d19e"]
+mod commit_ef6d19e {
+    mod names;
+}

@@ -1,4 +1,4 @@
-//! The data of 638647f and 0b7a19d, which also has the keys of the listener, schedules, Kafka and Flink.
+//! The data of 638647f and later, which also has the keys of the listener, schedules, Kafka and Flink.
 //!
 //! The Fridge of each commit wrote its directories, and was ended by SIGKILL.
 
@@ -25,6 +25,7 @@ fn fridge_on(archive: &str) -> Node {
 fn states_timer_dead_letter_and_snapshot_are_whole() {
     assert_fridges_are_whole("638647f-fridges");
     assert_fridges_are_whole("0b7a19d-fridges");
+    assert_fridges_are_whole("ef6d19e-fridges");
 }
 
 fn assert_fridges_are_whole(archive: &str) {
@@ -53,6 +54,7 @@ fn assert_fridges_are_whole(archive: &str) {
 fn a_persistent_session_and_retained_values_are_whole() {
     assert_listener_is_whole("638647f-listener");
     assert_listener_is_whole("0b7a19d-listener");
+    assert_listener_is_whole("ef6d19e-listener");
 }
 
 fn assert_listener_is_whole(archive: &str) {

@@ -1,7 +1,8 @@
 //! Promise: Python programs that were written for a released version run, and pass their tests.
 //!
-//! `tests/released/COMMIT/python` has that commit's tests of the module, without those of private names.
-//! The folder `new` has what `fogfun new` wrote. Each commit has only what differs from the one before.
+//! `tests/released/COMMIT/python` has that commit's tests of the module, without those of private names, and
+//! without those that expect an error which a later version may lift or reword. The folder `new` has what
+//! `fogfun new` wrote. Each commit has only what differs from the one before.
 
 use std::io::{BufReader, Write as _};
 use std::net::TcpListener;
@@ -21,12 +22,21 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const NEW: &str = "35cf874/python/new";
-const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
+pub(super) const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
+const TESTED_FOLDERS: [&str; 7] = [
+    NEW,
+    "35cf874/python",
+    "638647f/python",
+    "0b7a19d/python",
+    "ef6d19e/python",
+    "ef6d19e/python/billing",
+    "ef6d19e/python/new",
+];
 
 #[test]
 fn released_tests_pass() {
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
-    for folder in [NEW, "35cf874/python", "638647f/python", "0b7a19d/python"] {
+    for folder in TESTED_FOLDERS {
         let output = Command::new(&python)
             .args(["-B", "-m", "unittest"])
             .current_dir(released(folder))
@@ -65,13 +75,18 @@ fn a_released_application_runs() {
     node.stop();
 }
 
-/// The program of this archive was ended by SIGKILL. Twenty results and a point wait for HTTP egresses, and a
+/// The program of each archive was ended by SIGKILL. Twenty results and a point wait for HTTP egresses, and a
 /// window is open. A test in `src/mqtt/listener/will.rs` reads its will, which is due only after a minute.
 #[test]
 fn waiting_requests_and_an_open_window_are_whole() {
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
+    assert_home_is_whole("0b7a19d-home", &python);
+    assert_home_is_whole("ef6d19e-home", &python);
+}
+
+fn assert_home_is_whole(archive: &str, python: &Path) {
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), "", &["--page", "off"]);
-    unpack("0b7a19d-home", &node);
+    unpack(archive, &node);
     let module = std::fs::read_to_string(node.module_path()).unwrap();
     node.set_module(&module.replace("python3", python.to_str().unwrap()));
     let port = free_port();

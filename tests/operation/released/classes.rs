@@ -1,0 +1,86 @@
+//! The data of an application of classes, which ef6d19e wrote: fields, timers, a journal and a replay file.
+//!
+//! The meter `attic` has ten readings of 1 to 10 kWh in a list of dataclasses, an overdue timer with a key
+//! and arguments, and a timer for the year 2099. The node was ended by SIGKILL, so its journal has only the
+//! first five readings.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use super::python::MODULE;
+use super::unpack;
+use crate::support::fetched::{is_there, python_sdk};
+use crate::support::mosquitto::free_port;
+use crate::support::node::{Node, PATIENCE};
+use crate::support::publisher::{Pace, ToPublish, publish};
+use crate::support::subscriber::Subscriber;
+use crate::support::wait_until;
+use crate::support::wire::{Qos, Version};
+
+const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
+
+fn meter() -> Node {
+    let node = Node::new(Path::new(FOGFUN), "", &["--page", "off"]);
+    unpack("ef6d19e-classes", &node);
+    node
+}
+
+/// Returns a `PATH` whose `python3` has StateFun's SDK.
+fn path_with_sdk() -> Option<String> {
+    let python = is_there("the python SDK", python_sdk())?;
+    Some(format!("{}:{}", python.parent().unwrap().display(), std::env::var("PATH").unwrap()))
+}
+
+#[test]
+fn fields_and_timers_of_a_class_are_whole() {
+    let Some(path) = path_with_sdk() else { return };
+    let port = free_port();
+    let mut node = meter();
+    node.start_with(&[("PATH", &path), ("PYTHONPATH", MODULE), ("PORT", &port.to_string())]);
+    node.wait_ready();
+
+    // The report is retained, so the subscriber may come after the timer.
+    let reports = Subscriber::start(port, Version::Mqtt5, "s", "report/#", Qos::ExactlyOnce);
+    let reports = reports.wait_for(1, 2 * PATIENCE, Duration::from_millis(100));
+    let reports: Vec<_> = reports.iter().map(|report| (report.topic.as_str(), report.text())).collect();
+    assert_eq!(reports, [("report/attic", "10 55.0 10.0 1780308000 7")], "{}", node.log_tail());
+
+    let timers = || node.ask(&["timers"])["timers"].as_array().unwrap().len();
+    assert_eq!(timers(), 1);
+    let end = ToPublish { topic: "end/attic".to_owned(), payload: "now".into(), properties: Vec::new() };
+    publish(Pace::new(port, 10), vec![end]).join().unwrap();
+    wait_until("the released timer is cancelled", PATIENCE, || timers() == 0);
+    assert!(node.dead_letters().is_empty(), "{}", node.log_tail());
+    assert!(node.status().0["node"]["degraded"].is_null(), "{}", node.log_tail());
+    node.stop();
+}
+
+#[test]
+fn a_released_journal_is_read() {
+    let output = meter().command(&["why", "home/meter", "attic", "--full"]);
+    assert!(output.status.success(), "{output:?}");
+    let calls = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(calls.matches("meter/attic: reading(").count(), 5, "{calls}");
+    for change in ["1 → 3", "3 → 6", "6 → 10", "10 → 15"] {
+        assert!(calls.contains(&format!("total: {change}")), "{calls}");
+    }
+}
+
+#[test]
+fn a_released_replay_file_and_journal_find_no_difference() {
+    let Some(path) = path_with_sdk() else { return };
+    let node = meter();
+    for arguments in [&["replay", "night.replay"][..], &["replay"]] {
+        let output = Command::new(FOGFUN)
+            .args(arguments)
+            .current_dir(node.data().parent().unwrap())
+            .env("PATH", &path)
+            .env("PYTHONPATH", MODULE)
+            .env("PORT", free_port().to_string())
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && said.contains("5 records replayed"), "{output:?}");
+    }
+}

@@ -1,0 +1,237 @@
+"""Runs the recipes of ef6d19e in the harness."""
+
+import os
+import unittest
+from datetime import datetime
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from threading import Thread
+from unittest import mock
+from urllib.error import HTTPError
+
+import fogfun
+from fogfun.testing import Harness
+from test_class_edits import load
+
+PAGES = (Path(__file__).parent / "recipes.txt").read_text(encoding="utf-8")
+LEAK = "Sending results over HTTP"
+FORECAST = "An answer from a web service"
+MIDNIGHT = object()
+NO_VALUES = ["null", '"unavailable"', '"unknown"', [], {}]
+PAUSE = "A switch that pauses an automation"
+TOPICS = {
+    "Energy per day": "zigbee2mqtt/x/plug",
+    "A motion light": "zigbee2mqtt/x/motion",
+    "An alarm for silent sensors": "sensors/x",
+    "An entity of Home Assistant as input": "zigbee2mqtt/x/sensor",
+    "A debounce": "contacts/x",
+    "At most one notification an hour": "freezers/x",
+    FORECAST: "zigbee2mqtt/x/soil",
+    LEAK: "zigbee2mqtt/x/leak",
+    PAUSE: "zigbee2mqtt/x/sensor",
+}
+
+
+def without_a_reading(field):
+    """Returns what devices send in JSON when they have no value for a field."""
+    return [*NO_VALUES, {"battery": 9}, {field: None}]
+
+
+def block(title, language):
+    return PAGES.split(f"# {title}\n")[1].split(f"```{language}\n")[1].split("```")[0]
+
+
+def harness_of(title, start=None):
+    return Harness(load(block(title, "python")), start=start)
+
+
+def values(effects):
+    return [value for _, value in effects.published]
+
+
+def published(title, steps):
+    """Returns the values that a recipe publishes at each step. An integer is time, and a pair has a topic."""
+    harness = harness_of(title)
+
+    def take(step):
+        if step is MIDNIGHT:
+            return harness.tick("midnight")
+        if isinstance(step, int):
+            return harness.advance(step)
+        return harness.publish(*step) if isinstance(step, tuple) else harness.publish(TOPICS[title], step)
+
+    return [values(take(step)) for step in steps]
+
+
+class Service(BaseHTTPRequestHandler):
+    """Answers with the server's `status` and `rain_mm`."""
+
+    def do_GET(self):
+        self.send_response(self.server.status)
+        self.end_headers()
+        self.wfile.write(b'{"rain_mm": %d}' % self.server.rain_mm)
+
+    def log_message(self, *_):
+        pass
+
+
+class Recipes(unittest.TestCase):
+    def test_energy_adds_up_until_midnight(self):
+        steps = [{"energy": 1}, {"energy": 2.2}, {"energy": 2.2}, {"schedule": "midnight"}, None, MIDNIGHT]
+        steps += [{"energy": 2.5}, {"energy": 0.1}, {"energy": 0.3}]
+        expected = [[0], [1.2], [], [], [], [0], [0.3], [], [0.5]]
+        self.assertEqual(published("Energy per day", steps), expected)
+
+    def test_energy_counts_neither_a_dip_nor_a_reset_as_consumption(self):
+        for readings, expected in [
+            ([1200, 1200.5, 0, 1200.5], 0.5),
+            ([0, 1200, 1200.5], 0.5),
+            ([1200, 1200.5, 3, 3, 1200.5, 1201], 1),
+            ([1200, 1200.5, 1200.25, 1200.5], 0.5),
+            ([1200, 1200.5, 0, 0.25, 0.5, 1], 1.25),
+        ]:
+            steps = [{"energy": kwh} for kwh in readings]
+            *_, last = filter(None, published("Energy per day", steps))
+            self.assertEqual(last, [expected], readings)
+
+    def test_a_record_without_a_reading_adds_no_energy(self):
+        steps = [{"energy": 10}, *without_a_reading("energy"), {"energy": 10.5}]
+        self.assertEqual(published("Energy per day", steps), [[0]] + [[]] * (len(steps) - 2) + [[0.5]])
+
+    def test_a_record_without_a_reading_is_no_motion_no_leak_and_no_drought(self):
+        for title, field in [
+            ("A motion light", "occupancy"),
+            (LEAK, "water_leak"),
+            (FORECAST, "soil_moisture"),
+        ]:
+            with self.subTest(title), mock.patch("urllib.request.urlopen") as service:
+                self.assertFalse(any(published(title, without_a_reading(field))))
+                service.assert_not_called()
+
+    def test_a_record_without_a_reading_leaves_the_heater_as_it_is(self):
+        steps = [{"temperature": 21}, *without_a_reading("temperature")]
+        found = published("An entity of Home Assistant as input", steps)
+        self.assertEqual(found, [[{"state": "OFF"}, 20]] + [[]] * (len(steps) - 1))
+
+    def test_a_text_without_a_reading_is_neither_a_sign_of_life_nor_a_value(self):
+        steps = ["0", 3000, "unavailable", "", 600, "nan", "0"]
+        expected = [[False], [], [], [], [True], [], [False]]
+        self.assertEqual(published("An alarm for silent sensors", steps), expected)
+        steps = ["open", 5, "unavailable", 9, "", 9, "open", 9]
+        self.assertEqual(published("A debounce", steps), [[], ["open"], [], [], [], [], [], []])
+
+    def test_the_light_goes_off_after_the_last_motion(self):
+        motion, on, off = {"occupancy": True}, [{"state": "ON"}, True], [{"state": "OFF"}, False]
+        steps = [motion, 100, motion, {"occupancy": False}, None, 119, 1, 1000]
+        expected = [on, [], on, [], [], [], off, []]
+        self.assertEqual(published("A motion light", steps), expected)
+
+    def test_queued_records_switch_nothing_on_and_the_heater_once(self) -> None:
+        off = {"state": "OFF"}
+        readings = [{"temperature": celsius} for celsius in (18, 22, 19, 21)]
+        for title, records, expected in [
+            ("A motion light", [{"occupancy": True}], []),
+            (FORECAST, [{"soil_moisture": 20}], [off]),
+            ("An entity of Home Assistant as input", readings, [20, off]),
+        ]:
+            harness = harness_of(title)
+            with harness.downtime(600):
+                effects = [harness.publish(TOPICS[title], record) for record in records]
+            effects.append(harness.advance(1))
+            self.assertEqual([value for each in effects for _, value in each.egress], expected, title)
+
+    def test_a_record_that_has_waited_in_the_node_switches_nothing_on(self) -> None:
+        for title, record, seconds, expected in [
+            ("A motion light", {"occupancy": True}, 11, []),
+            (FORECAST, {"soil_moisture": 20}, 600, [{"state": "OFF"}]),
+        ]:
+            harness = harness_of(title)
+            received = harness.now
+            harness.advance(seconds)
+            effects = harness.publish(TOPICS[title], record, time=received)
+            self.assertEqual([value for _, value in effects.egress], expected, title)
+
+    def test_the_alarm_lasts_as_long_as_the_silence(self):
+        steps = ["1", 3599, "2", 3599, 1, 9000, "3"]
+        expected = [[False], [], [], [], [True], [], [False]]
+        self.assertEqual(published("An alarm for silent sensors", steps), expected)
+
+    def test_only_a_steady_change_goes_out(self):
+        steps = ["open", 4, "open", 1, "shut", 2, "open", 9, "shut", 5]
+        expected = [[], [], [], ["open"], [], [], [], [], [], ["shut"]]
+        self.assertEqual(published("A debounce", steps), expected)
+
+    def test_each_leak_is_notified_once(self):
+        wet, dry = {"water_leak": True}, {"water_leak": False}
+        found = published(LEAK, [wet, wet, {"battery": 9}, None, wet, dry, wet])
+        self.assertEqual(found, [["Water in the x"], [], [], [], [], [], ["Water in the x"]])
+
+    def test_a_dry_bed_is_watered_unless_rain_is_forecast(self):
+        server = HTTPServer(("127.0.0.1", 0), Service)
+        Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        environment = {"FORECAST_URL": f"http://127.0.0.1:{server.server_port}/", "no_proxy": "*"}
+
+        def valve(moisture, status, rain_mm):
+            server.status, server.rain_mm = status, rain_mm
+            with mock.patch.dict(os.environ, environment):
+                [[command]] = published(FORECAST, [{"soil_moisture": moisture}])
+            return command["state"]
+
+        self.assertEqual(valve(20, 200, rain_mm=0), "ON")
+        self.assertEqual(valve(20, 200, rain_mm=4), "OFF")
+        self.assertEqual(valve(50, 500, rain_mm=0), "OFF")
+        with self.assertRaises(HTTPError):
+            valve(20, 500, rain_mm=0)
+
+    def test_the_heater_follows_the_target_that_the_user_sets(self):
+        on, off = {"state": "ON"}, {"state": "OFF"}
+        steps = [
+            {"battery": 9},
+            {"temperature": 21},
+            ("home/x/target/set", 22.5),
+            {"temperature": None},
+            {"temperature": 22.5},
+        ]
+        expected = [[], [off, 20], [on, 22.5], [], [off]]
+        self.assertEqual(published("An entity of Home Assistant as input", steps), expected)
+
+    def test_an_old_state_is_converted_once_by_a_record_or_by_the_tick(self):
+        harness = harness_of("A new shape for a state")
+        for room in ["hall", "attic"]:
+            harness.set_state("home/room", room, "visits", 7)
+        harness.publish("home/hall/entered", "front")
+        for room in ["hall", "attic"]:
+            harness.tick("convert", to=("home/room", room))
+            self.assertEqual(harness.state("home/room", room, "visits"), 0)
+        self.assertEqual(harness.state("home/room", "hall", "doors"), {"unknown": 7, "front": 1})
+        self.assertEqual(harness.state("home/room", "attic", "doors"), {"unknown": 7})
+
+    def test_the_light_goes_on_each_day_at_the_time_that_the_user_has_set(self):
+        harness = harness_of("A wake-up time that the user sets", datetime(2027, 1, 11, 6))
+
+        def lights_until(*time):
+            return values(harness.advance(datetime(2027, 1, *time))).count({"state": "ON"})
+
+        self.assertEqual(harness.tick("start").published, [("home/bedroom/wake", "07:00")])
+        self.assertEqual([lights_until(11, 6, 59), lights_until(11, 7)], [0, 1])
+        self.assertEqual(values(harness.publish("home/bedroom/wake/set", "8:15")), ["08:15"])
+        self.assertEqual(harness.tick("start").delayed, [])
+        with self.assertRaises(fogfun.Reject):
+            harness.publish("home/bedroom/wake/set", "25:00")
+        steps = [lights_until(11, 8, 15), lights_until(12, 8, 14), lights_until(18, 8, 15)]
+        self.assertEqual(steps, [1, 0, 7])
+        with harness.downtime(datetime(2027, 1, 19, 11)) as late:
+            pass
+        self.assertEqual((late.published, len(late.delayed)), ([], 1))
+
+    def test_a_paused_fan_ignores_the_humidity(self) -> None:
+        humid = {"humidity": 80}
+        steps = [humid, ("home/x/automatic/set", False), humid, ("home/x/automatic/set", True), humid]
+        on = {"state": "ON"}
+        self.assertEqual(published(PAUSE, steps), [[on, True], [False], [], [True], [on]])
+
+    def test_a_second_notification_waits_for_an_hour(self) -> None:
+        found = published("At most one notification an hour", ["-18", "-5", 3599, "-5", 1, "-5"])
+        self.assertEqual(list(map(len, found)), [0, 1, 0, 0, 0, 1])
