@@ -565,6 +565,28 @@ class Calendar(unittest.TestCase):
                 self.assertEqual(local_time(begin / 1000, zone).isoformat(timespec="minutes"), start)
                 self.assertEqual(end - begin, hours * HOUR * 1000)
 
+    def test_an_offset_moves_the_boundaries_on_the_local_clock(self):
+        for time, size, offset, start, hours in [
+            ("2027-03-01T04:59", 8 * HOUR, 6 * HOUR, "2027-02-28T22:00+01:00", 8),
+            ("2027-03-01T05:00", 8 * HOUR, 22 * HOUR, "2027-03-01T06:00+01:00", 8),
+            ("2027-03-28T02:00", 8 * HOUR, 6 * HOUR, "2027-03-27T22:00+01:00", 7),
+            ("2027-10-31T04:00", DAY, 6 * HOUR, "2027-10-30T06:00+02:00", 25),
+            ("2027-10-31T01:00", HOUR, HOUR / 2, "2027-10-31T02:30+02:00", 1),
+            ("2027-03-03T12:00", 7 * DAY, 6 * DAY, "2027-02-28T00:00+01:00", 168),
+        ]:
+            with self.subTest(time=time):
+                room = Room(size, start=unix(time), zone=BERLIN, offset=offset)
+                room.add(1)
+                room.wait(size + HOUR)
+                [window] = room.closed
+                self.assertEqual(window.start.isoformat(timespec="minutes"), start)
+                self.assertEqual((window.end - window.start).total_seconds(), hours * HOUR)
+
+    def test_an_offset_is_whole_seconds_after_midnight(self):
+        for offset in (-HOUR, 0.5, "06:00"):
+            with self.subTest(offset=offset), self.assertRaisesRegex(ValueError, "`offset`"):
+                Room(DAY, offset=offset)
+
     def test_end_minus_start_is_the_time_that_has_passed(self):
         for size, time, hours in [(HOUR, "2027-10-31T00:30", 1), (DAY, "2027-10-31T12:00", 25)]:
             room = Room(size, start=unix(time), zone=BERLIN)

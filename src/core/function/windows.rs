@@ -172,6 +172,16 @@ impl<A> Windows<A> {
         Self { lateness_ms, ..self }
     }
 
+    /// Lets the windows begin `offset` later by the local clock. With 6 hours, windows of 8 hours begin at
+    /// 06:00, 14:00 and 22:00, and windows of a day at 06:00.
+    ///
+    /// # Panics
+    /// Unless the offset is whole seconds, and at most 366 days. In a `const` this fails at compile time.
+    #[must_use]
+    pub const fn with_offset(self, offset: Duration) -> Self {
+        Self { calendar: self.calendar.shifted(milliseconds(offset)), ..self }
+    }
+
     pub(super) fn name(&self) -> &'static str {
         self.name
     }

@@ -8,6 +8,8 @@ A window reaches from one boundary to a later one. The step decides where the bo
   the hour that repeats at the end of summer time has windows of its own.
 - A longer step has one boundary for each multiple in local time, counted from a Monday's midnight. A time
   that repeats counts at its first occurrence, and one that is skipped is read with the earlier offset.
+
+The *shift*, which users know as the windows' offset, moves all these times of the local clock.
 """
 
 from __future__ import annotations
@@ -27,30 +29,30 @@ def is_step(step: int) -> bool:
     return HOUR % step == 0 or step % DAY == 0 or (step % HOUR == 0 and DAY % step == 0)
 
 
-def windows_at(time: int, size: int, step: int, zone: Zone | None) -> list[tuple[int, int]]:
+def windows_at(time: int, size: int, step: int, zone: Zone | None, shift: int = 0) -> list[tuple[int, int]]:
     """Returns the start and the end of each window that contains `time`, the earliest first."""
     steps = size // step
     # A change of the offset may remove a boundary, or move one past `time`.
     reach = (steps + 3) * step
     find = _short_boundaries if step <= HOUR else _long_boundaries
-    boundaries = sorted(find(time, reach, step, zone))
+    boundaries = sorted(find(time, reach, step, shift, zone))
     return [(start, end) for start, end in zip(boundaries, boundaries[steps:]) if start <= time < end]
 
 
-def _short_boundaries(time: int, reach: int, step: int, zone: Zone | None) -> set[int]:
+def _short_boundaries(time: int, reach: int, step: int, shift: int, zone: Zone | None) -> set[int]:
     offsets = {_offset(time - reach, zone), _offset(time + reach, zone)}
     boundaries = set()
     for offset in offsets:
-        nearest = time - (time + offset) % step
+        nearest = time - (time + offset - shift) % step
         for boundary in range(nearest - reach, nearest + reach, step):
             if len(offsets) == 1 or _offset(boundary, zone) == offset:
                 boundaries.add(boundary)
     return boundaries
 
 
-def _long_boundaries(time: int, reach: int, step: int, zone: Zone | None) -> set[int]:
+def _long_boundaries(time: int, reach: int, step: int, shift: int, zone: Zone | None) -> set[int]:
     local = time + _offset(time, zone)
-    nearest = local - (local - _FIRST_MONDAY) % step
+    nearest = local - (local - _FIRST_MONDAY - shift) % step
     return {_moment_of(boundary, zone) for boundary in range(nearest - reach, nearest + reach, step)}
 
 

@@ -81,6 +81,7 @@ def on_window(
     size: timedelta | float,
     *,
     step: timedelta | float | None = None,
+    offset: timedelta | float = 0,
     lateness: timedelta | float = 0,
     weighted: bool = False,
     reduce: Callable[[Any, Any], Any] | None = None,
@@ -92,7 +93,7 @@ def on_window(
     The arguments are those of `Windows`.
     """
     options = dict(size=size, step=step, lateness=lateness, weighted=weighted, reduce=reduce, initial=initial)
-    return lambda method: WindowMethod(method, name, options)
+    return lambda method: WindowMethod(method, name, {**options, "offset": offset})
 
 
 class WindowMethod:

@@ -135,7 +135,8 @@ class Windows(ValueSpec):
             hours.add(context, fogfun.value(message))
 
     `name` is the name of a state. Durations are timedeltas or seconds. A new window begins every `step`, by
-    default when the last one ends. A window stays open for `lateness` after its end.
+    default when the last one ends. A window stays open for `lateness` after its end. With an `offset` of 6
+    hours, windows of 8 hours begin at 06:00, 14:00 and 22:00.
 
     `on_close` gets a `Window`. With `reduce` it gets a `ReducedWindow`, whose value begins as `initial`, and
     becomes `reduce(value, reading)` with each reading. With `weighted=True` it gets a `WeightedWindow`, which
@@ -149,6 +150,7 @@ class Windows(ValueSpec):
         *,
         on_close: Callable[[Context, Any], Any],
         step: timedelta | float | None = None,
+        offset: timedelta | float = 0,
         lateness: timedelta | float = 0,
         reduce: Callable[[Any, Any], Any] | None = None,
         initial: Any = None,
@@ -157,6 +159,7 @@ class Windows(ValueSpec):
         super().__init__(name, _STATE)
         self._size = self._milliseconds("size", size)
         self._step = self._size if step is None else self._milliseconds("step", step)
+        self._offset = self._milliseconds("offset", offset)
         self._lateness = self._milliseconds("lateness", lateness)
         self._on_close = on_close
         self._reduce = reduce
@@ -180,7 +183,7 @@ class Windows(ValueSpec):
         at = _call_time(now, state) if time is None else _device_time(time, context._zone, now, state)
         if mistake := self._time_mistake(at, now, context._zone):
             raise Reject(f"the time {_text(at, context._zone) if time is None else time} {mistake}")
-        windows = windows_at(at, self._size, self._step, context._zone)
+        windows = windows_at(at, self._size, self._step, context._zone, self._offset)
         if windows[0][1] <= state.closed_until:
             raise Late(
                 f"the reading of {_text(at, context._zone)} is late, and no retry can count it: "
@@ -211,6 +214,8 @@ class Windows(ValueSpec):
             )
         if not 0 < self._size <= _SIZE_MAX or self._size % self._step:
             return "`size` must be a multiple of `step`, and at most 366 days"
+        if not 0 <= self._offset <= _SIZE_MAX or self._offset % SECOND:
+            return "`offset` must be whole seconds between 0 and 366 days. It counts from local midnight"
         if not 0 <= self._lateness <= _SIZE_MAX:
             return "`lateness` must be between 0 and 366 days"
         if self._size + self._lateness > _STEPS_MAX * self._step:

@@ -6,6 +6,8 @@
 //!   So the hour that repeats at the end of summer time has windows of its own.
 //! - A longer step has one boundary for each multiple in local time, counted from a Monday's midnight. A time
 //!   that repeats counts at its first occurrence, and one that is skipped is read with the earlier offset.
+//!
+//! The *shift*, which users know as the windows' offset, moves all these times of the local clock.
 
 use std::ops::Range;
 
@@ -17,12 +19,14 @@ const HOUR_MS: i64 = 3_600 * SECOND_MS;
 pub(super) const DAY_MS: i64 = 24 * HOUR_MS;
 const FIRST_MONDAY_MS: i64 = 4 * DAY_MS;
 
-/// The size and the step of windows.
+/// The size, the step and the shift of windows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Calendar {
     step_ms: i64,
     /// How many steps a window lasts.
     steps: i64,
+    /// Less than a step.
+    shift_ms: i64,
 }
 
 impl Calendar {
@@ -37,7 +41,14 @@ impl Calendar {
             "a step is whole seconds that divide an hour, whole hours that divide a day, or whole days"
         );
         assert!(size_ms > 0 && size_ms % step_ms == 0, "the size of windows is a multiple of their step");
-        Self { step_ms, steps: size_ms / step_ms }
+        Self { step_ms, steps: size_ms / step_ms, shift_ms: 0 }
+    }
+
+    /// # Panics
+    /// Unless the shift is whole seconds.
+    pub(super) const fn shifted(self, shift_ms: i64) -> Self {
+        assert!(shift_ms % SECOND_MS == 0, "the offset of windows is whole seconds");
+        Self { shift_ms: shift_ms % self.step_ms, ..self }
     }
 
     pub(super) const fn size_ms(self) -> i64 {
@@ -68,7 +79,7 @@ impl Calendar {
         offsets.dedup();
         let mut boundaries = Vec::new();
         for &offset in &offsets {
-            let nearest = time_ms - (time_ms + offset).rem_euclid(self.step_ms);
+            let nearest = time_ms - (time_ms + offset - self.shift_ms).rem_euclid(self.step_ms);
             let is_shown = |boundary: &i64| offsets.len() == 1 || offset_ms(*boundary, zone) == offset;
             boundaries.extend(self.around(nearest).filter(is_shown));
         }
@@ -77,7 +88,7 @@ impl Calendar {
 
     fn long_boundaries(self, time_ms: i64, zone: &TimeZone) -> Vec<i64> {
         let local = time_ms + offset_ms(time_ms, zone);
-        let nearest = local - (local - FIRST_MONDAY_MS).rem_euclid(self.step_ms);
+        let nearest = local - (local - FIRST_MONDAY_MS - self.shift_ms).rem_euclid(self.step_ms);
         self.around(nearest).map(|boundary| moment_of(boundary, zone)).collect()
     }
 

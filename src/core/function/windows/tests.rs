@@ -498,6 +498,26 @@ fn hours_and_days_follow_the_local_clock() {
 }
 
 #[test]
+fn an_offset_moves_the_boundaries_on_the_local_clock() {
+    for (time, size, offset, start, hours) in [
+        ("2027-03-01T04:59Z", 8 * HOUR, 6 * HOUR, "2027-02-28T22:00+01:00", 8),
+        ("2027-03-01T05:00Z", 8 * HOUR, 22 * HOUR, "2027-03-01T06:00+01:00", 8),
+        ("2027-03-28T02:00Z", 8 * HOUR, 6 * HOUR, "2027-03-27T22:00+01:00", 7),
+        ("2027-10-31T04:00Z", DAY, 6 * HOUR, "2027-10-30T06:00+02:00", 25),
+        ("2027-10-31T01:00Z", HOUR, HOUR / 2, "2027-10-31T02:30+02:00", 1),
+        ("2027-03-03T12:00Z", 7 * DAY, 6 * DAY, "2027-02-28T00:00+01:00", 168),
+    ] {
+        let windows = Windows::tumbling("hours", seconds(size)).with_offset(seconds(offset));
+        let mut room = Room::at(windows, unix(time), TimeZone::posix(BERLIN).unwrap());
+        room.add(None);
+        room.harness.advance_windows(seconds(size + HOUR)).unwrap();
+        let closed = &room.shared.lock().unwrap().closed;
+        let span = [&closed[0].start, &closed[0].end].map(|time| time.timestamp().as_second());
+        assert_eq!(span, [unix(start), unix(start) + hours * HOUR], "{time}");
+    }
+}
+
+#[test]
 fn a_time_has_the_spellings_of_python() {
     for case in include_str!("../../../../tests/golden/times.jsonl").lines() {
         let case: serde_json::Value = serde_json::from_str(case).unwrap();
