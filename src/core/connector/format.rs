@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `raw` | the bytes | the bytes |
 //! | `text` | UTF-8 → `string`, or the bytes under a custom type | a built-in as text; else UTF-8 bytes |
-//! | `number` | a decimal number → `double`, `int`, `long` or `float` | a numeric built-in as text |
+//! | `number` | a decimal number → `double`, `int`, `long`, `float` or JSON | a numeric built-in as text |
 //! | `json` | the bytes, which must be JSON | a built-in as JSON; else JSON bytes |
 //!
 //! - A byte order mark before JSON is removed, and `nan` in a device's JSON is replaced by `null`.
@@ -41,7 +41,7 @@ pub enum Format {
     /// Validated UTF-8 JSON.
     Json,
     /// A decimal number as text; a value of `io.statefun.types/double`, or of the numeric built-in type that
-    /// `valueType` names.
+    /// `valueType` names. As `fogfun.types/json`, an integer of any size stays exact.
     Number,
 }
 
@@ -145,8 +145,22 @@ fn number(text: &str, typename: &str) -> Result<TypedValue, DecodeError> {
             Ok(value) if value.is_finite() => Ok(value.into()),
             _ => Err(out_of(f32::TYPENAME)),
         },
-        _ if real.is_finite() => Ok(real.into()),
-        _ => Err(out_of(f64::TYPENAME)),
+        _ if !real.is_finite() => Err(out_of(f64::TYPENAME)),
+        JSON_TYPENAME => Ok(TypedValue::new(JSON_TYPENAME, json_number(text, real).into_bytes())),
+        _ => Ok(real.into()),
+    }
+}
+
+/// Keeps all digits of an integer. JSON allows neither a plus sign nor leading zeros.
+fn json_number(text: &str, real: f64) -> String {
+    let digits = text.trim_start_matches(['+', '-']).trim_start_matches('0');
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return serde_json::Value::from(real).to_string();
+    }
+    match digits {
+        "" => "0".to_owned(),
+        _ if real < 0.0 => format!("-{digits}"),
+        _ => digits.to_owned(),
     }
 }
 

@@ -172,7 +172,7 @@ pub(super) fn value_type(
     let allowed: &[&str] = match format? {
         Format::Raw => &BUILTINS,
         Format::Text => &[String::TYPENAME],
-        Format::Number => &[f64::TYPENAME, f32::TYPENAME, i32::TYPENAME, i64::TYPENAME],
+        Format::Number => &[f64::TYPENAME, f32::TYPENAME, i32::TYPENAME, i64::TYPENAME, JSON_TYPENAME],
         Format::Json => &[],
     };
     let is_builtin = text.starts_with(BUILTIN_NAMESPACE);

@@ -483,3 +483,20 @@ fn json_with_a_number_that_a_sensor_does_not_have_is_read() {
 fn json_under_a_custom_type_name_is_never_changed() {
     assert!(value(Format::Json, Some("a/b"), b"{\"t\": nan, \"h\": 4}").is_err());
 }
+
+#[test]
+fn a_number_as_json_keeps_every_digit_of_an_integer() {
+    let json = fogfun_core::connector::format::JSON_TYPENAME;
+    let decode = |text: &'static str| Format::Number.decode(&text.into(), Some(json.into()));
+    for (text, expected) in [
+        ("18446744073709551617", "18446744073709551617"),
+        (" +007 ", "7"),
+        ("-010", "-10"),
+        ("-0", "0"),
+        (".5", "0.5"),
+        ("1e3", "1000.0"),
+    ] {
+        assert_eq!(decode(text).unwrap().bytes(), expected.as_bytes(), "{text}");
+    }
+    assert!(["nan", "1e999", "+-1", "-"].iter().all(|text| decode(text).is_err()));
+}

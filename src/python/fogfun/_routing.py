@@ -123,6 +123,9 @@ def _typed(entry: Any, content: bytes, decoded: Any, record: Incoming, captures:
         whole = {**record._asdict(), "captures": captures, "qos": 2, "format": format, "payload": payload}
         del whole["key"]
         return TypedValue(typename=typename, has_value=True, value=message_json(whole))
+    if format == "number" and typename == JSON_TYPE:
+        number = int(content) if content.strip().lstrip(b"+-").isdigit() else decoded
+        return TypedValue(typename=typename, has_value=True, value=message_json(number))
     if format == "number" and typename in (IntType.typename, LongType.typename):
         return to_value(_BUILT_IN[typename], int(content))
     if format == "number" or (format == "text" and typename == StringType.typename):
