@@ -27,6 +27,8 @@ pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> 
         AlarmKind::ListenerWaits | AlarmKind::FlinkRestarted => false,
         // The messages of a failing function fill the node sooner or later, and a restart keeps them.
         AlarmKind::NothingComesIn | AlarmKind::DeadLetter if is_broker => false,
+        // The node itself replaces a program that answers nothing.
+        kind if kind.is_of_remote_functions() => false,
         _ => need.halts,
     };
     match judgement.needs.iter().find(counts) {

@@ -25,6 +25,7 @@ mod pod;
 mod programs;
 mod progress;
 mod schedules;
+mod stalls;
 mod states;
 
 use std::collections::BTreeMap;
@@ -158,8 +159,10 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(listener::of_listener(status));
         needs.extend(former::of_former_sessions(node));
         needs.extend(former::of_removed_egresses(status));
-        needs.extend(of_endpoints(status, &clock));
-        needs.extend(of_programs(node));
+        let stalls = stalls::find(status, &clock);
+        needs.extend(of_endpoints(status, &clock, &stalls));
+        needs.extend(programs::of_stalls(node, &clock, &stalls));
+        needs.extend(of_programs(node, &stalls));
         needs.extend(of_failing(status, &clock));
         needs.extend(functions::of_lag(status));
     }

@@ -10,6 +10,7 @@ fogfun_core::tiny_limits_in_tests!();
 pub mod copies;
 pub mod health_check;
 pub mod judgement;
+pub mod methods;
 pub mod metrics;
 pub mod probes;
 pub mod referral;

@@ -6,10 +6,11 @@ use std::path::Path;
 use fogfun_advice::copies::{BoardCopy, computes, copies};
 use fogfun_advice::health_check;
 use fogfun_advice::judgement::{Judgement, Need, THIS_BOARD, judge};
+use fogfun_advice::methods::only_skipping;
 use fogfun_advice::probes::{Observation, readiness};
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
 use fogfun_core::admin::wording::with_data;
-use fogfun_core::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, Status};
+use fogfun_core::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, MethodStatus, Status};
 use fogfun_host::process::clock::{LocalTime, wall_ms};
 use fogfun_host::process::logger::printable;
 use fogfun_host::process::ram;
@@ -164,6 +165,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         ("Memory", format!("{memory} of {}", bytes(status.sum(|worker| worker.memory_bytes_max)))),
         ("Storage", format!("{written} written since the start")),
     ];
+    rows.splice(2..2, skipped(status).into_iter().map(|words| ("Skipped", words)));
     rows.extend(node.journal.as_ref().map(|journal| ("Journal", journal_words(journal))));
     rows.extend(catch_up(status).map(|words| ("Catch-up", words)));
     rows.extend(super::listener::rows(status));
@@ -179,6 +181,21 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     rows.extend(status.flink().map(|flink| ("Flink", flink.words())));
     rows.extend(boards);
     rows
+}
+
+/// Describes each method that has only skipped records. That is no problem of the node: a button's method
+/// rightly skips all reports until the first press.
+fn skipped(status: &Status) -> Vec<String> {
+    let describe = |method: MethodStatus| {
+        let records = match method.skipped {
+            1 => "the only record".to_owned(),
+            count => format!("all {} records", grouped(count)),
+        };
+        let reason = method.skip_reason.unwrap_or_default();
+        let words = format!("{records} for `{}` of {}, as on {reason}", method.name, method.function_type);
+        printable(&words, &[]).to_string()
+    };
+    only_skipping(status).into_iter().map(describe).collect()
 }
 
 fn journal_words(journal: &JournalStatus) -> String {
@@ -343,5 +360,21 @@ mod tests {
         let worker = serde_json::json!({ "messages_delayed": 1, "sessions": [{ "outbox_entries": 3 }] });
         let status = serde_json::json!({ "workers": [worker] }).into();
         assert_eq!(waiting(&status), "3 results to send, 1 timer");
+    }
+
+    #[test]
+    fn skipped_records_are_shown_only_while_no_worker_has_run_their_method() {
+        let with_other_worker = |other: Value| {
+            let method = serde_json::json!({ "name": "m", "skipped": 2, "skip_reason": "t: it needs `a`" });
+            let workers = [method, other].map(|mut method| {
+                method["function_type"] = "a/f".into();
+                serde_json::json!({ "endpoints": [{ "methods": [method] }] })
+            });
+            skipped(&serde_json::json!({ "workers": workers }).into())
+        };
+        let row = "all 3 records for `m` of a/f, as on t: it needs `a`";
+        assert_eq!(with_other_worker(serde_json::json!({ "name": "m", "skipped": 1 })), [row]);
+        assert_eq!(with_other_worker(serde_json::json!({ "name": "n", "has_taken_record": true })).len(), 1);
+        assert!(with_other_worker(serde_json::json!({ "name": "m", "has_taken_record": true })).is_empty());
     }
 }

@@ -18,7 +18,7 @@ from unittest import mock
 
 import fogfun
 from fogfun._batch import Handler
-from fogfun._errors import explain
+from fogfun._errors import Skipped, explain, report_unused
 from fogfun._wire import field, fields
 from fogfun.testing import Harness
 from statefun import BoolType, IntType, StatefulFunctions, StringType, ValueSpec
@@ -57,6 +57,34 @@ def logged(code):
         return code(context, message)
 
     return call
+
+
+class NotesForTheNode(unittest.TestCase):
+    def notes(self, code, texts, extension=OFFER):
+        with contextlib.redirect_stderr(io.StringIO()) as self.log:
+            reply = fields(on_thread(program(code, SEEN), request(texts, extension)))
+        wanted = [(number, content) for number, content in reply if number in (1001, 1003, 1004)]
+        return [content if number == 1001 else fields(content) for number, content in wanted]
+
+    def test_each_skipped_message_has_its_method_and_reason_also_before_a_failure(self):
+        def code(_, message):
+            if (text := message.as_string()) == "fail":
+                raise ValueError
+            return None if text == "run" else Skipped(f"no {text}", "plug")
+
+        expected = [3, [(1, 0), (1, 3), (2, b"plug"), (3, b"no a")], [(1, 2), (2, b"plug"), (3, b"no b")]]
+        self.assertEqual(self.notes(code, ["a", "run", "b", "a"]), expected)
+        self.assertEqual(self.notes(code, ["a", "run", "b", "a", "fail", "b"]), expected)
+        self.assertEqual(self.notes(code, ["a"], extension=b""), [])
+
+    def test_an_unused_attribute_is_logged_once_and_in_each_reply_that_has_loaded_it(self):
+        def code(_context, _message):
+            report_unused("a/f", "seen", "kwh")
+
+        for lines in (1, 0):
+            self.assertEqual(self.notes(code, ["a", "b"]), [[(1, b"seen"), (2, b"kwh")]])
+            self.assertEqual(self.log.getvalue().count('Key("kwh")'), lines)
+        self.assertEqual(self.notes(lambda _context, _message: None, ["a"]), [])
 
 
 class NothingVanishes(unittest.TestCase):

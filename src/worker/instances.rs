@@ -288,6 +288,10 @@ impl Instances {
         self.free.push(index);
     }
 
+    pub(crate) fn peek(&self, index: InstanceIndex) -> Option<&Instance> {
+        self.slots.get(index.0)?.as_ref()
+    }
+
     /// Iterates in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (InstanceIndex, &Instance)> {
         let slots = self.slots.iter().enumerate();

@@ -48,6 +48,7 @@ use fogfun_core::remote::url::Url;
 use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::Wiring;
+use methods::{Methods, SkippedRecord};
 
 use super::call_context::{CallContext, Next};
 use super::call_table::CallTable;
@@ -58,6 +59,7 @@ use super::memory::Share;
 
 mod delays;
 mod failures;
+mod methods;
 mod replies;
 mod status;
 mod waiting;
@@ -86,6 +88,9 @@ struct RemoteType {
     /// The time per message in the last two calls. One slow call may only be a start.
     per_message_us: [u64; 2],
     health: Health,
+    methods: Methods,
+    /// When the function's program last began to serve.
+    serving_since: Instant,
     last_error: Option<String>,
 }
 
@@ -105,6 +110,8 @@ struct UrlBreaker {
     breaker: CircuitBreaker<InstanceIndex>,
     permits: usize,
     down_since: Option<Instant>,
+    /// When a request other than a probe was last answered.
+    answered: Option<Instant>,
     last_error: Option<FailedCall>,
 }
 
@@ -119,10 +126,14 @@ struct Batch {
     asked_at: Instant,
     /// When the circuit breaker last admitted the call.
     began: Instant,
+    /// Since when the messages wait for their turn or for an answer. An error is an answer too.
+    waits_since: Option<Instant>,
     /// When the first of the latest consecutive attempts that timed out began.
     timed_out_since: Option<Instant>,
     /// Whether a request with the first message has timed out, or was broken by the end of its program.
     is_suspect: bool,
+    /// Whether the node has replaced the program because it left this suspect unanswered.
+    is_prime_suspect: bool,
     /// The duration of the latest call.
     took: Duration,
     /// The wall clock that the function was told in the latest call.
@@ -156,6 +167,8 @@ struct Batch {
     stop: Option<Stop>,
     /// The records that the reply has skipped. They are counted once it is applied.
     skipped: u32,
+    /// Those of the skipped records whose method and reason are known.
+    skipped_records: Vec<SkippedRecord>,
 }
 
 impl Remote {
@@ -183,6 +196,8 @@ impl Remote {
             held: VecDeque::new(),
             per_message_us: [0; 2],
             health: Health::default(),
+            methods: Methods::default(),
+            serving_since: Instant::MIN,
             name: function_type.clone(),
             last_error: None,
         });
@@ -196,7 +211,14 @@ impl Remote {
         let permits = usize::from(config.transport.pool_size).div_ceil(workers).max(1);
         let retry = &config.retry;
         let breaker = CircuitBreaker::new(permits, retry.backoff_first, retry.backoff_max);
-        self.breakers.push(UrlBreaker { url, breaker, permits, down_since: None, last_error: None });
+        self.breakers.push(UrlBreaker {
+            url,
+            breaker,
+            permits,
+            down_since: None,
+            answered: None,
+            last_error: None,
+        });
         self.breakers.len() - 1
     }
 
@@ -241,6 +263,7 @@ impl Remote {
         batch.is_in_flight = false;
         let began = batch.began;
         let function = batch.function;
+        let trial = batch.trial();
         let probe = batch.probe.take();
         let timed_out =
             matches!(outcome, CallOutcome::Failed { failure: CallFailure::TimedOut | CallFailure::Hung, .. });
@@ -272,7 +295,17 @@ impl Remote {
             counts.remote_invocation_failures += u64::from(!is_reply);
         }
         let breaker = self.leave_breaker(context, ended);
+        if ended == Ended::Answered && probe.is_none() {
+            self.breakers[breaker].answered = Some(context.now);
+            self.calls.batch(context.index).waits_since = None;
+        }
+        if timed_out && matches!(trial, Trial::Suspect | Trial::Probe) {
+            self.note_replacement(context);
+        }
+        let has_suspects_turn = self.calls.batch(context.index).permit == Some(Pace::Suspect);
         match &result {
+            // The first address to time out is the likeliest cause. If it tries first, it is the one to rest.
+            AttemptResult::Reply(_) if has_suspects_turn && matches!(probe, Some(Failure::Silence)) => {}
             // The address keeps its permit for the probe, which the next suspect could hang.
             AttemptResult::Hung(_) if probe.is_none() => self.note_hang(context),
             AttemptResult::Reply(_) if probe.is_none() => {
@@ -365,6 +398,9 @@ impl Remote {
     /// `room` is the memory that effects may still take.
     pub(super) fn call(&mut self, context: &mut CallContext<'_, impl BaseRead>, room: usize) -> Next {
         let batch = self.calls.batch(context.index);
+        if batch.probe.is_none() {
+            batch.waits_since.get_or_insert(context.now);
+        }
         let function = &mut self.types[batch.function.0];
         match function.learning {
             Learning::Known => {}
@@ -392,6 +428,7 @@ impl Remote {
             let pace = match instance.pace {
                 _ if !function.is_program() => instance.pace,
                 _ if batch.probe.is_some() => Pace::Probe,
+                Pace::Quick | Pace::Unproven if batch.is_prime_suspect => Pace::PrimeSuspect,
                 Pace::Quick | Pace::Unproven if batch.is_suspect => Pace::Suspect,
                 pace => pace,
             };
@@ -517,9 +554,12 @@ impl Remote {
         }
     }
 
-    /// Makes all functions declare their states again, because their code has changed.
+    /// Forgets the states and the methods of all functions, because their code has changed.
     pub(super) fn outdate_specs(&mut self) {
-        self.types.iter_mut().for_each(|function| function.specs.outdate());
+        for function in &mut self.types {
+            function.specs.outdate();
+            function.methods = Methods::default();
+        }
     }
 
     pub(super) fn calls(&self) -> &CallTable<impl Sized + use<>> {
@@ -549,8 +589,10 @@ impl Batch {
             split: Split::default(),
             asked_at: now,
             began: now,
+            waits_since: None,
             timed_out_since: None,
             is_suspect: false,
+            is_prime_suspect: false,
             took: Duration::MIN,
             unix_us: None,
             specs_version: 0,
@@ -568,6 +610,7 @@ impl Batch {
             reply: None,
             stop: None,
             skipped: 0,
+            skipped_records: Vec::new(),
         }
     }
 
@@ -575,7 +618,9 @@ impl Batch {
     fn pass(&mut self, envelopes: u32) {
         self.split.consumed(envelopes);
         self.envelopes = 0;
+        self.waits_since = None;
         self.is_suspect = false;
+        self.is_prime_suspect = false;
         self.has_outdated_specs = false;
         self.tries = 0;
         self.failed_again = None;

@@ -67,6 +67,30 @@ fn an_exit_in_a_function_fails_only_its_message() {
     }
 }
 
+#[test]
+fn a_forked_child_ends_when_it_leaves_the_function() {
+    for (is_async, transport) in [("", FRAMES), ("1", FRAMES), ("", HTTP), ("1", HTTP)] {
+        let Some(mut stage) = Stage::with_python("") else { return };
+        stage.start(&[("ASYNC", is_async), transport]);
+        for (count, how, code) in [("1", "exit", "7"), ("2", "raise", "1"), ("3", "return", "0")] {
+            assert_eq!(stage.ask("counter/a", &format!("fork {how}")), count);
+            assert_eq!(stage.read("child"), code);
+        }
+        assert!(!stage.node.log().contains("failed"), "{}", stage.node.log_tail());
+    }
+}
+
+#[test]
+fn a_program_that_answers_none_of_several_ids_is_stalled_but_healthy() {
+    let Some(mut stage) = Stage::with_python("") else { return };
+    stage.start(&[("ASYNC", "1")]);
+    stage.ask("counter/first", "count");
+    ["a", "b"].iter().for_each(|id| stage.send(&format!("counter/{id}"), "block 1000"));
+    wait_until("the node is stalled", 2 * PATIENCE, || stage.node.status().1 == Some(4));
+    assert!(stage.says(&["status"]).contains("although 2 ids wait"), "{}", stage.says(&["status"]));
+    assert!(stage.node.command(&["status", "--healthy"]).status.success());
+}
+
 /// With pauses that double before each restart, the twelve ends would hold up all ids for minutes.
 #[test]
 fn messages_that_end_the_program_hold_up_other_ids_only_briefly() {

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::programs::explains_outage;
+use super::stalls::Stall;
 use super::{
     AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier, followed_by,
     short_with_remedy,
 };
 
 /// Returns one need per URL that does not answer, or where a function fails on every message.
-pub(super) fn of_endpoints(status: &Status, clock: &Clock) -> Vec<Need> {
+pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Need> {
     let mut needs = BTreeMap::<&str, Need>::new();
     for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
         let lasting = |since: Option<u64>, time_ms| since.filter(|since| clock.age_ms(*since) >= time_ms);
@@ -20,13 +21,18 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock) -> Vec<Need> {
         // Only a node of an earlier version does not name the functions that fail.
         let failing =
             if endpoint.failing.is_empty() { lasting(endpoint.failing_since_ms, GRACE_MS) } else { None };
-        // A function that hangs for every id has a need of its own.
+        // A function that hangs for every id has a need of its own, and so has a stalled program.
         let address = endpoint.unanswered.as_deref();
         let is_reported = endpoint.failing.iter().any(|function| {
             lasting(Some(function.since_ms), GRACE_MS).is_some()
                 && address.is_some_and(|address| address.starts_with(&format!("{}/", function.function_type)))
         });
-        let slow = if is_reported { None } else { lasting(endpoint.unanswered_since_ms, HANGS_AFTER_MS) };
+        let is_stalled = stalls.iter().any(|stall| endpoint.program.as_deref() == Some(stall.program));
+        let slow = if is_reported || is_stalled {
+            None
+        } else {
+            lasting(endpoint.unanswered_since_ms, HANGS_AFTER_MS)
+        };
         let Some(since) = down.or(failing).or(slow) else {
             continue;
         };

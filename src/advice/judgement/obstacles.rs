@@ -12,7 +12,7 @@ use super::{AlarmKind, Need, Platform, THIS_BOARD, judge, of_programs, pod};
 /// The obstacles that a board's own programs and calls show.
 pub fn seen(status: &Status) -> Vec<FaultStatus> {
     let node = &status.node;
-    let needs = if node.serving { judge(status, 0).needs } else { of_programs(node) };
+    let needs = if node.serving { judge(status, 0).needs } else { of_programs(node, &[]) };
     let obstacle = |need: Need| {
         let kind = match need.kind {
             AlarmKind::ProgramEnded | AlarmKind::ProgramSilent => FaultKind::NoFunctions,

@@ -4,11 +4,23 @@ use fogfun_core::admin::sentences::cause_and_remedy;
 use fogfun_core::admin::status::{HostStatus, ProgramStatus};
 use fogfun_core::admin::{EndpointStatus, ProgramState};
 
-use super::{AlarmKind, GRACE_MS, Need, because};
+use super::stalls::Stall;
+use super::{AlarmKind, Clock, GRACE_MS, Need, because};
 
 /// Returns one need per program that keeps exiting or hanging, or that runs without serving.
-pub(super) fn of_programs(node: &HostStatus) -> Vec<Need> {
-    node.programs.iter().filter_map(|program| Some(ProgramFault::of(program)?.need(program))).collect()
+pub(super) fn of_programs(node: &HostStatus, stalls: &[Stall<'_>]) -> Vec<Need> {
+    let need = |program: &ProgramStatus| {
+        let halts = stalls.iter().any(|stall| stall.program == program.program);
+        Some(Need { halts, ..ProgramFault::of(program)?.need(program) })
+    };
+    node.programs.iter().filter_map(need).collect()
+}
+
+/// Returns one need per stall that no fault of its program explains.
+pub(super) fn of_stalls(node: &HostStatus, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Need> {
+    let has_fault =
+        |name| node.programs.iter().any(|it| it.program == name && ProgramFault::of(it).is_some());
+    stalls.iter().filter(|stall| !has_fault(stall.program)).map(|stall| stall.need(clock)).collect()
 }
 
 /// Whether the need of the endpoint's own program says why the endpoint is down.

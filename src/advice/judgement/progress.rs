@@ -21,7 +21,8 @@ use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Need, Sta
 
 /// Reports a stall that none of the `reported` needs explains.
 pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Need]) -> Vec<Need> {
-    if reported.iter().any(|need| need.halts) {
+    // A stalled program holds up no commit, no client and no result that exists.
+    if reported.iter().any(|need| need.halts && !need.kind.is_of_remote_functions()) {
         return Vec::new();
     }
     // Clients and results wait for the commit too.

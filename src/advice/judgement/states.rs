@@ -1,6 +1,8 @@
 //! Problems of stored states: those that no function uses, and a migration or rename that does not go on.
 
-use fogfun_core::admin::{Action, Migration, NameCheck, RenameStatus, UnusedStates};
+use std::collections::BTreeSet;
+
+use fogfun_core::admin::{Action, Migration, NameCheck, RenameStatus, UnusedAttribute, UnusedStates};
 
 use super::{AlarmKind, Need, Status, because};
 
@@ -13,7 +15,11 @@ pub(super) fn of_states(status: &Status) -> Vec<Need> {
             needs.push(of_rename(status, rename));
         }
     }
-    needs.extend(status.node.unused_states.iter().map(of_unused));
+    let has_classes = status.node.programs.iter().any(|program| program.program.starts_with(CLASSES_COMMAND));
+    needs.extend(status.node.unused_states.iter().map(|unused| of_unused(unused, has_classes)));
+    let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
+    let attributes: BTreeSet<_> = endpoints.flat_map(|endpoint| &endpoint.unused_attributes).collect();
+    needs.extend(attributes.into_iter().map(of_unused_attribute));
     needs
 }
 
@@ -60,8 +66,16 @@ fn of_rename(
 }
 
 /// The usual cause is a rename, so the command renames. The new name is not known, and has a placeholder.
-fn of_unused(unused: &UnusedStates) -> Need {
+fn of_unused(unused: &UnusedStates, has_classes: bool) -> Need {
     let (placeholder, advice) = match unused.name {
+        Some(_) if has_classes => (
+            "NEW_NAME",
+            "If you have renamed a field, keep its stored name with `Field(…, name=\"OLD_NAME\")`, or run the command that follows, with the new name for NEW_NAME. Otherwise delete the state with `fogfun state delete TYPE NAME --all-ids`.",
+        ),
+        None if has_classes => (
+            "NEW_TYPE",
+            "If you have renamed a class, keep its stored name with `name=\"OLD_NAME\"` after `app=app`, or run the command that follows, with the new type for NEW_TYPE. Otherwise delete the states with `fogfun state delete TYPE --all-ids`.",
+        ),
         Some(_) => (
             "NEW_NAME",
             "If the state was renamed, run the command that follows, with the new name for NEW_NAME. Otherwise delete it with `fogfun state delete TYPE NAME --all-ids`.",
@@ -79,6 +93,14 @@ fn of_unused(unused: &UnusedStates) -> Need {
     Need::new(AlarmKind::StatesUnused, unused.text(), advice).with_command(&rename.command())
 }
 
+fn of_unused_attribute(UnusedAttribute { function_type, state, attribute }: &UnusedAttribute) -> Need {
+    let text = format!(
+        "The state `{state}` of {function_type} was read with the attribute `{attribute}`, which its dataclass does not declare"
+    );
+    let advice = "Its value is kept. If you have renamed it, keep its stored name, as in `Annotated[float, Key(\"OLD_NAME\")]`. Otherwise remove it with `fogfun state set`, and restart the node.";
+    Need::new(AlarmKind::StatesUnused, text, advice)
+}
+
 fn of_migration(status: &Status) -> Option<Need> {
     let migration = status.migration()?;
     let text = format!("`{}` is not finished", migration.command);
@@ -93,6 +115,9 @@ fn of_migration(status: &Status) -> Option<Need> {
     (!status.node.serving)
         .then(|| Need::new(AlarmKind::MigrationUnfinished, text, advice).with_command(&migration.command))
 }
+
+/// How the node starts an application of Python classes.
+const CLASSES_COMMAND: &str = "python3 -m fogfun ";
 
 #[cfg(test)]
 mod tests {
@@ -128,5 +153,26 @@ mod tests {
         assert_eq!(judged(false, None).needs[0].command.as_deref(), Some("fogfun state rename a/b a/c"));
         let text = "`fogfun state rename a/b a/c` is not finished: storage is damaged";
         assert_eq!(judged(true, Some("storage is damaged")).needs[0].text, text);
+    }
+
+    #[test]
+    fn a_user_of_classes_is_first_told_to_keep_the_stored_name() {
+        let unused = json!([{ "function_type": "home/old" }, { "function_type": "home/meter", "name": "a" }]);
+        for (program, has_classes) in [("python3 -m fogfun app.py", true), ("python3 f.py", false)] {
+            let node = json!({ "unused_states": unused, "programs": [{ "program": program }] });
+            let needs = judge(&json!({ "node": node }).into(), 0).needs;
+            let first_remedies = needs.iter().map(|need| need.advice.split("command").next().unwrap());
+            assert_eq!(first_remedies.map(|it| it.contains("name=")).collect::<Vec<_>>(), [has_classes; 2]);
+        }
+    }
+
+    #[test]
+    fn an_unused_attribute_is_named_once_for_all_workers() {
+        let unused = json!([{ "function_type": "home/meter", "state": "last", "attribute": "kwh" }]);
+        let worker = json!({ "endpoints": [{ "unused_attributes": unused }] });
+        let judgement = judge(&json!({ "node": { "serving": true }, "workers": [worker, worker] }).into(), 0);
+        let [need] = &judgement.needs[..] else { panic!("{judgement:?}") };
+        assert!(need.text.contains("`last` of home/meter") && need.text.contains("`kwh`"), "{need:?}");
+        assert!(need.advice.contains("Key(") && !need.halts, "{need:?}");
     }
 }

@@ -123,7 +123,9 @@ catalogue! {
         EndpointFailing = "endpoint-failing" => "A remote function fails on every message.";
         EndpointDown = "endpoint-down" =>
             "An endpoint does not answer, or answers 408, 429, 502, 503 or 504.";
-        EndpointSlow = "endpoint-slow" => "A call has been unanswered for 10 s.";
+        EndpointSlow = "endpoint-slow" =>
+            "A call has been unanswered for 10 s. If several ids wait and a program has answered none for \
+             30 s, the node is [stalled](module-yaml.md#programs).";
         FunctionBehind = "function-behind" =>
             "A function needs 30 s or more for its waiting messages. This is normal after an outage.";
         ProgramEnded = "program-ended", ProgramKeepsEnding = "program-keeps-ending" =>
@@ -159,7 +161,8 @@ catalogue! {
      the data](commands.md#renaming-and-deleting-for-all-ids)." {
         MessagesUnbound = "messages_unbound" =>
             "Messages wait for a function type that is not bound. `fogfun messages drop TYPE` deletes them.";
-        StatesUnused = "states-unused" => "No function reads some stored states.";
+        StatesUnused = "states-unused" =>
+            "No function reads some stored states, or an attribute of a stored dataclass.";
         MigrationUnfinished = "migration-unfinished" =>
             "A rename or deletion cannot continue, so its function types are paused. `status` says why.";
         EgressRemoved = "egress-removed", OtherKind = "other-kind" =>
@@ -245,7 +248,8 @@ catalogue! {
         QosGrantedLower = "qos-granted-lower",
         QosLowered = "qos-lowered",
         SubscribeUnanswered = "subscribe-unanswered" =>
-            "The broker lowers the QoS or ignores a subscription, so records are not delivered exactly once.";
+            "The broker lowers the QoS, ignores a subscription, or cannot tell overlapping filters apart. \
+             So records are not delivered exactly once.";
         RetainUnavailable = "retain-unavailable" =>
             "The broker retains nothing, so records leave without that flag.";
         RepeatSuspected = "repeat-suspected" =>

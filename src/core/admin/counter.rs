@@ -18,7 +18,8 @@ catalogue! {
         RecordsUnmatched = "records-unmatched" =>
             "A record was skipped, because its topic lacks the text around a capture, as in `{id}_motion`.";
         RecordsSkipped = "records-skipped" =>
-            "A Python class has skipped a record that lacks a field of its method. `fogfun dev` names the field.";
+            "A Python class has skipped a record that lacks a field of its method. `fogfun dev` names the \
+             field, and so does `status` if the method has skipped all its records.";
         RecordsRefused = "records-refused", RepliesOverHttp = "replies-over-http" =>
             "A record that came over HTTP was refused, or got a reply.";
         FieldsLeftOut = "fields-left-out" => "A field of a point for InfluxDB was null, NaN or infinite.";

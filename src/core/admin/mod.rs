@@ -16,6 +16,7 @@ pub use ids::{
     SentEntry, Series, StateFilter, TimerEntry, WaitingEntry,
 };
 pub use listener::{ClientStatus, ListenerStatus, ListenerTrouble};
+pub use methods::{MethodStatus, UnusedAttribute};
 pub use migration::{
     Action, MIGRATION_ID, Migration, MigrationCounts, MigrationStatus, NameCheck, Rename, RenameStatus,
 };
@@ -45,6 +46,7 @@ pub mod intake;
 mod keyword;
 mod lenient;
 mod listener;
+mod methods;
 mod migration;
 mod platform;
 mod read;
@@ -503,6 +505,13 @@ pub struct EndpointStatus {
     pub unanswered_since_ms: Option<u64>,
     /// The address of that call.
     pub unanswered: Option<String>,
+    /// When a program last answered a call with messages, in milliseconds of runtime time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answered_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub methods: Vec<MethodStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unused_attributes: Vec<UnusedAttribute>,
     pub last_error: Option<FailedCall>,
 }
 

@@ -3,12 +3,17 @@
 //! ```text
 //! InvocationBatchRequest   1000 extension: Extension
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
-//! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us
+//! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
+//!                          · 1004 unused_attribute: UnusedAttribute, …
 //! Stop                     1 handled · 2 error · 3 is_rejection
+//! Skip                     1 position, … · 2 method · 3 reason
+//! UnusedAttribute          1 state · 2 attribute
 //! ```
 //! A reply with a `Stop` is *partial*. Its result has the effects of the first `handled` messages, the next
 //! message has failed, and the rest did not run. A caller that skips the field would take all messages as
 //! handled, so a function sends it only if the request has `takes_partial_reply`.
+
+use smol_str::SmolStr;
 
 use super::outcome::printable;
 use crate::value::protobuf::{Reader, WireError, put_bool, put_bytes};
@@ -123,6 +128,44 @@ pub fn skipped(body: &[u8], handled: u32) -> u32 {
     count.unwrap_or(0).min(handled)
 }
 
+/// Why a class has not run a method for a record. Each text is one printable line.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Skip {
+    pub method: SmolStr,
+    pub reason: SmolStr,
+}
+
+/// Reads for each of the `handled` messages whether and why it was skipped. The list is empty if the reply
+/// names no skipped message. An older Python module names none, and only says how many it has [`skipped`].
+pub fn skips(body: &[u8], handled: u32) -> Vec<Option<Skip>> {
+    let mut skips = Vec::new();
+    for encoded in repeats(body, SKIP) {
+        let skip = Skip { method: text(encoded, METHOD).into(), reason: text(encoded, REASON).into() };
+        skips.resize(handled as usize, None);
+        for field in Reader::new(encoded).map_while(Result::ok).filter(|field| field.number == POSITION) {
+            let position = field.varint().ok().and_then(|position| usize::try_from(position).ok());
+            if let Some(entry) = position.and_then(|position| skips.get_mut(position)) {
+                *entry = Some(skip.clone());
+            }
+        }
+    }
+    skips
+}
+
+/// Reads the stored attributes that the function's dataclasses lack, each as the state's name and its own.
+pub fn unused_attributes(body: &[u8]) -> impl Iterator<Item = (String, String)> {
+    repeats(body, UNUSED_ATTRIBUTE).map(|encoded| (text(encoded, STATE), text(encoded, ATTRIBUTE)))
+}
+
+fn repeats(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
+    let fields = Reader::new(message).map_while(Result::ok);
+    fields.filter(move |field| field.number == number).filter_map(|field| field.bytes().ok())
+}
+
+fn text(message: &[u8], number: u32) -> String {
+    repeats(message, number).last().map(printable).unwrap_or_default()
+}
+
 /// Reads how much later than the first message each further one began, if the function says so.
 pub fn elapsed_us(body: &[u8]) -> Vec<u64> {
     let field = Reader::new(body).map_while(Result::ok).find(|field| field.number == ELAPSED);
@@ -140,6 +183,15 @@ const ZONE_RULES: u32 = 3;
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;
 const ELAPSED: u32 = 1_002;
+const SKIP: u32 = 1_003;
+const UNUSED_ATTRIBUTE: u32 = 1_004;
+// Fields of Skip.
+const POSITION: u32 = 1;
+const METHOD: u32 = 2;
+const REASON: u32 = 3;
+// Fields of UnusedAttribute.
+const STATE: u32 = 1;
+const ATTRIBUTE: u32 = 2;
 // Fields of Stop.
 const HANDLED: u32 = 1;
 const ERROR: u32 = 2;
@@ -169,5 +221,19 @@ mod tests {
         assert!(matches!(Stop::read(body, 2), Err(StopError::BeyondBatch { handled: 2, sent: 2 })));
         assert!(matches!(Stop::read(&body[..body.len() - 1], 3), Err(StopError::Malformed(_))));
         assert_eq!(Stop::read(&body[..3], 3).unwrap(), None);
+    }
+
+    #[test]
+    fn a_skip_belongs_to_the_handled_messages_that_it_names() {
+        let body = b"\xc8\x3e\x02\xda\x3e\x0e\x08\x00\x08\x02\x08\x09\x12\x01m\x1a\x03a\nb";
+        let skip = Some(Skip { method: "m".into(), reason: "a b".into() });
+        assert_eq!(skips(body, 3), [skip.clone(), None, skip]);
+        assert_eq!((skipped(&body[..3], 3), skips(&body[..3], 3)), (2, Vec::new()));
+    }
+
+    #[test]
+    fn an_unused_attribute_names_its_state() {
+        let unused: Vec<_> = unused_attributes(b"\xa2\x06\x00\xe2\x3e\x06\x0a\x01s\x12\x01a").collect();
+        assert_eq!(unused, [("s".to_owned(), "a".to_owned())]);
     }
 }

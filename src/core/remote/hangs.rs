@@ -4,7 +4,7 @@
 //! |---|---|
 //! | timed out; ordinary, or several suspects | it may be slow: the worker retries it as a suspect |
 //! | timed out; a probe | replace the program |
-//! | timed out; one suspect, and an earlier call may still run | replace the program, and repeat the call |
+//! | timed out; one suspect, and an earlier call may still run | replace the program, and blame no message |
 //! | timed out; one suspect, and no earlier call timed out | replace the program, and blame the message |
 //! | got no connection, as all calls for a whole timeout | replace the program |
 //!
@@ -43,9 +43,8 @@ pub struct Sent {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Finding {
     Nothing,
+    /// The program hangs, perhaps because of an earlier call.
     ProgramHangs,
-    /// The program hangs, perhaps because of an earlier call. This call must be repeated.
-    ProgramHungBefore,
     MessageHangs,
 }
 
@@ -76,9 +75,8 @@ impl Hangs {
                 self.has_abandoned = true;
                 match sent.trial {
                     Trial::Ordinary | Trial::Suspects => Finding::Nothing,
-                    Trial::Probe => Finding::ProgramHangs,
                     Trial::Suspect if sent.is_fair => Finding::MessageHangs,
-                    Trial::Suspect => Finding::ProgramHungBefore,
+                    Trial::Suspect | Trial::Probe => Finding::ProgramHangs,
                 }
             }
         };
@@ -116,7 +114,7 @@ mod tests {
         let now = Instant::MIN;
         assert_eq!(call(&mut hangs, now, Trial::Ordinary, LATE), Finding::Nothing);
         assert_eq!(call(&mut hangs, now, Trial::Suspects, LATE), Finding::Nothing);
-        assert_eq!(call(&mut hangs, now, Trial::Suspect, LATE), Finding::ProgramHungBefore);
+        assert_eq!(call(&mut hangs, now, Trial::Suspect, LATE), Finding::ProgramHangs);
         hangs.on_start();
         assert_eq!(call(&mut hangs, now, Trial::Suspect, LATE), Finding::MessageHangs);
         assert_eq!(hangs.in_a_row(), 2);

@@ -6,7 +6,9 @@
 
 use std::sync::Arc;
 
+use serde::Deserialize;
 use serde_json::Value;
+use smol_str::SmolStr;
 
 use crate::state::value::Envelope;
 
@@ -23,6 +25,28 @@ pub fn call_text(bytes: &[u8]) -> Option<String> {
         arguments.push(format!("{name}={value}"));
     }
     Some(format!("{}({})", call["method"].as_str()?, arguments.join(", ")))
+}
+
+/// Returns the method of a record. A record from Kafka names none, so its topic stands for the method.
+pub fn of_record(record: &Envelope) -> Option<&str> {
+    let headers = record.headers.as_ref()?;
+    match headers.text("method") {
+        None if headers.bytes("qos").is_none() => headers.text("topic"),
+        method => method,
+    }
+}
+
+/// Returns the method of a record, a tick, a call or a timer.
+pub fn of_message(message: &Envelope) -> Option<SmolStr> {
+    #[derive(Deserialize)]
+    struct Call {
+        method: String,
+    }
+
+    if message.value.typename == CALL_TYPENAME {
+        return serde_json::from_slice(message.value.bytes()).ok().map(|call: Call| call.method.into());
+    }
+    of_record(message).or_else(|| message.headers.as_ref()?.text("schedule")).map(SmolStr::new)
 }
 
 /// Adds the token to a timer that names no method, because it was set before its function became a class.

@@ -7,7 +7,7 @@
 //!   possibly slow     ██████████████████                three quarters of those
 //! ```
 //! Addresses are served in order, except that a quick one overtakes those that wait for a slow permit. Of the
-//! calls that may hang a program, one has a permit at a time, and none during its [`Quarantine`]'s pause.
+//! calls that may hang a program, one has a permit at a time, and none while its [`Quarantine`] holds it.
 
 use std::collections::VecDeque;
 
@@ -38,8 +38,16 @@ pub enum Pace {
     Probe,
     /// A program has left the call's first message unanswered before.
     Suspect,
+    /// A call with this first message has made the node replace the program.
+    PrimeSuspect,
     /// The call is in [quarantine](super::quarantine).
     Offender,
+}
+
+impl Pace {
+    fn may_hang(self) -> bool {
+        matches!(self, Self::Suspect | Self::PrimeSuspect | Self::Offender)
+    }
 }
 
 impl<T: Copy> Permits<T> {
@@ -70,7 +78,7 @@ impl<T: Copy> Permits<T> {
         assert!(self.taken > 0, "more permits returned than taken");
         self.taken -= 1;
         self.taken_unproven -= usize::from(pace == Pace::Unproven);
-        self.has_suspect &= !matches!(pace, Pace::Suspect | Pace::Offender);
+        self.has_suspect &= !pace.may_hang();
     }
 
     /// Gives a permit to the first waiting address that may have one.
@@ -86,8 +94,9 @@ impl<T: Copy> Permits<T> {
 
     /// Returns when to call [`released`](Self::released) even if no call ends.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let until = self.quarantine.until()?;
-        self.waiting.iter().any(|&(_, pace)| self.has_room(until, pace)).then_some(until)
+        let ends = [self.quarantine.of_prime_suspects().end(), self.quarantine.of_offenders().end()];
+        let admits_one = |end: &Instant| self.waiting.iter().any(|&(_, pace)| self.has_room(*end, pace));
+        ends.into_iter().flatten().filter(admits_one).min()
     }
 
     pub fn waiting(&self) -> usize {
@@ -100,9 +109,8 @@ impl<T: Copy> Permits<T> {
                 Pace::Quick | Pace::Probe => true,
                 Pace::Unproven => self.taken_unproven < most_of(self.most),
                 Pace::Suspect => !self.has_suspect,
-                Pace::Offender => {
-                    !self.has_suspect && self.quarantine.until().is_none_or(|until| now >= until)
-                }
+                Pace::PrimeSuspect => !self.has_suspect && self.quarantine.of_prime_suspects().is_over(now),
+                Pace::Offender => !self.has_suspect && self.quarantine.of_offenders().is_over(now),
             }
     }
 
@@ -110,7 +118,7 @@ impl<T: Copy> Permits<T> {
         let pace = self.in_effect(pace);
         self.taken += 1;
         self.taken_unproven += usize::from(pace == Pace::Unproven);
-        self.has_suspect |= matches!(pace, Pace::Suspect | Pace::Offender);
+        self.has_suspect |= pace.may_hang();
         pace
     }
 

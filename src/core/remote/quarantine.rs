@@ -1,8 +1,13 @@
 //! Spaces out the calls that keep hanging a program, so that other calls get most of its time.
 //!
+//! A *prime suspect* is an address whose call has made the node replace the program. Its message rests for
+//! one timeout, at most 30 s, so that the other addresses catch up before its next attempt.
+//!
 //! An *offender* is an address whose last message hung the program, or any address of a function that has
 //! hung on two messages without answering one in between. Offenders call one at a time. After each further
 //! hang they pause for two timeouts, then for four. The first answer to an offender ends the pause.
+//!
+//! A rest or a pause begins when the program serves again. Otherwise a slow start would use it up.
 
 use embassy_time::{Duration, Instant};
 
@@ -13,8 +18,18 @@ pub struct Quarantine {
     messages: u32,
     /// The pauses since an offender was last answered.
     pauses: u32,
-    /// The end of the current pause.
-    until: Option<Instant>,
+    of_offenders: Pause,
+    of_prime_suspects: Pause,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub enum Pause {
+    #[default]
+    None,
+    /// The pause lasts until the program serves, and then for this time.
+    AfterStart(Duration),
+    /// The end may have passed.
+    Until(Instant),
 }
 
 /// A call that has hung its program.
@@ -27,16 +42,34 @@ pub struct Hang {
 }
 
 impl Quarantine {
-    pub fn hung(&mut self, now: Instant, hang: Hang) {
+    /// Notes that a call with this timeout has made the node replace the program.
+    pub fn replaced(&mut self, timeout: Duration) {
+        self.of_prime_suspects = Pause::AfterStart(timeout.min(REST_MAX));
+    }
+
+    pub fn hung(&mut self, hang: Hang) {
         self.messages = self.messages.saturating_add(hang.is_first_of_message.into());
         if hang.is_of_offender || self.covers_all() {
             self.pauses = (self.pauses + 1).min(DOUBLINGS_MAX);
-            self.until = Some(now + hang.timeout.min(TIMEOUT_MAX) * (1 << self.pauses));
+            self.of_offenders = Pause::AfterStart(hang.timeout.min(TIMEOUT_MAX) * (1 << self.pauses));
+        }
+    }
+
+    /// Notes that the program has begun to serve.
+    pub fn on_serving(&mut self, now: Instant) {
+        for pause in [&mut self.of_offenders, &mut self.of_prime_suspects] {
+            if let Pause::AfterStart(length) = *pause {
+                *pause = Pause::Until(now + length);
+            }
         }
     }
 
     pub fn answered(&mut self, is_offender: bool) {
-        *self = if is_offender { Self::default() } else { Self { messages: 0, ..*self } };
+        self.messages = 0;
+        if is_offender {
+            self.pauses = 0;
+            self.of_offenders = Pause::None;
+        }
     }
 
     /// Whether every address of the function is an offender.
@@ -44,12 +77,28 @@ impl Quarantine {
         self.messages >= 2
     }
 
-    /// The end of the pause, which may have passed.
-    pub fn until(&self) -> Option<Instant> {
-        self.until
+    pub fn of_offenders(&self) -> Pause {
+        self.of_offenders
+    }
+
+    pub fn of_prime_suspects(&self) -> Pause {
+        self.of_prime_suspects
     }
 }
 
+impl Pause {
+    pub fn is_over(self, now: Instant) -> bool {
+        self == Self::None || self.end().is_some_and(|end| now >= end)
+    }
+
+    /// Returns `None` unless the pause has begun.
+    pub fn end(self) -> Option<Instant> {
+        if let Self::Until(end) = self { Some(end) } else { None }
+    }
+}
+
+/// Chosen: enough for the backlog of a timeout, and little beside the minutes that a hang costs anyway.
+const REST_MAX: Duration = Duration::from_secs(30);
 /// The longest pause leaves four fifths of the time to the others. A longer one would delay the recovery.
 const DOUBLINGS_MAX: u32 = 2;
 /// Longer timeouts count as this one.
@@ -61,8 +110,9 @@ mod tests {
 
     fn hang(quarantine: &mut Quarantine, is_first_of_message: bool, is_of_offender: bool) -> Option<u64> {
         let timeout = Duration::from_secs(10);
-        quarantine.hung(Instant::MIN, Hang { is_first_of_message, is_of_offender, timeout });
-        quarantine.until().map(|until| until.as_secs())
+        quarantine.hung(Hang { is_first_of_message, is_of_offender, timeout });
+        quarantine.on_serving(Instant::MIN);
+        quarantine.of_offenders().end().map(|until| until.as_secs())
     }
 
     #[test]
@@ -72,7 +122,7 @@ mod tests {
             [true, false, false, true, true, true].map(|is_first| hang(&mut quarantine, is_first, false));
         assert_eq!(pauses, [None, None, None, Some(20), Some(40), Some(40)]);
         quarantine.answered(true);
-        assert_eq!((quarantine.covers_all(), quarantine.until()), (false, None));
+        assert_eq!((quarantine.covers_all(), quarantine.of_offenders()), (false, Pause::None));
     }
 
     #[test]
@@ -81,5 +131,21 @@ mod tests {
         assert_eq!(hang(&mut quarantine, true, true), Some(20));
         quarantine.answered(false);
         assert_eq!((hang(&mut quarantine, true, true), quarantine.covers_all()), (Some(40), false));
+    }
+
+    #[test]
+    fn a_slow_start_uses_up_neither_a_pause_nor_a_rest() {
+        let mut quarantine = Quarantine::default();
+        let timeout = Duration::from_secs(10);
+        quarantine.replaced(timeout);
+        quarantine.hung(Hang { is_first_of_message: true, is_of_offender: true, timeout });
+        let over_at = |quarantine: &Quarantine, seconds| {
+            let pauses = [quarantine.of_prime_suspects(), quarantine.of_offenders()];
+            pauses.map(|pause| pause.is_over(Instant::from_secs(seconds)))
+        };
+        assert_eq!(over_at(&quarantine, 100), [false, false]);
+        quarantine.on_serving(Instant::from_secs(100));
+        let later = [109, 110, 120].map(|seconds| over_at(&quarantine, seconds));
+        assert_eq!(later, [[false, false], [true, false], [true, true]]);
     }
 }

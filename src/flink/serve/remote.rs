@@ -242,10 +242,9 @@ impl Remote {
                     Err(why) => (count, why),
                 }
             }
-            // Fewer messages may be quick enough, and a program reveals a hang only to a suspect.
-            (Asked::Messages(count @ 1.., _), _)
-                if is_timeout && (count > 1 || self.config.is_program() && !self.is_suspect) =>
-            {
+            // Fewer messages may be quick enough, and a program reveals a hang only to a suspect. That times
+            // out only if the program may have hung before the call.
+            (Asked::Messages(count @ 1.., _), _) if is_timeout && (count > 1 || self.config.is_program()) => {
                 self.is_split = true;
                 self.is_suspect = true;
                 return None;

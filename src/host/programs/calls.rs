@@ -117,11 +117,10 @@ impl Programs {
             if finding != Finding::Nothing {
                 running.replace_hung(&failure.text);
             }
-            match finding {
-                Finding::Nothing | Finding::ProgramHangs => return Err(failure),
-                Finding::MessageHangs => return Err(Failure { kind: CallFailure::Hung, ..failure }),
-                Finding::ProgramHungBefore => {}
-            }
+            return match finding {
+                Finding::Nothing | Finding::ProgramHangs => Err(failure),
+                Finding::MessageHangs => Err(Failure { kind: CallFailure::Hung, ..failure }),
+            };
         }
     }
 }

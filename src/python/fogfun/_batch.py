@@ -7,6 +7,8 @@
                          1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection
                          1001 how many of the handled messages were skipped
                          1002 in a frame, how much later than the first each further message began
+                         1003 skipped messages: 1 position (repeats), 2 method, 3 reason
+                         1004 an attribute that a stored dataclass has lost: 1 state, 2 attribute
     target, caller       1 namespace, 2 type, 3 id
 
 The fields from 1000 are FogFun's own. It expects canonical requests, as a node writes them.
@@ -25,10 +27,11 @@ from typing import Any, Awaitable, Callable, Dict, NamedTuple, Optional, Sequenc
 from statefun import SdkAddress, StatefulFunctions
 from statefun.request_reply_v3 import collect_failure
 
+from . import _forks
 from ._context import CallContext, storage_class
 from ._describe import DESCRIBE, description
 from ._effects import Effects
-from ._errors import FAILED_TICK, Reject, Skipped, report, show_skipped
+from ._errors import FAILED_TICK, UNUSED, Reject, Skipped, report, show_skipped
 from ._headers import schedule_of
 from ._states import JSON_TYPE, JsonCell
 from ._unawaited import never_awaited, watch_coroutines
@@ -39,6 +42,8 @@ from ._zones import Zone
 
 # Seconds after which a batch checks that the node still waits for it. Quick batches never pay for the check.
 _CHECK_AFTER = 0.1
+# The node quotes no more of a text.
+_TEXT_CHARACTERS_MAX = 501
 
 _Address = Tuple[str, str, str]
 _Message = Tuple[Optional[_Address], ValueParts, bytes]
@@ -103,7 +108,7 @@ class Handler:
         takes_partial_reply, zone = _read_extension(extension)
         make_storage = self._storage_class(function)
         effects = Effects(by_message)
-        skipped = 0
+        skipped: list[tuple[int, Skipped]] = []
         began = time.monotonic()
         elapsed_us: list[int] = []
         for handled, (caller, argument, headers) in enumerate(messages):
@@ -134,25 +139,30 @@ class Handler:
                         await _finish(result, wait)
                         if type(result) is Skipped:
                             self.on_skipped(result.reason)
-                            skipped += 1
+                            skipped.append((handled, result))
                 except OtherType as error:
                     raise _name_state(error, address, specs, states) from None
                 finally:
                     context._end()
+                if _forks.is_child:
+                    _forks.end_child(None)
                 if context._unawaited:
                     raise never_awaited(context._unawaited)
                 effects.add(context, cells, states)
             except BaseException as error:
+                if _forks.is_child:
+                    _forks.end_child(error)
                 # Written past `__setattr__`, which an exception may forbid.
                 vars(error)[FAILED_TICK] = schedule_of(headers)
                 says_more_than_failure = handled > 0 or isinstance(error, Reject)
                 if takes_partial_reply and says_more_than_failure:
                     times = _times(elapsed_us) if by_message else b""
-                    return effects.encode(specs) + _skips(skipped) + _stop(handled, error) + times
+                    notes = _notes(typename, [skip for skip in skipped if skip[0] < handled])
+                    return effects.encode(specs) + notes + _stop(handled, error) + times
                 raise
         reply = effects.encode(specs)
-        if skipped and takes_partial_reply:
-            reply += _skips(skipped)
+        if (skipped or UNUSED) and takes_partial_reply:
+            reply += _notes(typename, skipped)
         if elapsed_us and by_message:
             reply += _times(elapsed_us)
         return reply
@@ -221,8 +231,22 @@ def _times(elapsed_us: list[int]) -> bytes:
     return field(b"\xd2\x3e", struct.pack(f"<{len(elapsed_us)}Q", *elapsed_us)) if elapsed_us else b""
 
 
-def _skips(count: int) -> bytes:
-    return b"\xc8\x3e" + varint(count) if count else b""
+def _notes(typename: str, skipped: list[tuple[int, Skipped]]) -> bytes:
+    """Encodes the skipped messages and the unused attributes. An older node reads only the count."""
+    parts = [b"\xc8\x3e" + varint(len(skipped))] if skipped else []
+    positions: dict[tuple[str, str], list[bytes]] = {}
+    for position, skip in skipped:
+        positions.setdefault((skip.method, skip.reason), []).append(b"\x08" + varint(position))
+    for (method, reason), encoded in positions.items():
+        parts.append(field(b"\xda\x3e", b"".join(encoded) + _text(b"\x12", method) + _text(b"\x1a", reason)))
+    for state, attribute in sorted(UNUSED.pop(typename, ())):
+        parts.append(field(b"\xe2\x3e", _text(b"\x0a", state) + _text(b"\x12", attribute)))
+    return b"".join(parts)
+
+
+def _text(tag: bytes, text: str) -> bytes:
+    """A device's JSON may have a key with half a surrogate pair."""
+    return field(tag, text[:_TEXT_CHARACTERS_MAX].encode(errors="backslashreplace"))
 
 
 def _stop(handled: int, error: BaseException) -> bytes:

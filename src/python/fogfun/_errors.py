@@ -14,6 +14,12 @@ _CAUSE_CHARACTERS_MAX = 400
 _PACKAGE_FOLDERS = {"site-packages", "dist-packages"}
 # The type and the lines of each error so far. The program's code bounds their number.
 _SEEN: dict[Any, object] = {}
+# The unused attributes that the log has named. Stored data could have any number of them.
+_UNUSED_LOGGED: set[tuple[str, str, str]] = set()
+_UNUSED_MAX = 256
+
+UNUSED: dict[str, set[tuple[str, str]]] = {}
+"""For each function type, the states and unused attributes that its next reply names to the node."""
 
 
 class Reject(Exception):
@@ -26,15 +32,32 @@ class Reject(Exception):
 
 
 class Skipped:
-    """What a function returns for a record that lacks a field. The node counts it, and `dev` shows it."""
+    """What a function returns for a record that lacks a field. The reply tells the node of it."""
 
-    def __init__(self, reason: str) -> None:
+    def __init__(self, reason: str, method: str = "") -> None:
         self.reason = reason
+        self.method = method
 
 
 def show_skipped(reason: str) -> None:
     if "FOGFUN_DEV" in os.environ:
         print(f"skipped {reason}", file=sys.stderr)
+
+
+def report_unused(typename: str, state: str, attribute: str) -> None:
+    """Tells the log and `status` of a stored attribute that its dataclass no longer declares."""
+    unused = (typename, state, attribute)
+    if unused not in _UNUSED_LOGGED:
+        if len(_UNUSED_LOGGED) >= _UNUSED_MAX:
+            return
+        _UNUSED_LOGGED.add(unused)
+        print(
+            f"the state `{state}` of {typename} has the attribute `{attribute}`, which its dataclass does not"
+            f' declare. Its value is kept. If you have renamed it, write `Annotated[…, Key("{attribute}")]`',
+            file=sys.stderr,
+        )
+    # The node may discard a reply, so each load is reported.
+    UNUSED.setdefault(typename, set()).add((state, attribute))
 
 
 def report(error: BaseException) -> bytes:

@@ -8,6 +8,7 @@ from typing import Any, Callable, Optional
 
 from statefun import StatefulFunctions
 
+from . import _forks
 from ._batch import Handler
 from ._frames import Link, offered_path
 from ._http import READ_BYTES, Requests, response_to
@@ -28,13 +29,14 @@ def serve(functions: StatefulFunctions, path: Optional[str] = None) -> None:
             f"FogFun starts this program by itself: run `fogfun dev` in its directory.\n"
             f"`module.yaml` names it with `program: python3 {program}`."
         )
+    _forks.watch()
     start_serving = _serving(functions)
     # The node looks for this socket as soon as the other one accepts.
     if path == os.environ.get(SOCKET_VARIABLE) and (frames_path := offered_path(path)):
         _start_thread(_accept_frames, _listen(frames_path), Handler(functions))
     listener = _listen(path)
     while True:
-        start_serving(listener.accept()[0])
+        start_serving(_forks.guarded(listener.accept()[0]))
 
 
 class RequestReplyHandler:
@@ -54,7 +56,7 @@ class RequestReplyHandler:
 
 
 def _listen(path: str) -> socket.socket:
-    listener = socket.socket(socket.AF_UNIX)
+    listener = _forks.guarded(socket.socket(socket.AF_UNIX))
     # A program may have set a default timeout for its own sockets.
     listener.setblocking(True)
     try:
@@ -68,7 +70,7 @@ def _listen(path: str) -> socket.socket:
 
 def _accept_frames(listener: socket.socket, handler: Handler) -> None:
     with listener:
-        _serve_frames(listener.accept()[0], handler)
+        _serve_frames(_forks.guarded(listener.accept()[0]), handler)
 
 
 def _serve_frames(connection: socket.socket, handler: Handler) -> None:

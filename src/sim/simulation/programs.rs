@@ -105,11 +105,9 @@ impl Simulation {
         if finding == Finding::MessageHangs {
             outcome = failed(CallFailure::Hung);
         }
-        if finding != Finding::ProgramHungBefore {
-            let Pending { worker, call, .. } = program.calls.remove(at);
-            let input = WorkerInput::Called { call: call.number, outcome };
-            self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
-        }
+        let Pending { worker, call, .. } = program.calls.remove(at);
+        let input = WorkerInput::Called { call: call.number, outcome };
+        self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
         if finding != Finding::Nothing {
             self.replace_program(board);
         }

@@ -71,6 +71,16 @@ impl Remote {
         self.retry_while_down(context, &format!("{text}; {envelopes} messages, now {fewer} at a time"))
     }
 
+    /// A probe or a single suspected message has timed out, after which the node replaces a program.
+    pub(super) fn note_replacement(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
+        let batch = self.calls.batch(context.index);
+        let function = &mut self.types[batch.function.0];
+        if function.is_program() && batch.is_suspect {
+            batch.is_prime_suspect = true;
+            function.permits.quarantine.replaced(ticks(function.config.transport.work_time_max()));
+        }
+    }
+
     /// Counts a hang towards the function's quarantine.
     pub(super) fn note_hang(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let batch = self.calls.batch(context.index);
@@ -82,7 +92,7 @@ impl Remote {
             is_of_offender: batch.permit == Some(Pace::Offender),
             timeout: ticks(timeout),
         };
-        function.permits.quarantine.hung(context.now, hang);
+        function.permits.quarantine.hung(hang);
         if function.permits.quarantine.covers_all() {
             function.health.fails_for_all(context.now);
         }

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use fogfun_core::admin::Counter;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::remote::extension::{Stop, StopCause, elapsed_us, skipped};
+use fogfun_core::remote::extension::{Skip, Stop, StopCause, elapsed_us, skipped, skips};
 use fogfun_core::remote::reply::{Reply, ReplyError, apply_reply, read_result, results_by_message};
 use fogfun_core::remote::size::TimedSize;
 use fogfun_core::remote::specs::Specs;
 use fogfun_core::store::BaseRead;
 
 use super::failures::Failure;
-use super::{Batch, Remote};
+use super::{Batch, Remote, SLOW};
 use crate::call_context::{CallContext, Next, Unapplied};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal::NextCall;
@@ -46,9 +46,12 @@ impl Remote {
                 let batch = self.calls.batch(context.index);
                 batch.stop = stop;
                 batch.skipped = skipped(body, handled);
+                let skips = if batch.skipped > 0 { skips(body, handled) } else { Vec::new() };
+                self.note_methods(context, body, handled, &skips);
                 effects.round_delays_up();
                 context.check_tokens(effects)?;
                 if context.journal.is_recording(context.now) {
+                    let specs = &self.types[function.0].specs;
                     let took_us = Some((context.now - began).as_micros());
                     let each_message = effects_by_message(context, body, specs, handled).unwrap_or_default();
                     *context.journal.next_call() =
@@ -66,6 +69,29 @@ impl Remote {
                 self.states_known(function.0, context.instances);
                 Ok(None)
             }
+        }
+    }
+
+    /// Notes what a program's reply shows about the methods, while its messages are still in the mailbox.
+    fn note_methods(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        body: &[u8],
+        handled: u32,
+        skips: &[Option<Skip>],
+    ) {
+        let batch = self.calls.batch(context.index);
+        let function = &mut self.types[batch.function.0];
+        if !function.is_program() {
+            return;
+        }
+        let mailbox = &context.instances.at(context.index).mailbox;
+        let messages = || mailbox.in_memory().take(handled as usize).map(|waiting| &waiting.envelope);
+        batch.skipped_records = function.methods.note_records(messages(), skips);
+        function.methods.note_unused_attributes(body);
+        // The time in which a call has waited for a start, or behind other suspects, is not its method's.
+        if batch.took >= SLOW && batch.began >= function.serving_since && !batch.is_suspect {
+            function.methods.note_duration(messages(), batch.took);
         }
     }
 
@@ -133,6 +159,9 @@ impl Remote {
             context.outputs.count(Counter::RecordsSkipped);
         }
         let remote = &mut self.types[function.0];
+        for record in self.calls.batch(context.index).skipped_records.drain(..) {
+            remote.methods.count_skipped(record);
+        }
         let instance = context.instances.at(context.index);
         instance.timed_size.measured(envelopes, took.as_micros(), remote.config.transport.work_time_max());
         remote.size.fits(envelopes);

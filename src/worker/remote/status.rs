@@ -1,6 +1,6 @@
 //! The status of a worker's endpoints, and of the functions there that fail for every id.
 
-use fogfun_core::admin::{EndpointStatus, FailingFunction};
+use fogfun_core::admin::{EndpointStatus, FailingFunction, MethodStatus};
 use fogfun_core::remote::url::Server;
 
 use super::{Batch, Remote, UrlBreaker};
@@ -18,6 +18,7 @@ impl Remote {
                 self.calls.iter().filter(|(_, batch)| self.types[batch.function.0].breaker == index);
             let since = |batch: &Batch| batch.timed_out_since.or(batch.is_in_flight.then_some(batch.began));
             let unanswered = batches.filter_map(|(instance, batch)| Some((since(batch)?, instance))).min();
+            let programs = || functions().filter(|(_, function)| function.is_program());
             EndpointStatus {
                 url: url.url.to_string(),
                 program: match &url.url.server {
@@ -33,12 +34,27 @@ impl Remote {
                 failing,
                 unanswered_since_ms: unanswered.map(|(since, _)| since.as_millis()),
                 unanswered: unanswered
-                    .and_then(|(_, index)| instances.iter().find(|(at, _)| *at == index))
-                    .map(|(_, instance)| instance.address.to_string()),
+                    .and_then(|(_, index)| instances.peek(index))
+                    .map(|instance| instance.address.to_string()),
+                answered_ms: programs().next().and(url.answered).map(|answered| answered.as_millis()),
+                methods: programs().flat_map(|(function, _)| self.methods(function, instances)).collect(),
+                unused_attributes: programs()
+                    .flat_map(|(_, function)| function.methods.unused_attributes(function.name.as_str()))
+                    .collect(),
                 last_error: url.last_error.clone(),
             }
         };
         self.breakers.iter().enumerate().map(of).collect()
+    }
+
+    fn methods(&self, index: usize, instances: &Instances) -> impl Iterator<Item = MethodStatus> {
+        let batches = self.calls.iter().filter(move |(_, batch)| batch.function.0 == index);
+        let waits = batches.filter_map(|(instance, batch)| {
+            let next = instances.peek(instance)?.mailbox.in_memory().next();
+            Some((batch.waits_since?, next.map(|waiting| &waiting.envelope)))
+        });
+        let function = &self.types[index];
+        function.methods.status(function.name.as_str(), waits)
     }
 
     /// Whether the function has failed for this instance, or fails for all; `None` if there is no call.

@@ -20,12 +20,14 @@ impl Remote {
         }
     }
 
-    /// Ends the backoff of an endpoint's addresses, because it has started to serve.
+    /// Ends the backoff of an endpoint's addresses and begins their quarantine, because it now serves.
     pub(crate) fn hasten(&mut self, now: Instant, endpoint: EndpointIndex, instances: &mut Instances) {
         let endpoint_of = |index| self.calls.get(index).map(|batch| self.types[batch.function.0].endpoint);
         instances.retry(Instant::MAX, |index| endpoint_of(index) == Some(endpoint));
         for function in 0..self.types.len() {
             if self.types[function].endpoint == endpoint {
+                self.types[function].serving_since = now;
+                self.types[function].permits.quarantine.on_serving(now);
                 let breaker = self.types[function].breaker;
                 self.breakers[breaker].breaker.hasten(now);
                 self.release(now, breaker, instances);

@@ -17,6 +17,7 @@ use crate::io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
 mod bursts;
 mod endpoints;
 mod listings;
+mod methods;
 mod partial;
 mod quick;
 mod slow;

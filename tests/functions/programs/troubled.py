@@ -28,6 +28,8 @@ def counter(context: Context, message: Message) -> None:
     elif word == "stop-once" and not Path("stopped").exists():
         Path("stopped").touch()
         signal.raise_signal(signal.SIGSTOP)
+    elif word == "fork":
+        fork(argument)
     elif word == "flood":
         subprocess.Popen(["timeout", "100", "yes"])
     elif word == "daemon":
@@ -43,6 +45,17 @@ def counter(context: Context, message: Message) -> None:
     context.storage.count = (context.storage.count or 0) + int(os.environ.get("STEP", "1"))
     if context.caller and context.caller != context.address:
         fogfun.send(context, context.caller.typename, context.caller.id, str(context.storage.count))
+
+
+def fork(how: str) -> None:
+    """Notes the exit code of a child that leaves the function in this way."""
+    if child := os.fork():
+        code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        Path("child").write_text(str(code))
+    elif how == "exit":
+        sys.exit(7)
+    elif how == "raise":
+        raise ValueError
 
 
 async def waiter(context: Context, message: Message) -> None:

@@ -119,3 +119,31 @@ fn a_message_that_ends_its_program_takes_no_other_with_it() {
     assert!(letters.len() == 1 && letters[0].contains("bad"), "{letters:?}");
     assert_eq!(bench.status(0).messages_waiting, 0);
 }
+
+#[test]
+fn a_message_that_has_hung_its_program_rests_after_the_restart_while_others_go_on() {
+    let mut bench = bench(&Ear::default(), 1);
+    let mut endpoint = endpoint();
+    bench.send(&address("program/a", "good"), "count");
+    answer_for(&mut bench, Duration::from_secs(1), |body| endpoint.answer(body));
+    bench.send(&address("program/a", "bad"), "hangs");
+    bench.settle();
+    let serving = Broadcast::Serving(bench.calls[0].1.endpoint);
+    let mut attempts_in = |bench: &mut Bench, seconds: u64| {
+        let mut attempts = 0;
+        bench.send(&address("program/a", "good"), "count");
+        answer_for(bench, Duration::from_secs(seconds), |body| {
+            if !says(body, "hangs") {
+                return endpoint.answer(body);
+            }
+            attempts += 1;
+            failed(CallFailure::TimedOut)
+        });
+        assert_eq!(bench.status(0).messages_waiting, 1);
+        attempts
+    };
+    // The second timeout is that of a suspect, so the node replaces the program, which starts slowly.
+    assert_eq!(attempts_in(&mut bench, 60), 2);
+    bench.tell(0, WorkerInput::Broadcast(serving));
+    assert_eq!([attempts_in(&mut bench, 29), attempts_in(&mut bench, 2)], [0, 1]);
+}

@@ -1,0 +1,31 @@
+//! What a worker has seen of the methods that a program serves, since the start or the last reload.
+
+use serde::{Deserialize, Serialize};
+
+/// One method of a Python class. A function that is no class counts as one method without a name.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct MethodStatus {
+    pub function_type: String,
+    pub name: String,
+    /// Whether the method has run for a record.
+    pub has_taken_record: bool,
+    pub skipped: u64,
+    /// Why the latest skipped record was skipped.
+    pub skip_reason: Option<String>,
+    /// The duration of the longest answered call. Calls of less than a second are not noted.
+    pub longest_ms: Option<u64>,
+    /// The ids whose next message is for this method, and waits for the program's answer.
+    pub waiting: u64,
+    /// Since when the first two of those ids have waited, in milliseconds of runtime time.
+    pub waiting_since_ms: Vec<u64>,
+}
+
+/// An attribute that a function has found in a stored dataclass, which no longer declares it.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[serde(default)]
+pub struct UnusedAttribute {
+    pub function_type: String,
+    pub state: String,
+    pub attribute: String,
+}

@@ -1,0 +1,135 @@
+//! What the replies of one function in a program show about its methods, for `status`.
+//!
+//! Nothing here is stored, and nothing here changes how the worker calls the function.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::admin::{MethodStatus, UnusedAttribute};
+use fogfun_core::remote::extension::{Skip, unused_attributes};
+use fogfun_core::remote::method;
+use fogfun_core::state::value::Envelope;
+use smol_str::SmolStr;
+
+#[derive(Default)]
+pub(super) struct Methods {
+    by_name: BTreeMap<SmolStr, Method>,
+    /// The name of a state, and that of an attribute in it.
+    unused_attributes: BTreeSet<(String, String)>,
+}
+
+#[derive(Default)]
+struct Method {
+    has_taken_record: bool,
+    skipped: u64,
+    skip_reason: Option<SmolStr>,
+    longest: Option<Duration>,
+}
+
+/// A skipped record, which is counted once its reply is applied.
+#[derive(Debug)]
+pub(super) struct SkippedRecord {
+    method: SmolStr,
+    reason: SmolStr,
+}
+
+impl Methods {
+    /// Notes the methods that have run for a record among the handled `messages`, and returns the others.
+    pub(super) fn note_records<'a>(
+        &mut self,
+        messages: impl Iterator<Item = &'a Envelope>,
+        skips: &[Option<Skip>],
+    ) -> Vec<SkippedRecord> {
+        let mut skipped = Vec::new();
+        for (position, message) in messages.enumerate() {
+            let Some(name) = method::of_record(message) else { continue };
+            match skips.get(position) {
+                Some(Some(skip)) => {
+                    skipped.push(SkippedRecord { method: name.into(), reason: skip.reason.clone() });
+                }
+                _ => self.update(name, |method| method.has_taken_record = true),
+            }
+        }
+        skipped
+    }
+
+    pub(super) fn count_skipped(&mut self, record: SkippedRecord) {
+        self.update(&record.method, |method| {
+            method.skipped += 1;
+            method.skip_reason = Some(record.reason);
+        });
+    }
+
+    /// Notes the duration of an answered call. The reply does not say which of its messages was slow.
+    pub(super) fn note_duration<'a>(&mut self, messages: impl Iterator<Item = &'a Envelope>, took: Duration) {
+        for message in messages {
+            let name = method::of_message(message).unwrap_or_default();
+            self.update(&name, |method| method.longest = method.longest.max(Some(took)));
+        }
+    }
+
+    pub(super) fn note_unused_attributes(&mut self, reply: &[u8]) {
+        for unused in unused_attributes(reply) {
+            if self.unused_attributes.len() < UNUSED_ATTRIBUTES_MAX {
+                self.unused_attributes.insert(unused);
+            }
+        }
+    }
+
+    fn update(&mut self, name: &str, change: impl FnOnce(&mut Method)) {
+        if let Some(method) = self.by_name.get_mut(name) {
+            change(method);
+        } else if self.by_name.len() < METHODS_MAX && name.len() <= NAME_BYTES_MAX {
+            change(self.by_name.entry(name.into()).or_default());
+        }
+    }
+
+    /// `waits` has the next message of each id that waits for the program, if that is in memory.
+    pub(super) fn status<'a>(
+        &self,
+        function_type: &str,
+        waits: impl Iterator<Item = (Instant, Option<&'a Envelope>)>,
+    ) -> impl Iterator<Item = MethodStatus> {
+        let named = |name: &str| MethodStatus {
+            function_type: function_type.to_owned(),
+            name: name.to_owned(),
+            ..MethodStatus::default()
+        };
+        let mut all = BTreeMap::new();
+        for (name, method) in &self.by_name {
+            let status = MethodStatus {
+                has_taken_record: method.has_taken_record,
+                skipped: method.skipped,
+                skip_reason: method.skip_reason.as_ref().map(SmolStr::to_string),
+                longest_ms: method.longest.map(|longest| longest.as_millis()),
+                ..named(name)
+            };
+            all.insert(name.clone(), status);
+        }
+        for (since, message) in waits {
+            let name = message.and_then(method::of_message);
+            let name = name.filter(|name| name.len() <= NAME_BYTES_MAX && all.len() <= METHODS_MAX);
+            let status = all.entry(name.unwrap_or_default()).or_insert_with_key(|name| named(name));
+            status.waiting += 1;
+            status.waiting_since_ms.push(since.as_millis());
+            status.waiting_since_ms.sort_unstable();
+            status.waiting_since_ms.truncate(2);
+        }
+        all.into_values()
+    }
+
+    pub(super) fn unused_attributes(&self, function_type: &str) -> impl Iterator<Item = UnusedAttribute> {
+        self.unused_attributes.iter().cloned().map(|(state, attribute)| UnusedAttribute {
+            function_type: function_type.to_owned(),
+            state,
+            attribute,
+        })
+    }
+}
+
+/// The methods of one function that a worker watches. Chosen: far more than a class has, and 0.5 MB at most.
+const METHODS_MAX: usize = 256;
+/// Chosen: the longest topic in Kafka has 249 bytes.
+const NAME_BYTES_MAX: usize = 255;
+/// Chosen: more than a status can show. The program's log names the others too.
+const UNUSED_ATTRIBUTES_MAX: usize = 16;
