@@ -88,7 +88,7 @@ impl Timers {
     }
 
     /// Finds the message with this token, and loads it, so that cancelling it cannot fail.
-    fn recall<B: BaseRead>(
+    pub(crate) fn recall<B: BaseRead>(
         &mut self,
         base: &B,
         id: &str,

@@ -29,6 +29,7 @@ mod coordinator;
 mod plan;
 mod renames;
 mod sweep;
+mod tokens;
 mod windows;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -28,6 +28,7 @@ use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName};
 
 use super::plan::{Plan, Scope};
+use super::tokens;
 use crate::WorkerConfig;
 use crate::admin::Search;
 use crate::channels::Channels;
@@ -279,13 +280,17 @@ impl Sweep {
             if !self.readdress(&mut sender, &mut renamed) {
                 continue;
             }
+            // The renamed class may have run already, and has then meant to replace this timer.
+            let is_replaced = renamed.token != delayed.token && parts.has_timer(&sender, &renamed)?;
             parts.timers.take_shown(&timer, &delayed, parts.epochs);
             parts.epochs.add_dirty(entry_bytes(&timer, &delayed));
             parts.epochs.mark_dirty(parts.now);
-            let number = parts.storage.next_arrival(timer.group());
-            parts.timers.insert(TimerKey::new(timer.due_ms(), &sender, number), renamed);
-            self.report.counts.timers += 1;
             self.written = parts.epochs.working();
+            if !is_replaced {
+                let number = parts.storage.next_arrival(timer.group());
+                parts.timers.insert(TimerKey::new(timer.due_ms(), &sender, number), renamed);
+                self.report.counts.timers += 1;
+            }
         }
         Ok(self.go_on(next))
     }
@@ -298,11 +303,18 @@ impl Sweep {
             timer.token = None;
             return true;
         }
-        // A token belongs to the sender's id, so it stays valid under another type.
         let Some(renaming) = self.plan.renaming() else { return false };
+        let old_prefix = tokens::prefix(sender, &timer.target);
         renaming.apply_to_caller(&mut timer.envelope);
         let is_from_old = renaming.apply(sender);
         let is_for_old = renaming.apply(&mut timer.target);
+        // A token belongs to the sender's id, so it stays valid under another type, unless it names the type.
+        let new_prefix = tokens::prefix(sender, &timer.target);
+        if let Some(token) = &mut timer.token
+            && let Some(renamed) = tokens::renamed(token, &timer.envelope.value, &old_prefix, &new_prefix)
+        {
+            *token = renamed;
+        }
         is_from_old || is_for_old
     }
 
@@ -359,6 +371,8 @@ impl Sweep {
                 if let Some(message) = self.plan.rename_windows(&renaming.new, &waiting.envelope.value) {
                     waiting.envelope.value = message;
                 }
+                let renamed_mark = |mark| tokens::renamed_mark(mark, &waiting.envelope.value, renaming);
+                let mark = mark.map(|mark| renamed_mark(mark).unwrap_or(mark));
                 let arrival = parts.storage.next_arrival(to.key_group());
                 let to = parts.instances.find_or_insert(to);
                 parts.instances.append(to, arrival, waiting.envelope);
@@ -431,6 +445,13 @@ impl<B: BaseRead> Parts<'_, B> {
     fn has_counterpart(&self, entry: &Entry, other: &Scope) -> Result<bool, String> {
         let state = [other.function_type.as_str(), entry.address.id(), other.name_for(&entry.name)];
         Search::new(self.now, self.storage, self.instances).has_entries(state)
+    }
+
+    /// Whether the sender's id has a timer with the token of `timer`.
+    fn has_timer(&mut self, sender: &Address, timer: &Delayed) -> Result<bool, String> {
+        let Some(token) = &timer.token else { return Ok(false) };
+        let found = self.timers.recall(self.storage.base(), sender.id(), token);
+        Ok(found.map_err(|error| error.to_string())?.is_some())
     }
 
     fn change(&mut self, address: &Address, name: &str, change: Change) {

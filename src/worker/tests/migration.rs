@@ -1,6 +1,7 @@
 //! Renames and deletions for all ids, with a crash after each of their steps.
 
 mod declared;
+mod tokens;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use crate::io::{Broadcast, WorkerInput};
 const FORWARD: &str = "function: test/new, formerly: test/old";
 const BACK: &str = "function: test/old, formerly: test/new";
 
-fn start_module(bench: &mut Bench, module: Module, specs: &[&str]) {
+pub(super) fn start_module(bench: &mut Bench, module: Module, specs: &[&str]) {
     let documents =
         specs.iter().map(|spec| format!("\n---\nkind: fogfun.state.v1/rename\nspec: {{{spec}}}\n"));
     bench.application = linked_with(module, &documents.collect::<Vec<_>>().concat());
@@ -37,7 +37,7 @@ fn is_migrating(bench: &Bench) -> bool {
 }
 
 /// Lets all migrations end, and returns what the functions have said.
-fn heard(bench: &mut Bench, ear: &Ear) -> Vec<String> {
+pub(super) fn heard(bench: &mut Bench, ear: &Ear) -> Vec<String> {
     for _ in 0..5_000 {
         step(bench);
         if !is_migrating(bench) {
