@@ -39,12 +39,13 @@ def door(context, message):
 """
 
 
-def load(source: str, *edits: tuple[str, str]) -> Any:
+def load(source: str, *edits: tuple[str, str], postponed: bool = True) -> Any:
+    """With `postponed`, the source runs as with `from __future__ import annotations`."""
     for old, new in edits:
         assert old in source, old
         source = source.replace(old, new)
     names: dict[str, Any] = {}
-    exec(compile(source, __file__, "exec"), names)
+    exec(compile(source, __file__, "exec", dont_inherit=not postponed), names)
     return names["app"]
 
 
@@ -132,10 +133,11 @@ class Declarations(unittest.TestCase):
                 wiring(load(DOOR, edit), "app.py")
 
     def test_the_command_names_the_line_and_keeps_prints_out_of_the_wiring(self) -> None:
+        hidden = "hides a type" if sys.version_info < (3, 14) else "'count' is not defined"
         for source, expected in [
             (DOOR.replace("int = 0", "int"), "app.py:4: Door.count"),
             (DOOR.replace(", app=app", ""), "app.py:3: Door would never run"),
-            (DOOR.replace("int = 0", "__import__('typing').Optional[count] = None"), "hides a type"),
+            (DOOR.replace("int = 0", "__import__('typing').Optional[count] = None"), hidden),
             (DOOR.replace("count", "on"), "hides the decorator"),
             (DOOR.replace("still_open()", "still_open"), ":10: `self.after(10).still_open` does nothing"),
             (DOOR.replace("self.count += 1", "Door.of('y').moved"), ":9: `Door.of('y').moved` does nothing"),

@@ -235,7 +235,7 @@ class Classes(unittest.TestCase):
 
     def test_a_wrong_type_is_a_dead_letter_that_names_the_field(self) -> None:
         for topic, payload, expected in [
-            ("zigbee2mqtt/x_plug", {"power": "9"}, "`power` must be a number, but is '9'"),
+            ("zigbee2mqtt/x_plug", {"power": "off"}, "`power` must be a number, but is 'off'"),
             ("zigbee2mqtt/x_plug", {"power": 9, "mode": []}, "`mode` must be 'eco' or 'hot'"),
             ("gate/top/x", "in", "`floor` must be a whole number"),
             ("gate/1/x", {"way": "in"}, r"write `\*` before the parameter"),
@@ -279,6 +279,23 @@ class Classes(unittest.TestCase):
         self.run_in_washer("for id in 'xyz': CarPark.of(id).at(time(13)).done('abc')")
         self.run_in_washer("self.cancel(CarPark.of('y').done); self.cancel(self.done)")
         self.assertEqual(self.harness.advance(3600).published, [("seen/x", "abc"), ("seen/z", "abc")])
+
+    def test_the_harness_calls_a_method_by_its_name(self) -> None:
+        effects = self.harness.call(Phone, "ada", "notify", "x", load=Load(datetime(2027, 1, 1, 7)))
+        self.assertEqual(effects.published, [("home/push", "x: ECO since 07:00")])
+        with self.assertRaisesRegex(AttributeError, "Phone has no method `ring`"):
+            self.harness.call(Phone, "ada", "ring")
+
+    def test_in_a_backlog_a_record_overtakes_the_message_of_an_earlier_one(self) -> None:
+        with self.harness.downtime(60) as later:
+            self.run_in_washer("CarPark.of('x').done('abc')")
+            direct = self.harness.publish("level/x", "low")
+        self.assertEqual(direct.published + later.published, [("seen/x", "'low'"), ("seen/x", "abc")])
+
+    def test_a_long_token_begins_with_its_types_and_cancels_that_of_an_earlier_version(self) -> None:
+        effects = self.harness.publish("arrived", {"park": "x", "plate": "a" * 70})
+        self.assertEqual(effects.cancelled[0], "home/car_park.done:" + "a" * 70)
+        self.assertRegex(effects.cancelled[1], r"^home/car_park\.#\w{24}$")
 
     def test_kafka_and_functions_of_the_sdk_reach_their_methods(self) -> None:
         self.assertEqual(
@@ -330,6 +347,13 @@ class Expiry(unittest.TestCase):
         self.harness.publish("early/x")
         self.assertEqual(self.harness.advance(99).published, [("fed/x", False)])
         self.assertEqual(self.harness.advance(1).published, [("grams/x", None)])
+
+    def test_a_default_is_published_once_however_long_it_stays(self) -> None:
+        published = []
+        for _ in range(3):
+            published += self.harness.publish("flap/y").published + self.harness.advance(120).published
+        self.assertEqual([it for it in published if it.topic == "fed/y"], [("fed/y", False)])
+        self.assertEqual(self.harness.publish("flap/x").published, [])
 
     def test_a_downtime_publishes_each_expiry_once(self) -> None:
         with self.harness.downtime(1000) as overdue:

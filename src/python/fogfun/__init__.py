@@ -57,6 +57,7 @@ from ._windows import Late, ReducedWindow, WeightedWindow, Window, Windows
 from ._zones import in_zone, local_time, timer_delay
 
 if TYPE_CHECKING:
+    from ._annotations import Key
     from ._app import App
     from ._fields import Field
     from ._function import Function
@@ -69,6 +70,7 @@ else:
         if name not in __all__:
             raise AttributeError(f"module 'fogfun' has no attribute '{name}'")
         homes = {"App": "._app", "Field": "._fields", "Function": "._function", "Output": "._outputs"}
+        homes["Key"] = "._annotations"
         return getattr(_import_module(homes.get(name, "._inputs"), __name__), name)
 
 
@@ -78,6 +80,7 @@ __all__ = [
     "App",
     "Field",
     "Function",
+    "Key",
     "Late",
     "Output",
     "Record",

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import ast
 import copy
+import importlib
 import inspect
 import os
 import sys
 from datetime import timedelta
+from types import CellType, FunctionType
 from typing import Any, ForwardRef, Union
 
 
@@ -50,9 +52,42 @@ def to_timedelta(duration: timedelta | float) -> timedelta:
 
 def own_annotations(cls: type) -> dict[str, Any]:
     """Leaves out the annotations of base classes."""
+    if sys.version_info >= (3, 14) and getattr(cls, "__annotate__", None):
+        return _deferred(cls)
     if sys.version_info >= (3, 10):
         return inspect.get_annotations(cls)
     return dict(vars(cls).get("__annotations__", {}))
+
+
+def signature(function: Any) -> inspect.Signature:
+    """An annotation that Python cannot evaluate yet is a `ForwardRef`."""
+    if sys.version_info < (3, 14):
+        return inspect.signature(function)
+    as_text: Any = {"annotation_format": importlib.import_module("annotationlib").Format.STRING}
+    found = inspect.signature(function, **as_text)
+    inner = inspect.unwrap(function)
+    if not inspect.isfunction(inner):
+        return found
+    hints = _deferred(inner) if inner.__annotate__ else inner.__annotations__
+    parameters = [it.replace(annotation=hints.get(it.name, it.empty)) for it in found.parameters.values()]
+    return found.replace(parameters=parameters)
+
+
+def _deferred(owner: Any) -> dict[str, Any]:
+    """Evaluates the annotations that Python defers since 3.14.
+
+    By then the body of the class is complete, so its method `set` or its field `date` would hide the type of
+    that name. The annotations therefore see only its members in capitals, which are types and constants.
+    """
+    annotationlib: Any = importlib.import_module("annotationlib")
+    annotate = owner.__annotate__
+    if inspect.isfunction(annotate) and annotate.__closure__:
+        cells = dict(zip(annotate.__code__.co_freevars, annotate.__closure__))
+        if "__classdict__" in cells:
+            members = cells["__classdict__"].cell_contents.items()
+            cells["__classdict__"] = CellType({name: it for name, it in members if not name[:1].islower()})
+        annotate = FunctionType(annotate.__code__, annotate.__globals__, closure=tuple(cells.values()))
+    return dict(annotationlib.call_annotate_function(annotate, annotationlib.Format.FORWARDREF))
 
 
 def evaluate(annotation: Any, names: dict[str, Any]) -> Any:

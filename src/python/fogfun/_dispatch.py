@@ -23,8 +23,9 @@ from ._headers import encode_headers, find_header, is_from_function
 from ._inputs import Kind
 from ._json import read_json
 from ._members import Members
-from ._methods import CALL, RUNNING, Method
+from ._methods import CALL, Method
 from ._packing import unpack
+from ._records import RUNNING
 from ._topics import match_topic
 
 
@@ -37,7 +38,8 @@ class Dispatcher:
         for window in members.window_methods:
             on_close = partial(self.handle, on_close=window.method)
             members.windows[window.state] = Windows(window.state, on_close=on_close, **window.options)
-        self.specs = [*(field.spec for field in members.fields.values()), *members.windows.values()]
+        self.specs = [spec for field in members.fields.values() for spec in field.specs]
+        self.specs += members.windows.values()
         self._by_bare_call: dict[bytes, Method] = {}
         self._by_first_header = {encode_headers([("method", name)]): it for name, it in self._methods.items()}
 
@@ -172,8 +174,8 @@ def _pass_record(method: Method, instance: Any, message: Any, captures: dict[str
     if not method.is_request:
         return result
     if inspect.isawaitable(result):
-        return _reply_later(instance.context, result)
-    return _reply(instance.context, result)
+        return _reply_later(method, instance.context, result)
+    return _reply(method, instance.context, result)
 
 
 async def _pass_to_all(matching: list[tuple[Method, dict[str, str]]], instance: Any, message: Any) -> None:
@@ -184,10 +186,10 @@ async def _pass_to_all(matching: list[tuple[Method, dict[str, str]]], instance: 
             await result
 
 
-def _reply(context: Any, result: Any) -> None:
+def _reply(method: Method, context: Any, result: Any) -> None:
     if context.caller and not is_from_function(context):
-        send(context, context.caller.typename, context.caller.id, result)
+        send(context, context.caller.typename, context.caller.id, method.encode_reply(result))
 
 
-async def _reply_later(context: Any, result: Awaitable[Any]) -> None:
-    _reply(context, await result)
+async def _reply_later(method: Method, context: Any, result: Awaitable[Any]) -> None:
+    _reply(method, context, await result)

@@ -16,13 +16,21 @@ from statefun import ValueSpec, simple_type
 from ._codecs import Codec, Mismatch, convert
 from ._context import _lost
 from ._declarations import to_timedelta
+from ._errors import report_unused
 from ._outputs import Entities, Output
+from ._outside import OutsideCodecs
 from ._packing import Packer, unpack
 from ._plain import state_json
 from ._states import JSON_TYPE
+from ._stored import StoredCodecs
+from ._unused import UNUSED, UnusedAttributes
 from ._values import Value
 
 T = TypeVar("T")
+
+_STATE_NAME_BYTES_MAX = 64
+# The key of the `UnusedAttributes` in the `__dict__` of an object. No attribute can have it.
+_UNUSED = "unused attributes"
 
 
 class FieldOptions(NamedTuple):
@@ -51,32 +59,53 @@ def Field(
     return cast(T, FieldOptions(default, None if expires is None else to_timedelta(expires), output, name))
 
 
+class FieldTypes(NamedTuple):
+    stored: Codec
+    published: Codec
+    has_dataclass: bool
+
+    @classmethod
+    def of(cls, annotation: Any, names: dict[str, Any]) -> FieldTypes:
+        codecs = StoredCodecs(names)
+        return cls(codecs.of(annotation), OutsideCodecs(names).of(annotation), codecs.has_dataclass)
+
+
 class StoredField:
     """The descriptor of one field. It reads and writes the cell behind `context.storage`."""
 
-    def __init__(self, namespace: str, attribute: str, codec: Codec, options: FieldOptions) -> None:
+    def __init__(self, namespace: str, attribute: str, types: FieldTypes, options: FieldOptions) -> None:
+        codec = self.codec = types.stored
+        self._has_dataclass = types.has_dataclass
         self._attribute = attribute
         self._snapshot = f"{attribute} before"
         self._expires = options.expires
         self._load = codec.load
         self._exact = codec.exact
-        self._state = options.name or attribute.lower()
-        self._none_clears = codec.is_optional and options.default is None
+        self._state = options.name or codec.key or attribute.lower()
+        self.none_clears = codec.is_optional and options.default is None
         # Only JSON can hold a `None` that differs from the default.
-        plain = object if codec.is_optional and not self._none_clears else codec.plain
+        plain = object if codec.is_optional and not self.none_clears else codec.plain
         packer = Packer(attribute, codec, plain, state_json)
         self.pack = packer.pack
         self.is_json = packer.typename == JSON_TYPE
-        self._default = None if self._none_clears else self.pack(options.default)
+        self._default = None if self.none_clears else self.pack(options.default)
         kind = simple_type(packer.typename, bytes, bytes)
         self.spec = ValueSpec(self._state, kind, expire_after_write=options.expires)
-        self.output = options.output._bound(namespace, attribute, codec) if options.output else None
+        self.specs = [self.spec]
+        self.output = options.output._bound(namespace, attribute, types.published) if options.output else None
         self._publish = self.output._publisher() if self.output else None
+        # This state holds the default while that is what was published last. It does not expire.
+        self._published_default: str | None = None
+        if self.output and options.expires and self._default:
+            name = f"_published_{self._state}".encode()[:_STATE_NAME_BYTES_MAX]
+            self._published_default = name.decode(errors="ignore")
+            self.specs.append(ValueSpec(self._published_default, kind))
 
     def __get__(self, instance: Any, owner: object = None) -> Any:
         if instance is None:
             return self
-        value = self.load(instance._cells[self._state].typed_value)
+        stored = instance._cells[self._state].typed_value
+        value = self._load_with_unused(instance, stored) if self._has_dataclass else self.load(stored)
         instance.__dict__[self._attribute] = value
         if self.is_json:
             instance.__dict__[self._snapshot] = _snapshot(value)
@@ -96,19 +125,51 @@ class StoredField:
                 f" `{self._state}` with `fogfun state delete`. {mismatch}"
             ) from None
 
+    def _load_with_unused(self, instance: Any, stored: Value | None) -> Any:
+        unused = instance.__dict__.get(_UNUSED) or UnusedAttributes()
+        unused.new_keys.clear()
+        outer = UNUSED.set(unused)
+        try:
+            value = self.load(stored)
+        finally:
+            UNUSED.reset(outer)
+        if unused.new_keys:
+            instance.__dict__[_UNUSED] = unused
+            unused.follow(self._state, value)
+            for key in dict.fromkeys(unused.new_keys):
+                report_unused(instance.context.address.typename, self._state, key)
+        return value
+
+    def _pack_with_unused(self, instance: Any, value: Any) -> Value:
+        unused = instance.__dict__.get(_UNUSED)
+        if unused is None:
+            return self.pack(value)
+        unused.follow(self._state, value)
+        outer = UNUSED.set(unused)
+        try:
+            return self.pack(value)
+        finally:
+            UNUSED.reset(outer)
+
     def assign(self, instance: Any, value: Any) -> None:
-        self._store(instance, None if value is None and self._none_clears else self.pack(value))
+        if value is None and self.none_clears:
+            self.clear(instance)
+        elif self._has_dataclass:
+            self._store(instance, self._state, self._pack_with_unused(instance, value))
+        else:
+            self._store(instance, self._state, self.pack(value))
         instance.__dict__[self._attribute] = value
         if self.is_json:
             instance.__dict__[self._snapshot] = _snapshot(value)
 
     def clear(self, instance: Any) -> None:
-        self._store(instance, None)
+        self._store(instance, self._state, None)
         instance.__dict__.pop(self._attribute, None)
+        if self._has_dataclass and _UNUSED in instance.__dict__:
+            instance.__dict__[_UNUSED].follow(self._state, None)
 
     def stored(self, instance: Any) -> Value | None:
-        stored: Value | None = instance._cells[self._state].typed_value
-        return stored if stored and stored.has_value else None
+        return _present(instance._cells[self._state].typed_value)
 
     def store_change_in_place(self, instance: Any) -> None:
         value = instance.__dict__.get(self._attribute)
@@ -117,18 +178,21 @@ class StoredField:
         snapshot = instance.__dict__[self._snapshot]
         if snapshot and _snapshot(value) == snapshot:
             return
-        packed = self.pack(value)
+        packed = self._pack_with_unused(instance, value)
         before = self.stored(instance) or self._default
         if before is None or packed.value != before.value:
-            self._store(instance, packed)
+            self._store(instance, self._state, packed)
 
     def publish_change(self, instance: Any, before: Value | None) -> None:
         """An object's first call publishes the default, so that Home Assistant shows the entity."""
         stored = self.stored(instance)
-        if not stored and not before and self._default:
-            stored = self._default
-            self._store(instance, stored)
-        has_changed = (stored and stored.value) != (before and before.value)
+        if self._published_default:
+            has_changed = self._note_published(instance, self._published_default, stored, before)
+        else:
+            if not stored and not before and self._default:
+                stored = self._default
+                self._store(instance, self._state, stored)
+            has_changed = _content(stored) != _content(before)
         if self._publish and has_changed:
             self._publish(instance, self.load(stored))
         if not self._expires or stored is before:
@@ -139,26 +203,42 @@ class StoredField:
         elif has_changed:
             instance.cancel(instance._expired, key=self._state)
 
+    def _note_published(self, instance: Any, state: str, stored: Value | None, before: Value | None) -> bool:
+        """Returns whether a field that expires must be published. Its absence alone does not tell."""
+        noted = _present(instance._cells[state].typed_value)
+        to_note = self._default if self._is_default(stored) else None
+        if _content(to_note) != _content(noted):
+            self._store(instance, state, to_note)
+        return _content(stored or self._default) != _content(before or noted)
+
     def publish_expiry(self, instance: Any) -> None:
         """Leaves a default other than `None` to `publish_change`, which follows each call."""
         stored = self.stored(instance)
         if not self._is_default(stored) and self._expires:
             # The timer is early, as it can be on Flink, or an assignment has overtaken it.
             instance.after(self._expires / 10, key=self._state)._expired(self._state)
-        elif not stored and self._none_clears and self._publish:
+        elif not stored and self.none_clears and self._publish:
             self._publish(instance, None)
 
     def _is_default(self, stored: Value | None) -> bool:
         return stored is None or (self._default is not None and stored.value == self._default.value)
 
-    def _store(self, instance: Any, stored: Value | None) -> None:
-        cell = instance._cells[self._state]
+    def _store(self, instance: Any, state: str, stored: Value | None) -> None:
+        cell = instance._cells[state]
         if self.is_json:
             cell = cell.cell
         cell.typed_value = stored
         cell.dirty = True
         if instance.context._storage._has_ended:
             raise _lost("a write of a field", instance.context.address.typename)
+
+
+def _present(stored: Value | None) -> Value | None:
+    return stored if stored and stored.has_value else None
+
+
+def _content(stored: Value | None) -> bytes | None:
+    return stored.value if stored else None
 
 
 def _snapshot(value: Any) -> bytes | None:

@@ -15,10 +15,13 @@ from ._declarations import Place
 from ._dispatch import Dispatcher
 from ._headers import is_from_function
 from ._members import Members
-from ._methods import RUNNING
 from ._proxy import add_timer, cancel_timer, delay_until, milliseconds, own_cancellations, proxy_class
+from ._records import RUNNING
 
 Self = TypeVar("Self", bound="Function")
+
+SUBCLASSES: list[type[Function]] = []
+"""All of them, so that `check` can name those that no application serves."""
 
 
 class Function:
@@ -43,8 +46,9 @@ class Function:
     def __init_subclass__(cls, *, app: App | None = None, name: str | None = None, id: str | None = None):
         super().__init_subclass__()
         cls._place = Place()
+        SUBCLASSES.append(cls)
         if app is not None:
-            cls._served = Members(cls, Function, app.name, name, id)
+            cls._served = Members(cls, Function, app, name, id)
             cls._proxy = proxy_class(cls._served)
             cls._cancellations = own_cancellations(cls._served)
             app._add(Dispatcher(cls._served))
@@ -70,7 +74,7 @@ class Function:
 
     @classmethod
     def of(cls: type[Self], id: str | None = None) -> Self:
-        """Addresses an object. `Room.of("hall").dim(50)` sends a message, and returns nothing."""
+        """Addresses an object. `Room.of("hall").dim(50)` sends a message, which has no result."""
         if "_served" not in vars(cls):
             raise TypeError(f"{cls.__name__} is in no application: add `app=app` after its base class")
         sender = RUNNING.get(None)

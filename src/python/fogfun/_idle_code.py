@@ -3,57 +3,79 @@
 from __future__ import annotations
 
 import ast
-import linecache
+import warnings
 from typing import Iterator
 
 from ._app import App
-from ._function import Function
+from ._function import SUBCLASSES
+from ._lost_inputs import lost_inputs
+from ._sent import NO_RESULT
+from ._sources import class_trees, is_delay
+
+# The expressions and statements that need the value of a call within them.
+_USES = (ast.Compare, ast.UnaryOp, ast.BinOp, ast.AugAssign, ast.FormattedValue, ast.Subscript)
+_BRANCHES = (ast.If, ast.IfExp, ast.While, ast.Assert)
 
 
 def refuse_idle_code(app: App) -> None:
-    for cls in _leaves(Function):
-        if "_served" not in vars(cls) and any(value is app for value in cls._place.globals.values()):
+    """Raises an error for the first mistake with which an application must not start."""
+    for cls in SUBCLASSES:
+        is_idle = "_served" not in vars(cls) and not cls.__subclasses__()
+        if is_idle and any(value is app for value in cls._place.globals.values()):
             raise cls._place.error(f"{cls.__name__} would never run: add `app=app` after its base class")
     served = app._classes.values()
     callables = {name for members in served for name in (*members.methods, *members.output_names)}
-    classes = [base for members in served for base in members.cls.__mro__ if "_place" in vars(base)]
-    trees = {
-        file: ast.parse("".join(linecache.getlines(file))) for file in {it._place.file for it in classes}
-    }
-    for cls in classes:
-        for node in _nodes_of(cls, trees[cls._place.file]):
-            if mistake := _mistake(node, callables):
-                raise cls._place.at_line(node.lineno).error(f"`{ast.unparse(node)}` {mistake}")
+    for place, tree in class_trees(app):
+        for node in ast.walk(tree):
+            if isinstance(node, (ast.Expr, ast.Call)) and (mistake := _mistake(node, callables)):
+                raise place.at_line(node.lineno).error(f"`{ast.unparse(node)}` {mistake}")
 
 
-def _leaves(cls: type[Function]) -> Iterator[type[Function]]:
-    if not cls.__subclasses__():
-        yield cls
-    for subclass in cls.__subclasses__():
-        yield from _leaves(subclass)
+def unserved(app: App) -> list[str]:
+    """Returns the mistakes for which `check` fails, but a node only warns. Each begins with file and line."""
+    return [*lost_inputs(app), *_used_results(app)]
 
 
-def _nodes_of(cls: type[Function], file: ast.AST) -> Iterator[ast.Expr | ast.Call]:
-    for node in ast.walk(file):
-        if isinstance(node, ast.ClassDef) and node.lineno == cls._place.line:
-            yield from (it for it in ast.walk(node) if isinstance(it, (ast.Expr, ast.Call)))
+def warn_of_unserved(app: App) -> None:
+    """For the harness, whose process may have other applications. Their methods are not lost."""
+    for mistake in [*lost_inputs(app, among_others=True), *_used_results(app)]:
+        warnings.warn(mistake, stacklevel=4)
 
 
 def _mistake(node: ast.Expr | ast.Call, callables: set[str]) -> str | None:
     is_discarded = isinstance(node, ast.Expr)
     value = node.value if isinstance(node, ast.Expr) else node
-    if isinstance(value, ast.Attribute) and (value.attr in callables or _is_delay(value.value)):
+    if isinstance(value, ast.Attribute) and (value.attr in callables or is_delay(value.value)):
         return "does nothing: add parentheses to call it"
-    if isinstance(value, ast.Call) and _is_delay(value) and (is_discarded or len(value.args) > 1):
+    if isinstance(value, ast.Call) and is_delay(value) and (is_discarded or len(value.args) > 1):
         return "sets no timer: call the method on the result, as in `self.after(5).turn_off()`"
     return None
 
 
-def _is_delay(node: ast.expr) -> bool:
-    """Whether this calls `after` or `at`, on `self` or on the result of `of`."""
-    if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+def _used_results(app: App) -> Iterator[str]:
+    """A `Sent` refuses each use when it runs, except for `is None`. This finds the plain cases earlier."""
+    addressing = {f"{members.cls.__name__}.of" for members in app._classes.values()}
+    for place, tree in class_trees(app):
+        for node in ast.walk(tree):
+            for used in _used_values(node):
+                call = used.value if isinstance(used, ast.Await) else used
+                if _is_message(call, addressing):
+                    yield f"{place.at_line(call.lineno)}: `{ast.unparse(call)}` {NO_RESULT}"
+
+
+def _used_values(node: ast.AST) -> list[ast.expr]:
+    if isinstance(node, _USES):
+        return [child for child in ast.iter_child_nodes(node) if isinstance(child, ast.expr)]
+    if isinstance(node, _BRANCHES):
+        return node.test.values if isinstance(node.test, ast.BoolOp) else [node.test]
+    # The manual has `_ = …` for type checkers, and a coroutine may be kept for a later `await`.
+    if isinstance(node, ast.Assign) and isinstance(node.targets[0], (ast.Attribute, ast.Subscript)):
+        return [node.value]
+    return []
+
+
+def _is_message(node: ast.expr, addressing: set[str]) -> bool:
+    if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute) or is_delay(node):
         return False
-    if node.func.attr not in ("after", "at"):
-        return False
-    target = ast.unparse(node.func.value)
-    return target == "self" or ".of(" in target
+    target = node.func.value
+    return is_delay(target) or (isinstance(target, ast.Call) and ast.unparse(target.func) in addressing)

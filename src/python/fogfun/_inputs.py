@@ -10,7 +10,7 @@ from typing import Any, Callable, Literal, NamedTuple, TypeVar
 from ._declarations import Place, to_timedelta
 
 F = TypeVar("F", bound=Callable[..., Any])
-Kind = Literal["topic", "kafka", "schedule", "request", "message", "stored"]
+Kind = Literal["topic", "kafka", "schedule", "request", "message", "stored", "window"]
 
 
 class Mark(NamedTuple):
@@ -18,6 +18,10 @@ class Mark(NamedTuple):
     keys: dict[str, Any]
     """The decorator's arguments, by their names in module.yaml."""
     place: Place
+
+
+DECORATED: list[tuple[Mark, Any]] = []
+"""Each mark with its function, so that `check` can name those that no application serves."""
 
 
 def on(
@@ -93,14 +97,17 @@ def on_window(
     The arguments are those of `Windows`.
     """
     options = dict(size=size, step=step, lateness=lateness, weighted=weighted, reduce=reduce, initial=initial)
-    return lambda method: WindowMethod(method, name, {**options, "offset": offset})
+    mark = Mark("window", {**options, "offset": offset}, Place())
+    return lambda method: WindowMethod(method, name, mark)
 
 
 class WindowMethod:
-    def __init__(self, method: Callable[[Any, Any], Any], name: str | None, options: dict[str, Any]) -> None:
+    def __init__(self, method: Callable[[Any, Any], Any], name: str | None, mark: Mark) -> None:
         self.method = method
         self.state = name or method.__name__.lower()
-        self.options = options
+        self.mark = mark
+        self.options = mark.keys
+        DECORATED.append((mark, method))
 
     def __get__(self, instance: Any, owner: object = None) -> OpenWindows:
         return OpenWindows(instance, self.state)
@@ -127,6 +134,7 @@ def _marker(kind: Kind, **keys: Any) -> Callable[[F], F]:
         if not inspect.isfunction(method):
             raise mark.place.error("this decorator needs an ordinary method")
         vars(method)["_fogfun_marks"] = (mark, *marks_of(method))
+        DECORATED.append((mark, method))
         return method
 
     return add

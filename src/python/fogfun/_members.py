@@ -9,9 +9,9 @@ import re
 import sys
 from typing import Any, Hashable, Iterable
 
-from ._codecs import Codec, Codecs, Mismatch
+from ._codecs import Codec, Mismatch
 from ._declarations import Place, own_annotations
-from ._fields import FieldOptions, StoredField
+from ._fields import FieldOptions, FieldTypes, StoredField
 from ._inputs import WindowMethod, marks_of
 from ._methods import Method
 from ._outputs import Output
@@ -22,12 +22,13 @@ _PRIVATE = {"_message", "_cells", "_proxy", "_expired", "_cancellations"}
 
 
 class Members:
-    def __init__(self, cls: Any, root: Any, namespace: str, name: str | None, id: str | None) -> None:
+    def __init__(self, cls: Any, root: Any, app: Any, name: str | None, id: str | None) -> None:
         """`root` is the class `Function`, whose own members do not count."""
         self.cls = cls
         self.place: Place = cls._place
+        self.app_place: Place = app._place
         self.id = id
-        self.typename = f"{namespace}/{name or _snake_case(cls.__name__)}"
+        self.typename = f"{app.name}/{name or _snake_case(cls.__name__)}"
         self.fields: dict[str, StoredField] = {}
         self.methods: dict[str, Method] = {}
         self.outputs: list[Output[Any]] = []
@@ -35,21 +36,21 @@ class Members:
         self.window_methods: list[WindowMethod] = []
         self.windows: dict[str, Any] = {}
         """The `Windows` of each state, which the dispatcher adds."""
-        self._namespace = namespace
+        self._namespace = app.name
         self._bases = [base for base in cls.__mro__ if base not in (root, object)]
         self._written = dict(vars(cls))
-        names = (name for base in reversed(self._bases) for name in (*own_annotations(base), *vars(base)))
+        names = [name for base in self._bases[::-1] for name in (*own_annotations(base), *self._body(base))]
         for attribute in dict.fromkeys(names):
             try:
                 self._add(attribute)
             except (TypeError, ValueError) as error:
-                raise self._place_of(attribute).error(f"{cls.__name__}.{attribute}: {error}") from None
+                raise self.place_of(attribute).error(f"{cls.__name__}.{attribute}: {error}") from None
         self.is_async = not self.window_methods and all(it.is_async for it in self.methods.values())
         # Each class has this method, because its timers may outlast the field that has set them.
         self.methods["_expired"] = Method(cls.__name__, "_expired", root._expired, ())
         self.by_function = {method.function: method for method in self.methods.values()}
         """The proxy adds its stand-ins."""
-        states = [field.spec.name for field in self.fields.values()]
+        states = [spec.name for field in self.fields.values() for spec in field.specs]
         self._check_unique("fields", states + [window.state for window in self.window_methods])
         self._check_unique("methods", (method.name for method in self.methods.values()))
 
@@ -62,6 +63,10 @@ class Members:
             f"{self.cls.__name__} has no field `{name}`, so it would not be stored: declare it in the class"
             f" with a type and a default, as in `{name}: int = 0`. The fields are {list(self.fields)}"
         )
+
+    def no_method(self, name: str) -> AttributeError:
+        methods = [method for method in self.methods if method != "_expired"]
+        return AttributeError(f"{self.cls.__name__} has no method `{name}`. Its methods are {methods}")
 
     def _add(self, attribute: str) -> None:
         definitions = [body[attribute] for body in map(self._body, self._bases) if attribute in body]
@@ -107,12 +112,12 @@ class Members:
         place = vars(owner).get("_place")
         names = place.globals if place else vars(sys.modules[owner.__module__])
         try:
-            codec = Codecs(names).of(own_annotations(owner)[attribute])
+            types = FieldTypes.of(own_annotations(owner)[attribute], names)
         except TypeError as error:
             raise TypeError(f"{error}. For a constant, write `{attribute}: Final = …`") from None
         options = member if isinstance(member, FieldOptions) else FieldOptions(member)
-        _check_default(options.default, codec)
-        field = StoredField(self._namespace, attribute, codec, options)
+        _check_default(options.default, types.stored)
+        field = StoredField(self._namespace, attribute, types, options)
         self.fields[attribute] = field
         setattr(self.cls, attribute, field)
         if field.output:
@@ -131,7 +136,7 @@ class Members:
                 return None if _CONSTANT.match(str(annotations[attribute])) else base
         return None
 
-    def _place_of(self, attribute: str) -> Place:
+    def place_of(self, attribute: str) -> Place:
         """Python keeps no line for an attribute, so this searches the body of the class."""
         place = self.place
         for number, line in enumerate(linecache.getlines(place.file)[place.line :], place.line + 1):

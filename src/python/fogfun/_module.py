@@ -26,7 +26,7 @@ from ._zones import Zone, in_zone
 
 class Module:
     def __init__(self, path: str | os.PathLike[str], app: App | None = None) -> None:
-        self._wiring = wiring(app, os.path.basename(app._place.file)) if app else ""
+        self._wiring = wiring(app, _main_file(app).name) if app else ""
         self._path = os.path.abspath(path)
         self._modified = os.stat(path).st_mtime_ns
         described = _describe(self._path, self._modified, self._wiring)
@@ -46,7 +46,7 @@ class Module:
     def beside(cls, functions: StatefulFunctions) -> Module | None:
         """Finds the module.yaml that serves these functions: beside their file, or in a folder above it."""
         if isinstance(functions, App):
-            file = Path(functions._place.file)
+            file = _main_file(functions)
             module_yaml = file.with_name("module.yaml")
             is_named = module_yaml.is_file() and _names_app(module_yaml, file.name)
             return cls(module_yaml if is_named else file, functions)
@@ -116,6 +116,12 @@ def in_zone_of(schedule: Any, time: datetime) -> datetime:
     except (KeyError, RuntimeError):
         warnings.warn(f"this Python lacks the time zone {name}; the tick has the system's", stacklevel=3)
         return in_zone(time, None)
+
+
+def _main_file(app: App) -> Path:
+    """An `app.py` may import its `App` from another file."""
+    main = Path(getattr(sys.modules.get("app"), "__file__", None) or app._place.file)
+    return main if _is_global_of(main, app) else Path(app._place.file)
 
 
 def _names_app(module_yaml: Path, file: str) -> bool:

@@ -9,13 +9,14 @@ import zlib
 from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequence, TypeVar, Union
 
 from . import send_egress
-from ._codecs import Codec, Codecs
+from ._codecs import ANY, Codec
 from ._declarations import Place
+from ._outside import OutsideCodecs
 from ._packing import FORMATS, Packer, unpack
 from ._plain import message_json
 from ._points import without_nan
 from ._topics import placeholders
-from ._values import LazyEgressMessage
+from ._values import LazyEgressMessage, Value
 
 T = TypeVar("T")
 Entities = Union[Mapping[str, Any], Sequence[Mapping[str, Any]]]
@@ -78,7 +79,7 @@ class Output(Generic[T]):
     def _bound(self, namespace: str, attribute: str, codec: Codec | None = None) -> Output[T]:
         """Returns the copy for one class, since classes of several applications may share a base class."""
         bound = copy.copy(self)
-        bound._bind(namespace, attribute, codec or Codecs(self._place.globals).of(self._type))
+        bound._bind(namespace, attribute, codec or OutsideCodecs(self._place.globals).of(self._type))
         return bound
 
     def _bind(self, namespace: str, attribute: str, codec: Codec) -> None:
@@ -89,7 +90,9 @@ class Output(Generic[T]):
         self._codec = codec
 
     def _publisher(self) -> Callable[..., None]:
-        pack = Packer(self._attribute, self._codec, self._codec.plain, _result_json).pack
+        packer = Packer(self._attribute, self._codec, self._codec.plain, _result_json)
+        is_untyped = self._codec.shape in (ANY, ("dict", ("str",), ANY))
+        pack = _with_points(packer.pack) if is_untyped else packer.pack
 
         def publish(instance: Any, value: Any, /, **levels: str) -> None:
             if levels or self._levels:
@@ -125,6 +128,11 @@ class Output(Generic[T]):
         component = "binary_sensor" if self._codec.plain is bool else "sensor"
         name = entity.get("suffix", self._attribute.replace("_", " "))
         return {"component": component, "name": name, **entity}
+
+
+def _with_points(pack: Callable[[Any], Value]) -> Callable[[Any], Value]:
+    """A `Decimal` in a point for `format: influx` must stay a number."""
+    return lambda value: pack(without_nan(value))
 
 
 def _result_json(value: Any) -> bytes:

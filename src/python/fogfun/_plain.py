@@ -13,6 +13,7 @@ import sys
 from typing import Any
 
 from ._json import json_writer
+from ._sent import refuse_sent
 
 _BASIC = (dict, str, float, int, list, bytes, bytearray, tuple, type(None))
 
@@ -76,6 +77,7 @@ def _part_of_state(value: Any) -> Any:
 
 
 def _no_json(value: Any) -> TypeError:
+    refuse_sent(value)
     if isinstance(value, datetime.timedelta):
         remedy = "write `value.total_seconds()`"
     elif isinstance(value, (set, frozenset)):

@@ -6,7 +6,7 @@ import json
 from datetime import datetime, timedelta
 from datetime import time as TimeOfDay
 from functools import lru_cache
-from typing import Any, Callable, ClassVar, Iterator, NoReturn
+from typing import Any, Callable, ClassVar, NoReturn
 
 from statefun.request_reply_v3 import DelayedMessage
 
@@ -16,10 +16,10 @@ from ._declarations import to_timedelta
 from ._effects import encode_timer
 from ._members import Members
 from ._methods import Method
+from ._sent import AwaitableSent, Sent
+from ._tokens import tokens
 from ._values import LazyMessage
 from ._zones import timer_delay
-
-_TOKEN_BYTES_MAX = 128
 
 
 class Proxy:
@@ -46,8 +46,7 @@ class Proxy:
             _refuse_field()
         if name in self._served.output_names:
             raise AttributeError(f"`{name}` is an output: call a method that runs `self.{name}(value)`")
-        methods = [method for method in self._served.methods if method != "_expired"]
-        raise AttributeError(f"{self._served.cls.__name__} has no method `{name}`. Its methods are {methods}")
+        raise self._served.no_method(name)
 
 
 def proxy_class(members: Members) -> type[Proxy]:
@@ -72,8 +71,12 @@ def cancel_timer(context: Any, bound: Any, key: str) -> None:
 
 def own_cancellations(members: Members) -> dict[Any, bytes]:
     """Prepares the usual case of `cancel`, for speed: the object's own timer, without a key."""
-    methods = (method for method in members.methods.values() if not method.former_token)
-    return {it.function: _cancellation(_token(members.typename, it.name, "")) for it in methods}
+    cancellations = {}
+    for method in members.methods.values():
+        token, former = tokens(members.typename, "", method.name, "")
+        if not former and not method.former_token:
+            cancellations[method.function] = _cancellation(token)
+    return cancellations
 
 
 @lru_cache(maxsize=256)
@@ -93,17 +96,10 @@ def delay_until(time: datetime | TimeOfDay, context: Any) -> timedelta:
     return timer_delay(time, now(context), context._zone)
 
 
-class _Sent:
-    """Type checkers ask for an `await` at each call of an `async` method. Here it has nothing to wait for."""
+def _stand_in(typename: str, method: Method) -> Callable[..., Sent]:
+    result = AwaitableSent(method) if method.is_async else Sent(method)
 
-    def __await__(self) -> Iterator[None]:
-        return iter(())
-
-
-def _stand_in(typename: str, method: Method) -> Callable[..., _Sent | None]:
-    result = _Sent() if method.is_async else None
-
-    def send(proxy: Proxy, /, *args: Any, **kwargs: Any) -> _Sent | None:
+    def send(proxy: Proxy, /, *args: Any, **kwargs: Any) -> Sent:
         context, id, delay_ms, key = proxy.__route__
         call = method.encode_call(args, kwargs) if args or kwargs else method.bare_call
         message = LazyMessage(typename, id, call)
@@ -124,27 +120,17 @@ def add_timer(context: Any, change: DelayedMessage | bytes) -> None:
 
 
 def _claim_token(context: Any, typename: str, id: str, method: Method, key: str) -> str:
-    """Returns a timer's token, and cancels the timer that the SDK may have set in its place.
-
-    All function types share the tokens of an id, so a token begins with the sender's type.
-    """
+    """Returns a timer's token, and cancels the timers that older code may have set in its place."""
     sender = context._self_address
     if sender.id != id or sender.typename != typename:
-        return _token(f"{sender.typename}>{typename}({json.dumps(id)})", method.name, key)
-    if method.former_token:
-        context.cancel_delayed_message(method.former_token)
-    return _token(typename, method.name, key)
-
-
-@lru_cache(maxsize=256)
-def _token(target: str, method: str, key: str) -> str:
-    token = f"{target}.{method}" if key == "" else f"{target}.{method}:{key}"
-    if len(token.encode()) <= _TOKEN_BYTES_MAX:
-        return token
-    # Only a program with long tokens pays for this import.
-    from hashlib import sha256
-
-    return sha256(token.encode()).hexdigest()
+        token, former = tokens(f"{sender.typename}>{typename}", f"({json.dumps(id)})", method.name, key)
+    else:
+        token, former = tokens(typename, "", method.name, key)
+        if method.former_token:
+            context.cancel_delayed_message(method.former_token)
+    if former:
+        context.cancel_delayed_message(former)
+    return token
 
 
 def _refuse_field(*_: object) -> None:

@@ -14,7 +14,8 @@ from ._app import App
 from ._declarations import Place
 from ._inputs import Kind, Mark
 from ._members import Members
-from ._methods import Method, RecordReader
+from ._methods import Method
+from ._records import RecordReader
 from ._topics import placeholders
 
 _Entries = List[Tuple[Any, Place]]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 import io
 import struct
-from datetime import datetime, timedelta, tzinfo
+from datetime import datetime, timedelta, timezone, tzinfo
 from datetime import time as TimeOfDay
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -32,6 +32,11 @@ def in_zone(time: datetime, zone: Zone | None) -> datetime:
     if time.tzinfo is None:
         return time.replace(tzinfo=_load(zone))
     return time.astimezone(_load(zone))
+
+
+def with_fixed_offset(local: datetime) -> datetime:
+    """Python subtracts two times of one zone by the wall clock, which is wrong at a change of summer time."""
+    return local.replace(tzinfo=timezone(local.utcoffset() or timedelta(), local.tzname() or ""), fold=0)
 
 
 def occurrences(time: datetime, zone: Zone | None) -> tuple[float, float]:

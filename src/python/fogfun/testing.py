@@ -29,7 +29,7 @@ from ._batch import Handler
 from ._clock import Address, Clock
 from ._function import Function
 from ._headers import encode_headers
-from ._idle_code import refuse_idle_code
+from ._idle_code import refuse_idle_code, warn_of_unserved
 from ._methods import CALL
 from ._module import Module, in_zone_of
 from ._routing import Incoming, Published, published, route
@@ -100,6 +100,7 @@ class Harness:
     def _load_module(self, functions: StatefulFunctions) -> None:
         if isinstance(functions, App):
             refuse_idle_code(functions)
+            warn_of_unserved(functions)
         if isinstance(self._path, bool):
             self._module = Module.beside(functions) if self._path else None
         else:
@@ -142,7 +143,23 @@ class Harness:
             headers = encode_headers([("method", method)] if method else [])
             headers += self._headers(topic, captures, time, retained, properties)
             _extend(total, self._call(LazyMessage(function, id, value), None, headers))
-        _extend(total, self.deliver())
+        return self._with_consequences(total)
+
+    def call(self, function: Union[str, Type[Function]], id: str, method: str, /, *args: Any, **kwargs: Any) -> Effects:
+        """Calls a method of a class by its name, as a message does, and delivers the messages that follow."""
+        typename = function if isinstance(function, str) else function._served.typename
+        if typename not in self._classes:
+            raise LookupError(f"there is no class {typename}, only {sorted(self._classes)}")
+        members = self._classes[typename]
+        if method not in members.methods:
+            raise members.no_method(method)
+        message = LazyMessage(typename, id, members.methods[method].encode_call(args, kwargs))
+        return self._with_consequences(self._call(message, (typename, id)))
+
+    def _with_consequences(self, total: Effects) -> Effects:
+        """A node takes a backlog faster than it calls functions, so their messages wait behind its records."""
+        if not self._is_catching_up:
+            _extend(total, self.deliver())
         return total
 
     def request(self, path: str, body: Any = None) -> Effects:
@@ -153,9 +170,7 @@ class Harness:
                 if found and method.is_request:
                     message = _message(function, unquote(found[1]), {} if body is None else body)
                     headers = encode_headers([("method", method.name), ("time", str(self._unix_ms()))])
-                    total = self._call(message, (_rules.REPLY_TYPE, "client"), headers)
-                    _extend(total, self.deliver())
-                    return total
+                    return self._with_consequences(self._call(message, (_rules.REPLY_TYPE, "client"), headers))
         raise ValueError(f"no method with `@on_request` has the path `{path}`: write /APP/CLASS/ID/METHOD")
 
     def state(self, function: Union[str, Type[Function]], id: str, name: str) -> Any:
@@ -295,8 +310,9 @@ class Harness:
     def downtime(self, time: Union[timedelta, float, datetime]) -> Iterator[Effects]:
         """Lets time pass as if the node were down. Use it in a `with` block, and send the queued records there.
 
-        When the block ends, messages are delivered and the overdue timers fire. The value of the block then has
-        what the functions have sent for those. Missed ticks are not sent; `tick` sends one.
+        As on a node, the messages that these records cause wait behind all of them. When the block ends, they
+        are delivered and the overdue timers fire. The value of the block then has what the functions have sent
+        for those. Missed ticks are not sent; `tick` sends one.
         """
         end_ms = self._end_ms(time)
         if end_ms < self._unix_ms():

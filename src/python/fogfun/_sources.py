@@ -1,0 +1,35 @@
+"""The syntax trees of an application's classes, for the checks that run before its first call."""
+
+from __future__ import annotations
+
+import ast
+import linecache
+from typing import Iterator
+
+from ._app import App
+from ._declarations import Place
+
+
+def class_trees(app: App) -> Iterator[tuple[Place, ast.ClassDef]]:
+    """Yields each served class and each of its bases once."""
+    bases = (base for members in app._classes.values() for base in members.cls.__mro__)
+    places = dict.fromkeys(vars(base)["_place"] for base in bases if "_place" in vars(base))
+    trees = {file: file_tree(file) for file in {place.file for place in places}}
+    for place in places:
+        for node in ast.walk(trees[place.file]):
+            if isinstance(node, ast.ClassDef) and node.lineno == place.line:
+                yield place, node
+
+
+def file_tree(file: str) -> ast.AST:
+    return ast.parse("".join(linecache.getlines(file)))
+
+
+def is_delay(node: ast.expr) -> bool:
+    """Whether this calls `after` or `at`, on `self` or on the result of `of`."""
+    if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+        return False
+    if node.func.attr not in ("after", "at"):
+        return False
+    target = ast.unparse(node.func.value)
+    return target == "self" or ".of(" in target

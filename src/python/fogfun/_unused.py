@@ -1,0 +1,61 @@
+"""Keeps the stored attributes that a dataclass no longer has, so that an edit can be undone.
+
+They stay beside the loaded objects, not in them, so no output and no message has them. They return to the
+state with their object, or with a new object that has taken its place, as after `dataclasses.replace`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from contextvars import ContextVar
+from typing import Any, Iterator, Tuple
+
+_Path = Tuple[Any, ...]
+
+
+class UnusedAttributes:
+    """Those that one call has loaded."""
+
+    def __init__(self) -> None:
+        # Each entry holds its object, so that no other object gets that `id`.
+        self._by_id: dict[int, tuple[Any, dict[str, Any]]] = {}
+        self._objects: dict[str, dict[_Path, Any]] = {}
+        self.new_keys: list[str] = []
+        """The keys that `add` has got since the caller has cleared this list."""
+
+    def add(self, loaded: Any, attributes: dict[str, Any]) -> None:
+        self._by_id[id(loaded)] = (loaded, attributes)
+        self.new_keys += attributes
+
+    def of(self, value: Any) -> dict[str, Any]:
+        return self._by_id[id(value)][1] if id(value) in self._by_id else {}
+
+    def follow(self, state: str, value: Any) -> None:
+        """Takes the new value of a state. An object that replaces another there inherits its attributes."""
+        before = self._objects.get(state, {})
+        after = self._objects[state] = dict(_objects(value, ()))
+        earlier = set(map(id, before.values()))
+        present = set(map(id, after.values()))
+        for path, new in after.items():
+            old = before.get(path)
+            if type(old) is type(new) and id(old) not in present and id(new) not in earlier:
+                self._by_id.setdefault(id(new), (new, self.of(old)))
+
+
+UNUSED: ContextVar[UnusedAttributes] = ContextVar("fogfun.unused")
+"""Set while a field is loaded or dumped."""
+
+
+def _objects(value: Any, path: _Path) -> Iterator[tuple[_Path, Any]]:
+    """Yields each dataclass in a value with its place. An index counts only while a list keeps its length."""
+    if dataclasses.is_dataclass(value):
+        yield path, value
+        parts = [(field.name, getattr(value, field.name, None)) for field in dataclasses.fields(value)]
+    elif isinstance(value, dict):
+        parts = list(value.items())
+    elif isinstance(value, (list, tuple)):
+        parts = [(f"{index}/{len(value)}", item) for index, item in enumerate(value)]
+    else:
+        return
+    for step, part in parts:
+        yield from _objects(part, (*path, step))
