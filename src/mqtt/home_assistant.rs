@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::template::{is_bool, value_template};
+use self::template::{announces_bools, state_template};
 use super::config::{EgressConfig, Entity, Role, SessionConfig};
 use super::format::outbox;
 use super::publish::OutboxRecord;
@@ -50,13 +50,13 @@ pub fn announcement(
     set("qos", (*qos as u8).into());
     let identifiers = [format!("fogfun/{device}")];
     set("device", json!({ "identifiers": identifiers, "name": device.as_str(), "manufacturer": "FogFun" }));
-    if is_bool(entity) {
+    if announces_bools(entity) {
         // The egress formats publish a bool as `true` or `false`.
         set("payload_on", "true".into());
         set("payload_off", "false".into());
     }
-    if let Some(template) = value_template(entity, *format) {
-        set("value_template", template.into());
+    if let Some((key, template)) = state_template(entity, *format) {
+        set(key, template.into());
     }
     // Home Assistant refuses an entity that has both keys.
     if let Some(topic) = &entity.availability_topic

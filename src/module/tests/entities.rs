@@ -75,6 +75,26 @@ fn a_bool_or_a_word_from_a_template_is_spelt_like_the_payload() {
 }
 
 #[test]
+fn a_bool_is_the_state_of_every_component_that_is_on_or_off() {
+    let entity = |component: &str, keys: &str| {
+        announced(&format!("{{component: {component}, discovery: {{command_topic: a, {keys}}}}}"), TOPIC)
+            .remove(0)
+            .1
+    };
+    let has = |template: &Value, words: &str| template.as_str().unwrap().contains(words);
+    for component in ["fan", "humidifier", "light", "siren"] {
+        let plain = entity(component, "");
+        assert!(has(&plain["state_value_template"], r#""off":"OFF","on":"ON","true":"ON"}"#), "{plain}");
+        assert!(plain["payload_on"].is_null() && plain["value_template"].is_null(), "{plain}");
+    }
+    let own_words = entity("switch", "payload_on: open, payload_off: shut");
+    assert!(has(&own_words["value_template"], r#"{"false":"shut","true":"open"}"#), "{own_words}");
+    let inverted = entity("light", "payload_on: 'false', payload_off: 'true'");
+    assert!(!has(&inverted["state_value_template"], ".get("), "{inverted}");
+    assert!(entity("light", "schema: json")["state_value_template"].is_null());
+}
+
+#[test]
 fn a_json_string_loses_its_quotes_unless_the_user_expects_them() {
     let unquotes = |component: &str, keys: &str| {
         let entity = format!("{{component: {component}, discovery: {{command_topic: a, {keys}}}}}");

@@ -2,27 +2,46 @@
 //!
 //! The template is built in three steps, each around the one before:
 //! 1. The user's template; without one the payload, and of a JSON string its text.
-//! 2. For a bool, the usual words for on and off become `true` and `false`.
+//! 2. For a bool, the usual words for on and off become the payloads that Home Assistant expects.
 //! 3. An absent value becomes `None`.
 
 use serde_json::{Map, Value};
 
 use crate::config::{Entity, Format};
 
-pub(super) fn is_bool(entity: &Entity) -> bool {
+/// Whether the announcement names `true` and `false` as payloads. A light or a fan keeps `ON` and `OFF`, which
+/// its commands may have to be.
+pub(super) fn announces_bools(entity: &Entity) -> bool {
     matches!(entity.component.as_str(), "binary_sensor" | "switch")
 }
 
-/// Returns `None` if Home Assistant is to take the payload as it is.
-pub(super) fn value_template(entity: &Entity, format: Format) -> Option<String> {
+/// Whether the state is on or off, and has a template of its own beside those for brightness or speed.
+fn has_state_template(entity: &Entity) -> bool {
+    let schema = entity.discovery.get("schema").and_then(Value::as_str);
+    WITH_STATE_TEMPLATE.contains(&entity.component.as_str()) && schema.is_none_or(|schema| schema == "basic")
+}
+
+/// Returns the key and the template, or `None` if Home Assistant is to take the payload as it is.
+pub(super) fn state_template(entity: &Entity, format: Format) -> Option<(&'static str, String)> {
+    if !has_state_template(entity) {
+        return Some(("value_template", template(entity, format)?));
+    }
+    if entity.discovery.contains_key("stat_val_tpl") {
+        return None;
+    }
+    Some(("state_value_template", template(entity, format)?))
+}
+
+fn template(entity: &Entity, format: Format) -> Option<String> {
     let component = entity.component.as_str();
-    let takes_text = CAN_BE_UNKNOWN.contains(&component) || OTHERS_WITH_TEXT.contains(&component);
+    let can_be_unknown = CAN_BE_UNKNOWN.contains(&component) || has_state_template(entity);
+    let takes_text = can_be_unknown || OTHERS_WITH_TEXT.contains(&component);
     let state = match &entity.value_template {
         Some(template) => Some(template.as_str()),
         None if format == Format::Json && takes_text && !expects_quotes(entity) => Some(TEXT_OF_JSON),
         None => None,
     };
-    if !CAN_BE_UNKNOWN.contains(&component) {
+    if !can_be_unknown {
         return state.map(str::to_owned);
     }
     let state = with_bool_words(entity, state.unwrap_or("{{ value }}"));
@@ -39,15 +58,27 @@ fn expects_quotes(entity: &Entity) -> bool {
     })
 }
 
-/// Makes `state` yield the announced payloads for the usual words, unless the user has named other payloads.
+/// Makes `state` yield the expected payloads for the usual words. If the user has named a payload, only a
+/// bool becomes that. A word that the user has named as a payload is never changed.
 fn with_bool_words(entity: &Entity, state: &str) -> String {
+    if !announces_bools(entity) && !has_state_template(entity) {
+        return state.to_owned();
+    }
+    let is_named = |word: &str| {
+        BOOL_WORDS.iter().any(|it| it.named_by(entity).is_some_and(|named| named.eq_ignore_ascii_case(word)))
+    };
     let mut payloads = Map::new();
-    for BoolWords { payload, words, keys } in BOOL_WORDS {
-        if !keys.iter().any(|key| entity.discovery.contains_key(*key)) {
-            payloads.extend(words.map(|word| (word.to_owned(), Value::from(payload))));
+    for meaning in &BOOL_WORDS {
+        let (payload, words) = match meaning.named_by(entity) {
+            Some(named) => (named, std::slice::from_ref(&meaning.bool)),
+            None if announces_bools(entity) => (meaning.bool, &meaning.words[..]),
+            None => (meaning.default, &meaning.words[..]),
+        };
+        for word in words.iter().filter(|word| !is_named(word)) {
+            payloads.insert((*word).to_owned(), payload.into());
         }
     }
-    if !is_bool(entity) || payloads.is_empty() {
+    if payloads.is_empty() {
         return state.to_owned();
     }
     let payloads = Value::Object(payloads).to_string();
@@ -55,24 +86,36 @@ fn with_bool_words(entity: &Entity, state: &str) -> String {
 }
 
 struct BoolWords {
-    /// What the announcement has Home Assistant expect.
-    payload: &'static str,
+    /// How an egress publishes the bool.
+    bool: &'static str,
+    /// What Home Assistant expects unless the announcement names a payload.
+    default: &'static str,
     /// What functions and templates yield for it, in lower case.
     words: [&'static str; 3],
-    /// The keys with which the user names another payload, and their abbreviations.
+    /// The keys with which the user names another payload, and their abbreviations. The first one counts.
     keys: [&'static str; 4],
+}
+
+impl BoolWords {
+    fn named_by<'a>(&self, entity: &'a Entity) -> Option<&'a str> {
+        let named = self.keys.iter().find_map(|key| entity.discovery.get(*key))?;
+        // An abbreviated key may hold a bool or a number. A state is then left as it is.
+        Some(named.as_str().unwrap_or(self.bool))
+    }
 }
 
 const BOOL_WORDS: [BoolWords; 2] = [
     BoolWords {
-        payload: "true",
+        bool: "true",
+        default: "ON",
         words: ["1", "on", "true"],
-        keys: ["payload_on", "pl_on", "state_on", "stat_on"],
+        keys: ["state_on", "stat_on", "payload_on", "pl_on"],
     },
     BoolWords {
-        payload: "false",
+        bool: "false",
+        default: "OFF",
         words: ["0", "off", "false"],
-        keys: ["payload_off", "pl_off", "state_off", "stat_off"],
+        keys: ["state_off", "stat_off", "payload_off", "pl_off"],
     },
 ];
 
@@ -81,6 +124,8 @@ const TEXT_OF_JSON: &str = "{{ value_json if value_json is string else value }}"
 
 /// The components that show the state `None` as unknown.
 const CAN_BE_UNKNOWN: [&str; 5] = ["binary_sensor", "number", "select", "sensor", "switch"];
+/// The components whose state is on, off or unknown, and comes from `state_value_template`.
+const WITH_STATE_TEMPLATE: [&str; 4] = ["fan", "humidifier", "light", "siren"];
 /// The other components whose state is a text that `value_template` yields.
 const OTHERS_WITH_TEXT: [&str; 9] =
     ["alarm_control_panel", "cover", "date", "datetime", "device_tracker", "lock", "text", "time", "valve"];

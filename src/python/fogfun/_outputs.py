@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequ
 from . import send_egress
 from ._codecs import ANY, Codec
 from ._declarations import Place
+from ._entities import with_bool_payloads
 from ._outside import OutsideCodecs
 from ._packing import FORMATS, Packer, unpack
 from ._plain import message_json
@@ -127,6 +128,8 @@ class Output(Generic[T]):
     def _with_defaults(self, entity: Mapping[str, Any]) -> dict[str, Any]:
         component = "binary_sensor" if self._codec.plain is bool else "sensor"
         name = entity.get("suffix", self._attribute.replace("_", " "))
+        if self._codec.plain is bool:
+            entity = with_bool_payloads(entity)
         return {"component": component, "name": name, **entity}
 
 

@@ -1,0 +1,24 @@
+"""Adapts an entity of Home Assistant to the type of its output, which the node does not know."""
+
+from __future__ import annotations
+
+from typing import Any, Mapping
+
+# The node itself announces `true` and `false` for a switch and a binary sensor.
+_ON_OFF_COMPONENTS = ("fan", "humidifier", "light", "siren")
+# With one of these keys or their abbreviations, the user has chosen how on and off travel.
+_OWN_KEYS = {
+    *("payload_on", "payload_off", "pl_on", "pl_off"),
+    *("state_on", "state_off", "stat_on", "stat_off"),
+    *("schema", "state_value_template", "stat_val_tpl", "command_template", "cmd_tpl"),
+}
+
+
+def with_bool_payloads(entity: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Has the state and the commands of a bool's entity spelt `true` and `false`, as those of a switch."""
+    discovery = entity.get("discovery", {})
+    if entity.get("component") not in _ON_OFF_COMPONENTS or "valueTemplate" in entity:
+        return entity
+    if not isinstance(discovery, Mapping) or not _OWN_KEYS.isdisjoint(discovery):
+        return entity
+    return {**entity, "discovery": {**discovery, "payload_on": "true", "payload_off": "false"}}
