@@ -303,6 +303,7 @@ fn answer(mut packets: &[u8], out: &mut BytesMut, counts: &mut Counts) {
                 receive_maximum: None,
                 qos_max: Qos::ExactlyOnce,
                 retain_available: true,
+                subscription_ids_available: true,
                 packet_bytes_max: None,
                 session_expiry_seconds: None,
                 keep_alive_seconds: None,

@@ -35,6 +35,8 @@ pub enum Packet {
     PubRel { id: u16, reason: u8 },
     PubComp { id: u16, reason: u8 },
     Subscribe { id: u16, filters: Vec<Filter> },
+    // A SUBSCRIBE of MQTT 5 whose records will carry the subscription identifier.
+    SubscribeIdentified { id: u16, filters: Vec<Filter>, identifier: u32 },
     SubAck { id: u16, reasons: Vec<u8> },
     Unsubscribe { id: u16, filters: Vec<String> },
     UnsubAck { id: u16, reasons: Vec<u8> },
@@ -54,7 +56,7 @@ impl Packet {
             Self::PubRec { .. } => "PUBREC",
             Self::PubRel { .. } => "PUBREL",
             Self::PubComp { .. } => "PUBCOMP",
-            Self::Subscribe { .. } => "SUBSCRIBE",
+            Self::Subscribe { .. } | Self::SubscribeIdentified { .. } => "SUBSCRIBE",
             Self::SubAck { .. } => "SUBACK",
             Self::Unsubscribe { .. } => "UNSUBSCRIBE",
             Self::UnsubAck { .. } => "UNSUBACK",
@@ -96,6 +98,8 @@ pub struct ConnAck {
     pub receive_maximum: Option<u16>,
     pub qos_max: Qos,
     pub retain_available: bool,
+    /// False under MQTT 3.1.1.
+    pub subscription_ids_available: bool,
     pub packet_bytes_max: Option<u32>,
     pub session_expiry_seconds: Option<u32>,
     pub keep_alive_seconds: Option<u16>,
@@ -250,7 +254,10 @@ pub fn write(packet: &Packet, protocol: Protocol, out: &mut BytesMut) {
             Protocol::V311 => out.put_slice(&[kind::DISCONNECT, 0]),
         },
         Packet::Connect(connect) => write_connect(connect, None, out),
-        Packet::ConnAck(_) | Packet::Subscribe { .. } | Packet::Unsubscribe { .. } => {
+        Packet::ConnAck(_)
+        | Packet::Subscribe { .. }
+        | Packet::SubscribeIdentified { .. }
+        | Packet::Unsubscribe { .. } => {
             translate::write(packet, None, protocol, out);
         }
     }

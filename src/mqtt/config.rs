@@ -111,7 +111,7 @@ pub enum Protocol {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
     Ingress {
-        /// No two of their [filters](crate::routes::filters) overlap, except shared ones.
+        /// Under MQTT 3.1.1, no two of their [filters](crate::routes::filters) overlap, except shared ones.
         subscriptions: Vec<Subscription>,
     },
     Egress(EgressConfig),

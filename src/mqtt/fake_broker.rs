@@ -259,6 +259,7 @@ impl Broker {
             receive_maximum: Some(settings.receive_maximum),
             qos_max: settings.qos_max,
             retain_available: settings.retain_available,
+            subscription_ids_available: false,
             packet_bytes_max: Some(settings.packet_bytes_max),
             session_expiry_seconds: None,
             keep_alive_seconds: None,

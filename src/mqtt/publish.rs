@@ -48,4 +48,6 @@ pub struct ReceivedPublish {
     pub user_properties: Vec<(String, String)>,
     pub response_topic: Option<String>,
     pub correlation_data: Option<Bytes>,
+    /// Identifies the [overlapping filters](crate::routes) that have brought this copy of the record.
+    pub subscription_ids: Vec<u32>,
 }

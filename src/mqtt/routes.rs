@@ -2,6 +2,12 @@
 //!
 //! A broker may deliver a record once for each filter that matches. So the ingress subscribes only to the
 //! filters that no other one contains, and itself gives a record to each topic that matches.
+//!
+//! Two of these filters may still overlap, as `a/+` and `+/b` do. Each of them then has a *subscription
+//! identifier* of MQTT 5. A broker sends a copy of the record for each filter, or one copy with all
+//! identifiers. A copy goes only to the topics that its filters serve, so each topic gets the record once.
+
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::{Qos, Retained, Subscription, TopicPattern};
 
@@ -12,18 +18,19 @@ pub struct WidestFilter<'a> {
     pub pattern: &'a TopicPattern,
     pub qos: Qos,
     pub retained: Retained,
+    /// The subscription identifier, if the filter overlaps another one.
+    pub identifier: Option<u32>,
 }
 
 /// Returns the filters to subscribe to, in the order of the topics.
 pub fn filters(topics: &[Subscription]) -> Vec<WidestFilter<'_>> {
-    let mut filters: Vec<WidestFilter<'_>> = Vec::new();
-    for (index, Subscription { pattern, qos, retained, .. }) in topics.iter().enumerate() {
-        if !filters.iter().any(|filter| filter.pattern.contains(pattern)) {
-            filters.retain(|filter| !pattern.contains(filter.pattern));
-            filters.push(WidestFilter { index, pattern, qos: *qos, retained: *retained });
-        }
-    }
+    let mut filters = widest(topics.iter().enumerate());
+    let unshared: Vec<_> = filters.iter().map(|it| it.pattern).filter(|it| !it.is_shared()).collect();
     for filter in &mut filters {
+        let overlaps = |other: &&TopicPattern| *other != filter.pattern && other.overlaps(filter.pattern);
+        if !filter.pattern.is_shared() && unshared.iter().any(overlaps) {
+            filter.identifier = Some(identifier_of(filter.pattern));
+        }
         for topic in topics.iter().filter(|topic| filter.pattern.contains(&topic.pattern)) {
             filter.qos = filter.qos.max(topic.qos);
             if topic.retained == Retained::Taken {
@@ -32,6 +39,55 @@ pub fn filters(topics: &[Subscription]) -> Vec<WidestFilter<'_>> {
         }
     }
     filters
+}
+
+fn widest<'a>(topics: impl Iterator<Item = (usize, &'a Subscription)>) -> Vec<WidestFilter<'a>> {
+    let mut filters: Vec<WidestFilter<'_>> = Vec::new();
+    for (index, Subscription { pattern, qos, retained, .. }) in topics {
+        if !filters.iter().any(|filter| filter.pattern.contains(pattern)) {
+            filters.retain(|filter| !pattern.contains(filter.pattern));
+            filters.push(WidestFilter { index, pattern, qos: *qos, retained: *retained, identifier: None });
+        }
+    }
+    filters
+}
+
+/// Depends only on the filter, because a broker's queue outlasts a change of the module.
+fn identifier_of(pattern: &TopicPattern) -> u32 {
+    let below_max = xxh3_64(pattern.filter.as_bytes()) % u64::from(IDENTIFIER_MAX);
+    u32::try_from(below_max).unwrap_or(0) + 1
+}
+
+/// The greatest Variable Byte Integer.
+const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
+
+/// One copy of a record, which some of the filters that match it have brought.
+pub(crate) struct Delivery<'a> {
+    /// The filters that match. The list is empty if the copy names none of them, and so is the only one.
+    filters: Vec<WidestFilter<'a>>,
+    identifiers: &'a [u32],
+}
+
+impl<'a> Delivery<'a> {
+    pub(crate) fn of(topics: &'a [Subscription], name: &str, identifiers: &'a [u32]) -> Self {
+        let mut filters = Vec::new();
+        if !identifiers.is_empty() {
+            let is_match =
+                |topic: &Subscription| !topic.pattern.is_shared() && topic.pattern.filter_matches(name);
+            filters = widest(topics.iter().enumerate().filter(|(_, topic)| is_match(topic)));
+            // The record was queued for a filter that a wider or a narrower one has replaced.
+            if !filters.iter().any(|filter| identifiers.contains(&identifier_of(filter.pattern))) {
+                filters.clear();
+            }
+        }
+        Self { filters, identifiers }
+    }
+
+    /// Whether a matching topic gets this copy. The first filter that contains the topic serves it.
+    pub(crate) fn is_for(&self, topic: &Subscription) -> bool {
+        let serving = self.filters.iter().find(|filter| filter.pattern.contains(&topic.pattern));
+        serving.is_none_or(|filter| self.identifiers.contains(&identifier_of(filter.pattern)))
+    }
 }
 
 /// Returns the topics that get a record. A shared filter has deliveries of its own, and a record does not
@@ -55,5 +111,67 @@ impl Subscription {
         words.extend(self.targets.iter().map(|target| target.as_str()));
         words.extend(self.method.as_deref());
         words.join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::config::{Format, IdSource};
+
+    fn topics(patterns: &[impl AsRef<str>]) -> Vec<Subscription> {
+        let topic = |pattern: &str| Subscription {
+            pattern: TopicPattern::parse(pattern).unwrap(),
+            qos: Qos::ExactlyOnce,
+            retained: Retained::Taken,
+            format: Format::Raw,
+            value_type: None,
+            targets: Vec::new(),
+            method: None,
+            id: IdSource::None,
+            message_id: None,
+        };
+        patterns.iter().map(|pattern| topic(pattern.as_ref())).collect()
+    }
+
+    #[test]
+    fn only_filters_that_overlap_have_identifiers_and_keep_them_in_any_order() {
+        let identifiers = |patterns: &[&str]| -> Vec<_> {
+            filters(&topics(patterns)).iter().map(|filter| filter.identifier).collect()
+        };
+        let first = identifiers(&["z/{id}", "{id}/status", "a/b/c", "$share/g/z/+"]);
+        assert!(matches!(first[..], [Some(one), Some(other), None, None] if one != other));
+        assert_eq!(identifiers(&["+/status", "z/+"]), [first[1], first[0]]);
+    }
+
+    #[test]
+    fn a_record_that_was_queued_for_a_former_filter_goes_to_all_topics() {
+        let topics = topics(&["z/#", "+/status"]);
+        let former = [identifier_of(&TopicPattern::parse("z/+").unwrap())];
+        for identifiers in [&former[..], &[]] {
+            assert!(topics.iter().all(|topic| Delivery::of(&topics, "z/status", identifiers).is_for(topic)));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn each_matching_topic_gets_a_record_once_however_the_broker_copies_it(
+            patterns in prop::collection::vec("(a|b|\\+|a\\{x\\})(/(a|b|\\+)){0,2}(/#)?", 1..6),
+            name in "(a|b|ab)(/(a|b)){0,2}",
+            sends_one_copy: bool,
+        ) {
+            let topics = topics(&patterns);
+            let subscribed = filters(&topics).into_iter().filter(|it| it.pattern.filter_matches(&name));
+            let mut copies: Vec<Vec<u32>> = subscribed.map(|it| Vec::from_iter(it.identifier)).collect();
+            if sends_one_copy {
+                copies = vec![copies.concat()];
+            }
+            for topic in matching(&topics, &name) {
+                let taken = copies.iter().filter(|copy| Delivery::of(&topics, &name, copy).is_for(topic));
+                prop_assert_eq!(taken.count(), 1, "{}", &topic.pattern.text);
+            }
+        }
     }
 }

@@ -339,6 +339,7 @@ fn relay(protocol: Protocol) {
                 payload: published.to_string().into(),
                 response_topic: None,
                 correlation_data: None,
+                subscription_ids: Vec::new(),
                 user_properties: vec![],
             }));
         }
@@ -417,6 +418,7 @@ fn mosquitto_refuses_the_topics_that_we_refuse() {
                 payload: Bytes::new(),
                 response_topic: None,
                 correlation_data: None,
+                subscription_ids: Vec::new(),
                 user_properties,
             }));
             loop {

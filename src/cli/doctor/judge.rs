@@ -454,6 +454,7 @@ mod tests {
                 receive_maximum: Some(1000),
                 qos_max: Qos::ExactlyOnce,
                 retain_available: true,
+                subscription_ids_available: true,
                 packet_bytes_max: None,
                 session_expiry_seconds: None,
                 keep_alive_seconds: None,

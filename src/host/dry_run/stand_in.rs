@@ -176,6 +176,7 @@ impl StandIn {
             user_properties: publish.user_properties,
             response_topic: publish.response_topic,
             correlation_data: publish.correlation_data,
+            subscription_ids: publish.subscription_ids,
         };
         show("in", &received.topic, &received.payload, worker);
         records::accept(session, &received, worker);

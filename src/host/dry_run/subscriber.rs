@@ -10,7 +10,7 @@ use std::time::Duration;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Declared;
-use fogfun_mqtt::codec::{Connect, Filter, Packet, RetainHandling};
+use fogfun_mqtt::codec::{ConnAck, Connect, Filter, Packet, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
 use fogfun_mqtt::routes::{self, WidestFilter};
 
@@ -60,43 +60,56 @@ impl Subscriber {
     async fn listen(&mut self, client_id: &str) -> Result<Infallible, ClientError> {
         let connect = Connect::of_session(&self.session, client_id.to_owned()).clean();
         let connect = Connect { packet_bytes_max: Some(self.session.packet_bytes_max), ..connect };
-        let (mut client, _) = Dialer::of(&self.session).connect(connect).await?;
-        client.send(&[Packet::Subscribe { id: 1, filters: self.filters() }]).await?;
+        let (mut client, ack) = Dialer::of(&self.session).connect(connect).await?;
+        let session = self.session.clone();
+        let filters = routes::filters(session.subscriptions());
+        let requests: Vec<_> = filters.iter().zip(1..).map(|(it, id)| subscribe(it, id, &ack)).collect();
+        client.send(&requests).await?;
+        let mut unanswered = filters.len();
         // The real ingress gets retained records only for a new subscription.
         let takes_retained = !self.has_subscribed;
         loop {
             match client.receive().await? {
                 Packet::Publish(record) if takes_retained || !record.retain => self.post(Parcel::new(record)),
-                Packet::SubAck { reasons, .. } => self.on_subscribed(&reasons),
+                Packet::SubAck { id, reasons } => {
+                    let asked = filters.get(usize::from(id).wrapping_sub(1));
+                    if let Some(asked) = asked.filter(|_| reasons.iter().any(|reason| *reason >= REFUSED)) {
+                        let filter = asked.pattern.unshared_filter();
+                        log::warn!("the broker refuses the subscription to `{filter}`; check its ACL");
+                    }
+                    unanswered = unanswered.saturating_sub(1);
+                    if unanswered == 0 {
+                        self.on_subscribed();
+                    }
+                }
                 _ => {}
             }
         }
     }
 
-    fn on_subscribed(&mut self, reasons: &[u8]) {
-        for (Filter { filter, .. }, reason) in self.filters().iter().zip(reasons) {
-            if *reason >= REFUSED {
-                log::warn!("the broker refuses the subscription to `{filter}`; check its ACL");
-            }
-        }
+    fn on_subscribed(&mut self) {
         self.has_subscribed = true;
         self.reported = None;
         self.post(Parcel::new(Connection::Subscribed));
-    }
-
-    fn filters(&self) -> Vec<Filter> {
-        let filter = |widest: &WidestFilter<'_>| Filter {
-            filter: widest.pattern.unshared_filter().to_owned(),
-            qos: Qos::AtMostOnce,
-            retain_handling: RetainHandling::Always,
-        };
-        routes::filters(self.session.subscriptions()).iter().map(filter).collect()
     }
 
     /// Waits while the inbox is full, which bounds the records in memory.
     fn post(&self, parcel: Parcel) {
         let group = KeyGroup::of(self.session.name.as_str());
         self.inbox.push_waiting(Event::Parcel { connector: self.index, group, parcel });
+    }
+}
+
+/// Each filter has a SUBSCRIBE of its own, because a subscription identifier holds for a whole packet.
+fn subscribe(widest: &WidestFilter<'_>, id: u16, ack: &ConnAck) -> Packet {
+    let filters = vec![Filter {
+        filter: widest.pattern.unshared_filter().to_owned(),
+        qos: Qos::AtMostOnce,
+        retain_handling: RetainHandling::Always,
+    }];
+    match widest.identifier.filter(|_| ack.subscription_ids_available) {
+        Some(identifier) => Packet::SubscribeIdentified { id, filters, identifier },
+        None => Packet::Subscribe { id, filters },
     }
 }
 

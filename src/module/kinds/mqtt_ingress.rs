@@ -34,7 +34,9 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         }
     }
     check_repeats(&subscriptions, &places, report);
-    check_overlaps(&subscriptions, &places, report);
+    if protocol == Protocol::V311 {
+        check_overlaps(&subscriptions, &places, report);
+    }
     let (mut config, files) = session?;
     config.role = Role::Ingress { subscriptions };
     Some(Declared::new(config, spec, files))
@@ -65,8 +67,8 @@ fn check_repeats(topics: &[Subscription], places: &[Span], report: &mut Report) 
     }
 }
 
-/// Rejects subscriptions that overlap. An MQTT 5 broker may deliver a record once per matching filter, so it
-/// would be applied twice.
+/// Rejects subscriptions that overlap. A broker may deliver a record once per matching filter, and MQTT 3.1.1
+/// cannot tell the copies apart.
 fn check_overlaps(topics: &[Subscription], places: &[Span], report: &mut Report) {
     let mut filters = routes::filters(topics);
     filters.retain(|filter| !filter.pattern.is_shared());
@@ -74,8 +76,8 @@ fn check_overlaps(topics: &[Subscription], places: &[Span], report: &mut Report)
         for earlier in filters[..position].iter().filter(|earlier| earlier.pattern.overlaps(filter.pattern)) {
             let line = report.line(places[earlier.index]);
             let message = format!("`{}` overlaps `{}` in {line}", filter.pattern.text, earlier.pattern.text);
-            let help = "a broker delivers a record once for each of them; let one contain the other, make them \
-                        exclude each other, or use two ingresses";
+            let help = "under MQTT 3.1.1 a record for both may count twice; use `protocol: 5`, or add a topic \
+                        that contains both";
             report.add(places[filter.index], message, help.to_owned());
         }
     }

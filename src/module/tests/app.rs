@@ -43,7 +43,8 @@ fn a_document_of_the_module_adds_keys_but_replaces_no_topics() {
 
 #[test]
 fn an_error_in_the_wiring_names_the_lines_of_python() {
-    let error = joined("", &WIRING.replace("bell/{id}", "{id}/bell")).unwrap_err();
+    let older = "kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://attic', protocol: 3.1.1}";
+    let error = joined(older, &WIRING.replace("bell/{id}", "{id}/bell")).unwrap_err();
     let expected = "bell.py:4: `{id}/bell` overlaps `door/{id}` in line 10 of app.py\n  help: ";
     assert!(error.starts_with(expected), "{error}");
 }

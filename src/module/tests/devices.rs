@@ -19,6 +19,7 @@ fn id_of(keys: &str, topic: &str, payload: &str) -> Result<String, String> {
         user_properties: Vec::new(),
         response_topic: None,
         correlation_data: None,
+        subscription_ids: Vec::new(),
     };
     let record = record_of(&subscriptions[0], &publish).map_err(|error| error.to_string())?;
     Ok(record.id.unwrap().into())

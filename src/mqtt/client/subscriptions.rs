@@ -20,6 +20,9 @@
 //! A record published while the subscription existed arrives without RETAIN, so such a change is never
 //! mistaken for a repeat.
 //!
+//! **Filters that overlap** each get a SUBSCRIBE with their [identifier](crate::routes). Those that the broker
+//! has already come first: a copy without an identifier must be the only copy of its record.
+//!
 //! **An egress** subscribes only to Home Assistant's birth message, and works without it. So it reports a
 //! refusal as an event, not as an error, and rarely asks again: some brokers refuse by disconnecting.
 
@@ -29,10 +32,10 @@ use fogfun_core::admin::AlarmKind;
 use super::reason::describe_reason;
 use super::values::ConfirmedSubscription;
 use super::wire::Wire;
-use crate::codec::{Filter, Packet, RetainHandling};
+use crate::codec::{ConnAck, Filter, Packet, RetainHandling};
 use crate::config::{Protocol, Qos, Retained, Role, SessionConfig, TopicPattern};
 use crate::home_assistant::birth_topics;
-use crate::routes;
+use crate::routes::{self, WidestFilter};
 
 #[derive(Debug)]
 pub(super) struct Subscriptions {
@@ -43,6 +46,8 @@ pub(super) struct Subscriptions {
     are_optional: bool,
     /// The highest QoS that CONNACK allows.
     qos_max: Qos,
+    /// Whether CONNACK allows subscription identifiers.
+    has_identifiers: bool,
     qos_2: Qos2Answer,
     /// The outstanding request. There is at most one, because requests share a packet id.
     request: Option<Request>,
@@ -66,6 +71,7 @@ enum Qos2Answer {
 struct Wanted {
     filter: Filter,
     pattern: TopicPattern,
+    identifier: Option<u32>,
     /// Whether the broker has confirmed the subscription on this connection.
     is_confirmed: bool,
     /// Whether the subscription was already answered when this connection began.
@@ -104,8 +110,11 @@ impl Subscriptions {
                 patterns.map(|pattern| Wanted::new(pattern, Qos::AtLeastOnce, Retained::Ignored)).collect()
             }
             Role::Ingress { subscriptions } => {
-                let filters = routes::filters(subscriptions);
-                filters.iter().map(|it| Wanted::new(it.pattern.clone(), it.qos, it.retained)).collect()
+                let wanted = |it: WidestFilter<'_>| Wanted {
+                    identifier: it.identifier,
+                    ..Wanted::new(it.pattern.clone(), it.qos, it.retained)
+                };
+                routes::filters(subscriptions).into_iter().map(wanted).collect()
             }
         };
         Self {
@@ -114,6 +123,7 @@ impl Subscriptions {
             protocol: config.broker.protocol,
             are_optional: config.is_egress(),
             qos_max: Qos::ExactlyOnce,
+            has_identifiers: false,
             qos_2: Qos2Answer::Expected,
             request: None,
             refused: Vec::new(),
@@ -121,15 +131,19 @@ impl Subscriptions {
         }
     }
 
-    /// Marks all subscriptions as unconfirmed for a new connection, whose broker supports up to `qos_max`.
-    pub(super) fn connected(&mut self, now: Instant, qos_max: Qos, wire: &mut Wire) {
+    /// Marks all subscriptions as unconfirmed for a new connection, and notes what its broker supports.
+    pub(super) fn connected(&mut self, now: Instant, ack: &ConnAck, wire: &mut Wire) {
         if let Some(Request { of: Asked::Subscribe(filters), .. }) = self.request.take()
             && self.are_optional
         {
             let filters = filters.into_iter().map(|filter| filter.filter);
             filters.for_each(|filter| self.do_without(now, filter, "the connection ended", wire));
         }
-        self.qos_max = qos_max;
+        self.qos_max = ack.qos_max;
+        self.has_identifiers = ack.subscription_ids_available;
+        if !self.has_identifiers {
+            self.report_overlap(wire);
+        }
         for wanted in &mut self.wanted {
             let held = self.held.iter().find(|held| held.filter == wanted.filter.filter);
             wanted.is_confirmed = false;
@@ -137,6 +151,17 @@ impl Subscriptions {
             wanted.is_followed = held.is_none_or(|held| held.is_followed);
         }
         self.expect_retained(now);
+    }
+
+    fn report_overlap(&self, wire: &mut Wire) {
+        if let Some(wanted) = self.wanted.iter().find(|wanted| wanted.identifier.is_some()) {
+            let text = format!(
+                "{}: the broker has no subscription identifiers, so a record that matches another filter \
+                 too may count twice; add a topic that contains both filters",
+                wanted.filter.filter
+            );
+            wire.error(AlarmKind::QosGrantedLower, text);
+        }
     }
 
     fn expect_retained(&mut self, now: Instant) {
@@ -180,19 +205,40 @@ impl Subscriptions {
         let of = if unwanted.is_empty() {
             let missing = self.wanted.iter().filter(|wanted| !wanted.is_confirmed);
             let missing = missing.filter(|wanted| !is_refused(&wanted.filter.filter));
-            let missing: Vec<Filter> =
-                missing.take(FILTERS_PER_PACKET_MAX).map(|wanted| self.filter_of(wanted)).collect();
-            if missing.is_empty() {
-                return;
-            }
-            wire.send(&Packet::Subscribe { id: REQUEST_PACKET_ID, filters: missing.clone() });
+            let Some(filters) = self.subscribe(missing, wire) else { return };
             self.expect_retained(now);
-            Asked::Subscribe(missing)
+            Asked::Subscribe(filters)
         } else {
             wire.send(&Packet::Unsubscribe { id: REQUEST_PACKET_ID, filters: unwanted.clone() });
             Asked::Unsubscribe(unwanted)
         };
         self.request = Some(Request { of, since: now, is_probed: false });
+    }
+
+    /// Sends a SUBSCRIBE for the next of the `missing` filters, and returns those.
+    fn subscribe<'a>(
+        &self,
+        missing: impl Iterator<Item = &'a Wanted>,
+        wire: &mut Wire,
+    ) -> Option<Vec<Filter>> {
+        let id = REQUEST_PACKET_ID;
+        let (identified, plain): (Vec<_>, Vec<_>) =
+            missing.partition(|wanted| self.has_identifiers && wanted.identifier.is_some());
+        if !plain.is_empty() {
+            let filters: Vec<_> =
+                plain.iter().take(FILTERS_PER_PACKET_MAX).map(|it| self.filter_of(it)).collect();
+            wire.send(&Packet::Subscribe { id, filters: filters.clone() });
+            return Some(filters);
+        }
+        let is_held = |wanted: &&&Wanted| self.held.iter().any(|held| held.filter == wanted.filter.filter);
+        let next = identified.iter().find(is_held).or(identified.first())?;
+        let filters = vec![self.filter_of(next)];
+        wire.send(&Packet::SubscribeIdentified {
+            id,
+            filters: filters.clone(),
+            identifier: next.identifier?,
+        });
+        Some(filters)
     }
 
     /// Returns the filter with the QoS and retain handling to request on this connection.
@@ -403,7 +449,7 @@ impl Wanted {
             Retained::Ignored => RetainHandling::Never,
         };
         let filter = Filter { filter: pattern.filter.clone(), qos, retain_handling };
-        Self { filter, pattern, is_confirmed: false, is_repeated: false, is_followed: true }
+        Self { filter, pattern, identifier: None, is_confirmed: false, is_repeated: false, is_followed: true }
     }
 
     /// Returns whether the subscription is not shared. Brokers send no retained records for shared ones.

@@ -20,6 +20,8 @@ pub struct Publish {
     pub response_topic: Option<String>,
     pub correlation_data: Option<Bytes>,
     pub user_properties: Vec<(String, String)>,
+    /// Only read, never written.
+    pub subscription_ids: Vec<u32>,
 }
 
 /// A borrowed PUBLISH, for [`write_publish`].
@@ -52,6 +54,7 @@ impl Publish {
             response_topic: None,
             correlation_data: None,
             user_properties: Vec::new(),
+            subscription_ids: Vec::new(),
         }
     }
 
@@ -159,9 +162,10 @@ fn read_property(properties: &mut Bytes, publish: &mut Publish) -> Result<(), Co
         property::MESSAGE_EXPIRY => drop(take(properties, 4)?),
         property::CONTENT_TYPE => drop(take_text(properties)?),
         property::SUBSCRIPTION_ID => {
-            let (bytes, _) = variable_length(properties)?
+            let (bytes, identifier) = variable_length(properties)?
                 .ok_or_else(|| malformed("a truncated subscription identifier"))?;
             properties.advance(bytes);
+            publish.subscription_ids.extend(u32::try_from(identifier));
         }
         other => return Err(malformed(format!("a PUBLISH with property {other}"))),
     }

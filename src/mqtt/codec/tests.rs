@@ -12,6 +12,7 @@ fn publish(qos: Qos) -> Publish {
         response_topic: Some("answer".into()),
         correlation_data: Some(Bytes::from_static(b"\x00\x01")),
         user_properties: vec![("a".into(), "1".into()), ("a".into(), "2".into())],
+        subscription_ids: Vec::new(),
     }
 }
 
@@ -36,6 +37,7 @@ fn packets(protocol: Protocol) -> Vec<Packet> {
             receive_maximum: Some(20),
             qos_max: if v5 { Qos::AtLeastOnce } else { Qos::ExactlyOnce },
             retain_available: !v5,
+            subscription_ids_available: false,
             packet_bytes_max: v5.then_some(1000),
             session_expiry_seconds: v5.then_some(60),
             keep_alive_seconds: v5.then_some(10),
@@ -130,7 +132,7 @@ fn a_publish_with_every_property_is_read_as_another_codec_writes_it() {
         subscription_identifiers: vec![7, 300],
         content_type: Some("text/plain".into()),
     };
-    let ours = Publish { alias: Some(3), ..publish(Qos::ExactlyOnce) };
+    let ours = Publish { alias: Some(3), subscription_ids: vec![7, 300], ..publish(Qos::ExactlyOnce) };
     let theirs = v5::Publish {
         dup: ours.dup,
         qos: QoS::ExactlyOnce,

@@ -61,15 +61,22 @@ fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
                 receive_maximum: properties.and_then(|found| found.receive_max),
                 qos_max: properties.and_then(|found| found.max_qos).map_or(Qos::ExactlyOnce, qos_from),
                 retain_available: properties.and_then(|found| found.retain_available) != Some(0),
+                subscription_ids_available: properties
+                    .and_then(|found| found.subscription_identifiers_available)
+                    != Some(0),
                 packet_bytes_max: properties.and_then(|found| found.max_packet_size),
                 session_expiry_seconds: properties.and_then(|found| found.session_expiry_interval),
                 keep_alive_seconds: properties.and_then(|found| found.server_keep_alive),
             })
         }
-        v5::Packet::Subscribe(subscribe) => Packet::Subscribe {
-            id: subscribe.pkid,
-            filters: subscribe.filters.into_iter().map(filter_from_v5).collect(),
-        },
+        v5::Packet::Subscribe(subscribe) => {
+            let id = subscribe.pkid;
+            let filters = subscribe.filters.into_iter().map(filter_from_v5).collect();
+            match subscribe.properties.and_then(|found| u32::try_from(found.id?).ok()) {
+                Some(identifier) => Packet::SubscribeIdentified { id, filters, identifier },
+                None => Packet::Subscribe { id, filters },
+            }
+        }
         v5::Packet::Unsubscribe(unsubscribe) => {
             Packet::Unsubscribe { id: unsubscribe.pkid, filters: unsubscribe.filters }
         }
@@ -105,6 +112,7 @@ fn from_v4(packet: v4::Packet, reason: u8) -> Result<Packet, CodecError> {
             receive_maximum: Some(RECEIVE_MAXIMUM_V311),
             qos_max: Qos::ExactlyOnce,
             retain_available: true,
+            subscription_ids_available: false,
             packet_bytes_max: None,
             session_expiry_seconds: None,
             keep_alive_seconds: None,
@@ -153,6 +161,14 @@ fn to_v5(packet: &Packet, will: Option<Will<'_>>) -> Option<v5::Packet> {
             filters: filters.iter().map(filter_to_v5).collect::<Option<_>>()?,
             properties: None,
         }),
+        Packet::SubscribeIdentified { id, filters, identifier } => v5::Packet::Subscribe(v5::Subscribe {
+            pkid: *id,
+            filters: filters.iter().map(filter_to_v5).collect::<Option<_>>()?,
+            properties: Some(v5::SubscribeProperties {
+                id: Some(*identifier as usize),
+                user_properties: Vec::new(),
+            }),
+        }),
         Packet::Unsubscribe { id, filters } => {
             v5::Packet::Unsubscribe(v5::Unsubscribe { pkid: *id, filters: filters.clone(), properties: None })
         }
@@ -182,7 +198,7 @@ fn connack_to_v5(ack: &ConnAck) -> v5::ConnAck {
             reason_string: None,
             user_properties: Vec::new(),
             wildcard_subscription_available: None,
-            subscription_identifiers_available: None,
+            subscription_identifiers_available: (!ack.subscription_ids_available).then_some(0),
             shared_subscription_available: None,
             server_keep_alive: ack.keep_alive_seconds,
             response_information: None,

@@ -100,18 +100,22 @@ fn decode_each(
     take: &mut dyn FnMut(Decoding<'_>, Option<&str>),
 ) {
     let topics = config.subscriptions();
+    let delivery = routes::Delivery::of(topics, &publish.topic, &publish.subscription_ids);
     let mut matching = routes::matching(topics, &publish.topic);
     match (matching.next(), matching.next()) {
-        (Some(only), None) => take(decode(only, 0, publish), None),
-        (Some(_), Some(_)) => {
-            for (position, topic) in routes::matching(topics, &publish.topic).enumerate() {
+        (Some(only), None) if delivery.is_for(only) => take(decode(only, 0, publish), None),
+        (Some(_), Some(_))
+            if routes::matching(topics, &publish.topic).any(|topic| delivery.is_for(topic)) =>
+        {
+            let matching = routes::matching(topics, &publish.topic).enumerate();
+            for (position, topic) in matching.filter(|(_, topic)| delivery.is_for(topic)) {
                 take(decode(topic, position, publish), Some(&topic.route_name()));
             }
         }
-        (None, _) if topics.iter().any(|topic| topic.pattern.filter_matches(&publish.topic)) => {
+        _ if topics.iter().any(|topic| topic.pattern.filter_matches(&publish.topic)) => {
             take(Err(Undecodable::Ignored(Counter::RecordsUnmatched)), None);
         }
-        (None, _) => take(Err(invalid(DeadLetterKind::Topic, "no topic of the ingress matches")), None),
+        _ => take(Err(invalid(DeadLetterKind::Topic, "no topic of the ingress matches")), None),
     }
 }
 
@@ -205,6 +209,7 @@ fn publish_of(envelope: &Envelope) -> ReceivedPublish {
         user_properties: properties.collect(),
         response_topic: None,
         correlation_data: None,
+        subscription_ids: Vec::new(),
     }
 }
 

@@ -37,6 +37,7 @@ fn publish(payload: &[u8]) -> ReceivedPublish {
         user_properties: vec![("n".into(), "5".into()), ("p".into(), "q".into()), ("p".into(), "r".into())],
         response_topic: Some("answer".into()),
         correlation_data: Some(Bytes::from_static(b"\xff")),
+        subscription_ids: Vec::new(),
     }
 }
 

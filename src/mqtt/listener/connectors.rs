@@ -37,6 +37,7 @@ struct Reading {
     ingress: ConnectorIndex,
     key: Vec<u8>,
     filter: String,
+    identifier: Option<u32>,
     after: Vec<u8>,
 }
 
@@ -79,7 +80,8 @@ impl SubscribedConnectors {
                 let known =
                     stored.iter().position(|(other, _)| *other == key).map(|at| stored.swap_remove(at));
                 if let Some(after) = known.map_or(Some(Vec::new()), |(_, after)| after) {
-                    self.readings.push(Reading { ingress: *ingress, key, filter, after });
+                    let identifier = subscription.identifier;
+                    self.readings.push(Reading { ingress: *ingress, key, filter, identifier, after });
                 }
             }
         }
@@ -100,7 +102,8 @@ impl SubscribedConnectors {
             let page = retained::read_page(&reading.filter, &reading.after, context);
             let Some(page) = page.filter(|page| is_open || page.records.is_empty()) else { return false };
             for value in page.records {
-                context.worker.post(reading.ingress, value.record().clone().into_message(Purpose::Retained));
+                let record = value.record().for_subscription(reading.identifier);
+                context.worker.post(reading.ingress, record.into_message(Purpose::Retained));
             }
             let retained_after = page.after.as_deref().map(Into::into);
             let value =

@@ -215,6 +215,7 @@ impl Reader {
             expires_at_ms,
             skipped_bytes,
             is_queued: None,
+            subscription_id: None,
         };
         let topic = TopicHash::of(topic);
         let hash = if qos == Qos::AtMostOnce { 0 } else { xxh3_64_with_seed(payload, topic.0) };

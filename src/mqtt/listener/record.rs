@@ -45,6 +45,9 @@ pub(crate) struct Parts<'a> {
     /// `Some(true)` if the client may have queued the record while the node was away.
     #[n(8)]
     pub(super) is_queued: Option<bool>,
+    /// Identifies the overlapping filter of an ingress that gets this retained value because it is new.
+    #[n(9)]
+    pub(super) subscription_id: Option<u32>,
 }
 
 /// Why a record is sent to another connector.
@@ -101,6 +104,14 @@ impl Record {
 
     pub(super) fn to_queued(&self) -> Self {
         Self::new(&Parts { is_queued: Some(true), ..self.parts() })
+    }
+
+    pub(super) fn for_subscription(&self, subscription_id: Option<u32>) -> Self {
+        if subscription_id.is_some() {
+            Self::new(&Parts { subscription_id, ..self.parts() })
+        } else {
+            self.clone()
+        }
     }
 
     /// Returns `None` if the stored bytes are no record.
@@ -160,6 +171,7 @@ impl Record {
             user_properties: Vec::new(),
             response_topic: None,
             correlation_data: None,
+            subscription_ids: parts.subscription_id.into_iter().collect(),
         };
         let mut properties = Cursor(parts.properties);
         while let Ok(one) = properties.property() {

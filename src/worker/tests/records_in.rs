@@ -31,6 +31,7 @@ fn receive(bench: &mut Bench, topic: &str, qos: Qos, payload: &'static str) {
         user_properties: vec![("time".into(), "02:30".into())],
         response_topic: None,
         correlation_data: None,
+        subscription_ids: Vec::new(),
     };
     bench.receive(&publish);
     bench.settle();

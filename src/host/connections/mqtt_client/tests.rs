@@ -110,6 +110,7 @@ pub(crate) const ACCEPTED: ConnAck = ConnAck {
     receive_maximum: None,
     qos_max: Qos::ExactlyOnce,
     retain_available: true,
+    subscription_ids_available: true,
     packet_bytes_max: None,
     session_expiry_seconds: None,
     keep_alive_seconds: None,

@@ -82,7 +82,7 @@ impl Session {
             self.wire.error(AlarmKind::SessionExpiryLowered, text);
         }
         self.wire.connection = Some(connection);
-        self.subscriptions.connected(now, ack.qos_max, &mut self.wire);
+        self.subscriptions.connected(now, ack, &mut self.wire);
         if let Some(cause) = self.identity.on_connack(now, ack.session_present, self.config.is_egress()) {
             self.begin_incarnation(now, ack.session_present, cause);
         }

@@ -108,6 +108,7 @@ fn bytes_of(publish: &Publish) -> usize {
     publish_bytes(&publish.borrowed(), Protocol::V5)
         + allocation_bytes(properties.capacity() * HEADER_BYTES)
         + properties.iter().map(|(name, value)| text(name) + text(value)).sum::<usize>()
+        + publish.subscription_ids.capacity() * size_of::<u32>()
         + publish.response_topic.as_ref().map_or(0, text)
 }
 

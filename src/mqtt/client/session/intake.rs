@@ -66,6 +66,7 @@ impl Session {
             user_properties: publish.user_properties,
             response_topic: publish.response_topic,
             correlation_data: publish.correlation_data,
+            subscription_ids: publish.subscription_ids,
         };
         self.wire.outputs.push_back(match oversize {
             None => SessionOutput::Publish(received),

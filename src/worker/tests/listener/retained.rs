@@ -188,3 +188,18 @@ fn a_value_that_is_too_large_removes_the_older_one() {
     assert!(rig.trouble("packet-too-large").contains("`devices`"));
     assert_eq!(rig.status().retained, 0);
 }
+
+#[test]
+fn a_filter_that_overlaps_another_gets_retained_and_new_records_once_and_leaves_the_other_alone() {
+    let mut rig = Rig::new();
+    rig.publish("in/status", "old", RETAIN);
+    rig.live();
+    assert_eq!(rig.ear.take(), ["status old"]);
+
+    rig.change_module(&MODULE.replace("number/{id}', format: number", "{id}/status', format: text"));
+    rig.live();
+    assert_eq!(rig.ear.take(), ["in old"]);
+    rig.publish("in/status", "new", 0);
+    rig.live();
+    assert_eq!(rig.ear.take(), ["status new", "in new"]);
+}

@@ -128,6 +128,7 @@ impl Bench {
             receive_maximum: Some(window),
             qos_max,
             retain_available: true,
+            subscription_ids_available: true,
             packet_bytes_max,
             session_expiry_seconds: None,
             keep_alive_seconds: None,
@@ -213,6 +214,7 @@ pub(super) fn publish(id: u16, qos: Qos, dup: bool, topic: &'static str, payload
         payload: Bytes::from_static(payload.as_bytes()),
         response_topic: None,
         correlation_data: None,
+        subscription_ids: Vec::new(),
         user_properties: vec![],
     }
 }

@@ -319,3 +319,35 @@ fn a_slow_broker_that_grants_qos_2_late_is_asked_for_it_again() {
         assert!(!bench.session.status().subscribing);
     }
 }
+
+#[test]
+fn an_existing_filter_gets_its_identifier_before_one_that_overlaps_it_is_added() {
+    let mut before = Bench::new(ingress(Protocol::V5, Qos::ExactlyOnce, &["z/+"]));
+    before.ready(false);
+    let config = ingress(Protocol::V5, Qos::ExactlyOnce, &["+/status", "z/+"]);
+    let mut bench = Bench::recover(config, SessionStart::Resume, before.log.clone());
+    bench.connack(true);
+    bench.sync();
+    for expected in [("z/+", RetainHandling::Never), ("+/status", RetainHandling::WhenNew)] {
+        let said = bench.said();
+        let ([Packet::Connect(_), Packet::SubscribeIdentified { filters, .. }]
+        | [Packet::SubscribeIdentified { filters, .. }]) = &said[..]
+        else {
+            panic!("{said:?}")
+        };
+        assert_eq!((filters.len(), (&*filters[0].filter, filters[0].retain_handling)), (1, expected));
+        grant(&mut bench, vec![2]);
+    }
+}
+
+#[test]
+fn a_broker_without_subscription_identifiers_gets_none_and_is_reported() {
+    let mut bench = Bench::new(ingress(Protocol::V5, Qos::ExactlyOnce, &["+/status", "z/+"]));
+    bench.input(ConnectorInput::Connected { connection: bench.connection });
+    // A CONNACK whose only property says that subscription identifiers are not available.
+    let bytes = Bytes::from_static(b"\x20\x05\x00\x00\x02\x29\x00");
+    bench.input(ConnectorInput::Received { connection: bench.connection, bytes });
+    bench.sync();
+    assert_eq!(subscribed(&mut bench).len(), 2);
+    assert!(bench.events.contains(&"qos-granted-lower"), "{:?}", bench.events);
+}

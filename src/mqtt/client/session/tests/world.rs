@@ -322,6 +322,7 @@ impl World {
                     payload: format!("{published:03}").into(),
                     response_topic: None,
                     correlation_data: None,
+                    subscription_ids: Vec::new(),
                     user_properties: vec![],
                 };
                 self.client(PUBLISHER, &Packet::Publish(publish));
