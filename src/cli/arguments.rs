@@ -201,6 +201,9 @@ pub(super) struct Check {
     /// a board profile: a name such as rpi4, or a TOML file (default: auto, which spares an SD card)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
+    /// warn of what app.py changes for the data in this directory (default: data)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(super) data: PathBuf,
 }
 
 /// Kill a node repeatedly and show that every event counts once. Needs no broker.

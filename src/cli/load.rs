@@ -12,14 +12,14 @@ use fogfun_host::cluster::replace::{end_process, replace_process};
 use fogfun_host::commands::launch::Launch;
 use fogfun_host::commands::repair::needs_copy;
 use fogfun_host::commands::trial::try_programs;
-use fogfun_host::commands::wiring;
+use fogfun_host::commands::wiring::{self, Review};
 use fogfun_host::compute;
 use fogfun_host::connections::tls;
 use fogfun_host::dry_run;
 use fogfun_host::node::kept::Kept;
 use fogfun_host::node::member::{self, ClusterOptions};
 use fogfun_host::node::start::{self, Start};
-use fogfun_host::operator::page;
+use fogfun_host::operator::{admin, page};
 use fogfun_host::process::NoThread;
 use fogfun_host::process::clock::wall_ms;
 use fogfun_host::process::signals::Reload;
@@ -39,7 +39,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::arguments::{Check, Command, Program, Run};
 use super::board::fit_to_hardware;
 use super::describe::describe;
-use super::module_file::ModuleFile;
+use super::module_file::{ModuleFile, keep_declarations};
 use super::{Exit, Failure, print, print_error};
 use crate::Module;
 
@@ -52,8 +52,8 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     let metrics = arguments.metrics.as_deref().map(metrics_address).transpose()?;
     let page = page_address(&arguments.page)?;
     let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
-    let wiring = file.ask_or_recall(&arguments.data)?;
-    let (name, text) = file.with(&wiring);
+    let review = file.review_or_recall(&arguments.data)?;
+    let (name, text) = file.with(&review.wiring);
     let reload = reload(&module, arguments, &board, text.clone());
     let mut application = link(module, &name, &text, &board, Some(&arguments.data))?;
     print_warnings(&application);
@@ -72,9 +72,14 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     let kept = keep_snapshots(arguments)?;
     let board = fit_to_hardware(&arguments.board, board, &data);
     if file.app.is_some()
-        && let Err(error) = wiring::keep(&data, &wiring)
+        && let Err(error) = wiring::keep(&data, &review.wiring)
     {
         log::warn!("cannot keep the wiring for a start at which the application fails: {error}");
+    }
+    // `dev` does this itself, also when it only reloads the code. A locked directory runs other code.
+    if !is_under_dev() && !admin::is_locked(&data) {
+        review.unserved.iter().chain(&review.changes).for_each(|finding| log::warn!("{finding}"));
+        keep_declarations(&data, &review);
     }
     let compute = compute::Options { mode: arguments.compute, module_text: text };
     let start =
@@ -196,7 +201,8 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     // Python's test harness has imported the application already.
     let wiring = match std::env::var("FOGFUN_WIRING") {
         Ok(wiring) if describes => wiring,
-        _ => file.ask()?,
+        _ if describes => file.ask()?,
+        _ => accept(file.review(&arguments.data)?)?,
     };
     if arguments.wiring {
         let app = file.app.ok_or_else(|| format!("{} names no Python application", file.name))?;
@@ -257,6 +263,12 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         print("Functions behind a URL were not called, so their names and code are not checked.");
     }
     Ok(Exit::Done)
+}
+
+/// Warns of what the edits will do to the stored data, and returns the wiring unless a method never runs.
+fn accept(review: Review) -> Result<String, Failure> {
+    review.changes.iter().for_each(|change| print_error(&format!("warning: {change}")));
+    if review.unserved.is_empty() { Ok(review.wiring) } else { Err(review.unserved.join("\n").into()) }
 }
 
 /// Prints the ingresses, egresses and functions under the names that their author has given them.

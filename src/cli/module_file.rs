@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fogfun_host::commands::wiring::{self, WiringError};
+use fogfun_host::commands::wiring::{self, Review, WiringError};
 use fogfun_host::storage::files::read_small_text;
 use fogfun_module::App;
 
@@ -77,13 +77,18 @@ impl ModuleFile {
 
     /// Imports the application. The wiring of a module without one is empty.
     pub(super) fn ask(&self) -> Result<String, Failure> {
-        self.import().map_err(|error| self.explain(&error).into())
+        Ok(self.import(None).map_err(|error| self.explain(&error))?.wiring)
     }
 
-    /// Like [`ask`](Self::ask), but takes the last wiring on `data` if the application does not start.
-    pub(super) fn ask_or_recall(&self, data: &Path) -> Result<String, Failure> {
-        let error = match self.import() {
-            Ok(wiring) => return Ok(wiring),
+    /// Imports the application, and compares it with the code that last ran on `data`.
+    pub(super) fn review(&self, data: &Path) -> Result<Review, Failure> {
+        self.import(Some(data)).map_err(|error| self.explain(&error).into())
+    }
+
+    /// Like [`review`](Self::review), but takes the last wiring on `data` if the application does not start.
+    pub(super) fn review_or_recall(&self, data: &Path) -> Result<Review, Failure> {
+        let error = match self.import(Some(data)) {
+            Ok(review) => return Ok(review),
             Err(error) => error,
         };
         let why = self.explain(&error);
@@ -93,7 +98,7 @@ impl ModuleFile {
                 log::warn!(
                     "the node keeps its last wiring, and stores the records; restart it after the repair"
                 );
-                Ok(kept)
+                Ok(Review { wiring: kept, ..Review::default() })
             }
             _ => Err(why.into()),
         }
@@ -110,13 +115,22 @@ impl ModuleFile {
         (self.name.clone(), text)
     }
 
-    fn import(&self) -> Result<String, WiringError> {
-        let Some(app) = &self.app else { return Ok(String::new()) };
-        wiring::ask(Path::new(&self.name).parent().unwrap_or(Path::new("")), &app.file)
+    fn import(&self, data: Option<&Path>) -> Result<Review, WiringError> {
+        let Some(app) = &self.app else { return Ok(Review::default()) };
+        wiring::ask(Path::new(&self.name).parent().unwrap_or(Path::new("")), &app.file, data, &app.renames)
     }
 
     fn explain(&self, error: &WiringError) -> String {
         format!("{} {error}", self.app.as_ref().map_or(&self.name, |app| &app.file))
+    }
+}
+
+/// Keeps the declarations of code that runs on `data`. A failure costs only the next comparison.
+pub(super) fn keep_declarations(data: &Path, review: &Review) {
+    if let Some(declarations) = &review.declarations
+        && let Err(error) = wiring::keep_declarations(data, declarations)
+    {
+        print_error(&format!("warning: `check` will not see what the next edit changes: {error}"));
     }
 }
 

@@ -18,6 +18,14 @@ use crate::support::{boards, books, ingress, wait_until};
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
 const COUNTER: &str = include_str!("classes/counter.py");
 const SHOP: &str = include_str!("classes/shop.py");
+const DEVICES: &str = include_str!("classes/devices.py");
+const COPIED_METHOD: &str = "
+from fogfun import on
+class Cellar(Function, app=app):
+    @on('leak/{id}')
+    def changed(self): ...
+    def changed(self): ...
+";
 /// The page that has the door with StateFun's SDK, its module, and the door as a class.
 const CONVERSION: &str = include_str!("../../docs/guide/statefun-sdk.md");
 /// The records of one round, for each of two devices.
@@ -109,6 +117,42 @@ fn a_client_that_waits_hears_that_its_method_has_failed() {
     }
     assert_eq!(stage.ask("shop/all/share", "4"), "3");
     assert!(!stage.node.log().contains("`ids: all`"), "a class may have the id `all`");
+}
+
+#[test]
+fn a_topic_that_overlaps_another_leaves_its_queue_alone_and_each_method_gets_a_record_once() {
+    let Some(home) = Home::new("out/#") else { return };
+    let send = |topic: &str, text: &str| ingress::send(home.broker.port, topic, text, false);
+    let mut node = Node::new(Path::new(FOGFUN), "", &[]);
+    home.prepare(&mut node);
+    replace_by_app(&node, &DEVICES.replace("@on(\"{id}/status\")", ""));
+    // The first record is queued without a subscription identifier, and the third with both.
+    for (live, queued) in [(None, "1"), (Some("2"), "3")] {
+        node.start();
+        wait_subscribed(&node);
+        if let Some(live) = live {
+            send("zigbee/status", live);
+            home.out.wait_for(4, PATIENCE, Duration::ZERO);
+        }
+        node.stop();
+        send("zigbee/status", queued);
+        node.write_file("app.py", DEVICES);
+    }
+    node.start();
+    let results = home.out.wait_for(6, PATIENCE, Duration::from_millis(300));
+    for topic in ["out/zigbee", "out/status"] {
+        let texts: Vec<_> = results.iter().filter(|it| it.topic == topic).map(|it| it.text()).collect();
+        assert_eq!(texts, ["1", "2", "3"], "{topic}\n{}", node.log_tail());
+    }
+}
+
+#[test]
+fn a_method_that_is_not_served_is_only_a_warning_in_a_node() {
+    let Some(mut stage) = Stage::with_app(&format!("{SHOP}{COPIED_METHOD}")) else { return };
+    stage.start(&[]);
+    assert_eq!(stage.ask("shop/all/share", "4"), "3");
+    let log = stage.node.log();
+    assert!(log.lines().any(|line| line.contains("WARN") && line.contains("app.py:")), "{log}");
 }
 
 struct Home {

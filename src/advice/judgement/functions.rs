@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::programs::explains_outage;
+use super::programs::{explains_outage, serves_classes};
 use super::stalls::Stall;
 use super::{
     AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier, followed_by,
@@ -74,7 +74,11 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Need> {
             let need = needs.entry(name).or_insert_with(|| {
                 let text =
                     followed_by(format!("{name} fails for every id"), &short_with_remedy(&function.error));
-                let advice = "Fix the function: its messages wait. If it was renamed or removed, drop them.";
+                let advice = if endpoint.program.as_deref().is_some_and(serves_classes) {
+                    "Fix the class: its messages wait. If you have renamed it, keep its stored name with `name=\"OLD_NAME\"`. If you have removed it, drop the messages."
+                } else {
+                    "Fix the function: its messages wait. If it was renamed or removed, drop them."
+                };
                 let need =
                     Need::new(AlarmKind::EndpointFailing, format!("{text} (at {})", endpoint.url), advice);
                 need.with_command(&drop_command(name))

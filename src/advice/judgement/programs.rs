@@ -29,6 +29,11 @@ pub(super) fn explains_outage(node: &HostStatus, endpoint: &EndpointStatus) -> b
     program.and_then(ProgramFault::of).is_some_and(|fault| fault != ProgramFault::KeepsEnding)
 }
 
+/// Whether the command is that with which the node starts an application of Python classes.
+pub(super) fn serves_classes(program: &str) -> bool {
+    program.starts_with("python3 -m fogfun ")
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ProgramFault {
     EndsAtEveryMessage,

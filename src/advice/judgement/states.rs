@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use fogfun_core::admin::{Action, Migration, NameCheck, RenameStatus, UnusedAttribute, UnusedStates};
 
+use super::programs::serves_classes;
 use super::{AlarmKind, Need, Status, because};
 
 pub(super) fn of_states(status: &Status) -> Vec<Need> {
@@ -15,7 +16,7 @@ pub(super) fn of_states(status: &Status) -> Vec<Need> {
             needs.push(of_rename(status, rename));
         }
     }
-    let has_classes = status.node.programs.iter().any(|program| program.program.starts_with(CLASSES_COMMAND));
+    let has_classes = status.node.programs.iter().any(|program| serves_classes(&program.program));
     needs.extend(status.node.unused_states.iter().map(|unused| of_unused(unused, has_classes)));
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let attributes: BTreeSet<_> = endpoints.flat_map(|endpoint| &endpoint.unused_attributes).collect();
@@ -115,9 +116,6 @@ fn of_migration(status: &Status) -> Option<Need> {
     (!status.node.serving)
         .then(|| Need::new(AlarmKind::MigrationUnfinished, text, advice).with_command(&migration.command))
 }
-
-/// How the node starts an application of Python classes.
-const CLASSES_COMMAND: &str = "python3 -m fogfun ";
 
 #[cfg(test)]
 mod tests {

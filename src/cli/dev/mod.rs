@@ -18,6 +18,7 @@
 
 mod broker;
 mod debugger;
+mod edits;
 mod examples;
 mod files;
 mod keyboard;
@@ -31,25 +32,30 @@ use std::path::Path;
 use std::time::Instant;
 
 use fogfun_core::admin::wording::with_data;
+use fogfun_host::commands::wiring::Review;
 use fogfun_host::storage::dev_mark;
 use fogfun_http::egress::EgressConfig;
 use fogfun_module::{BoardProfile, Module, Specification, without_origins};
 
+use self::edits::Edits;
 use self::files::Files;
 use self::keyboard::{Keyboard, TICK};
 use self::mode::Mode;
 use self::node::NodeProcess;
 use self::records::Records;
 use super::arguments::Dev;
+use super::module_file::ModuleFile;
 use super::{Exit, Failure, load, print, print_error};
 
 pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let mode = Mode::of(arguments)?;
     load::page_address(&arguments.page)?;
-    let read = || -> Result<(String, Specification), Failure> {
-        let (name, text) = load::module_text(module.embedded(), arguments.module.as_deref())?;
+    let read = || -> Result<(String, Specification, Review), Failure> {
+        let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
+        let review = file.review(&arguments.data)?;
+        let (name, text) = file.with(&review.wiring);
         let specification = load::specification(&name, &text, &BoardProfile::default())?;
-        Ok((without_origins(&text), specification))
+        Ok((without_origins(&text), specification, review))
     };
     let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());
     let directory = directory.unwrap_or(Path::new("."));
@@ -60,6 +66,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         keyboard: Keyboard::new()?,
         node: NodeProcess::new(arguments, manifest),
         records: Records::default(),
+        edits: Edits::default(),
         specification: Specification::default(),
     };
     let exit = runner.run(directory, read);
@@ -72,6 +79,7 @@ struct Runner<'a> {
     keyboard: Keyboard,
     node: NodeProcess<'a>,
     records: Records,
+    edits: Edits,
     /// The module of the node's last start.
     specification: Specification,
 }
@@ -80,9 +88,9 @@ impl Runner<'_> {
     fn run(
         &mut self,
         directory: &Path,
-        read: impl Fn() -> Result<(String, Specification), Failure>,
+        read: impl Fn() -> Result<(String, Specification, Review), Failure>,
     ) -> Result<Exit, Failure> {
-        let (mut running, specification) = read()?;
+        let (mut running, specification, review) = read()?;
         if !self.connect(specification)? {
             return Ok(Exit::Done);
         }
@@ -100,6 +108,7 @@ impl Runner<'_> {
                 print(RETAINED_AGAIN);
             }
         }
+        self.edits.on_load(review);
         self.node.start(&report)?;
         while !self.keyboard.poll_stop() {
             let tick = Instant::now() + TICK;
@@ -108,19 +117,25 @@ impl Runner<'_> {
             if self.node.is_ready()? && !is_debugging {
                 self.records.publish_until(tick, &self.keyboard.lines, self.node.data());
             }
+            if self.node.identity.is_some() {
+                self.edits.on_running(self.node.data());
+            }
             std::thread::sleep(tick.saturating_duration_since(Instant::now()));
             let Some(changed) = files.poll_change() else { continue };
             print(&format!("{} changed: reloading", changed.display()));
             match read() {
                 Err(Failure(_, errors)) => print_error(&format!("{errors}\n{NOT_RELOADED}")),
-                Ok((text, _)) if text == running && self.node.reload_programs() => {}
+                Ok((text, _, review)) if text == running && self.node.reload_programs() => {
+                    self.edits.on_load(review)
+                }
                 Ok(_) if !self.node.build()? => print_error(NOT_RELOADED),
-                Ok((text, specification)) => {
+                Ok((text, specification, review)) => {
                     self.node.stop();
                     if text != running && !self.connect(specification)? {
                         break;
                     }
                     running = text;
+                    self.edits.on_load(review);
                     self.node.start(&report)?;
                 }
             }
@@ -167,6 +182,9 @@ impl Runner<'_> {
 
     fn stop(&mut self) {
         self.node.stop();
+        if self.node.identity.is_some() {
+            self.edits.on_end(self.node.data());
+        }
         if self.mode == Mode::Live
             && let Some(identity) = self.node.identity
         {

@@ -1,7 +1,11 @@
 //! Asks a Python application for its wiring, and keeps the last answer in a node's data directory.
 //!
+//! With the variable `FOGFUN_REVIEW`, the application also reviews itself, and prints the findings as a last
+//! line of JSON. An older Python module ignores the variable, and an older node does not set it.
+//!
 //! The application runs under a shim, as a program does, so nothing that its import starts is left behind.
 
+use std::collections::BTreeMap;
 use std::io::{self, PipeWriter, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -12,6 +16,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use fogfun_core::limits::MODULE_BYTES_MAX;
+use serde::Deserialize;
+use serde_json::json;
 
 use crate::process::spawn_thread;
 use crate::programs::interpreter;
@@ -19,13 +25,50 @@ use crate::programs::shim::SHIM_COMMAND;
 use crate::storage::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
 
 const KEPT_NAME: &str = "wiring";
+const DECLARATIONS_NAME: &str = "declarations";
+const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
+/// Begins the line with the findings.
+const REVIEW_MARK: &str = "\n# review: ";
 /// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a pipe may stay open after the shim has ended, through a process that it could not kill.
 const PIPE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Imports the application `file` in `directory`, and returns the documents that it prints.
-pub fn ask(directory: &Path, file: &str) -> Result<String, WiringError> {
+/// What an application says about itself. Each finding is a finished message, with its line and its remedy.
+#[derive(Deserialize, Default, Debug)]
+#[serde(default)]
+pub struct Review {
+    /// The documents that the application adds to its module.
+    #[serde(skip)]
+    pub wiring: String,
+    /// Its classes, fields, methods and their types, as text that only Python reads.
+    pub declarations: Option<String>,
+    /// The methods that are marked for an input, but will never run.
+    pub unserved: Vec<String>,
+    /// What the edits since the kept declarations will do to the stored data.
+    pub changes: Vec<String>,
+}
+
+/// Imports the application `file` in `directory`. With `data`, the application compares itself with the
+/// declarations that are kept there, and allows for the module's `renames`.
+pub fn ask(
+    directory: &Path,
+    file: &str,
+    data: Option<&Path>,
+    renames: &[BTreeMap<String, String>],
+) -> Result<Review, WiringError> {
+    let before = data.map(|data| std::path::absolute(data.join(DECLARATIONS_NAME))).transpose()?;
+    let question = json!({ "before": before.as_deref().map(Path::to_string_lossy), "renames": renames });
+    let output = import(directory, file, &question.to_string())?;
+    let Some((wiring, findings)) = output.rsplit_once(REVIEW_MARK) else {
+        return Ok(Review { wiring: output, ..Review::default() });
+    };
+    let review = serde_json::from_str(findings).map_err(WiringError::Review)?;
+    Ok(Review { wiring: format!("{wiring}\n"), ..review })
+}
+
+/// Returns what the application prints.
+fn import(directory: &Path, file: &str, question: &str) -> Result<String, WiringError> {
     if rustix::process::geteuid().is_root() && std::env::var_os("SUDO_UID").is_some() {
         return Err(WiringError::UnderSudo);
     }
@@ -38,6 +81,7 @@ pub fn ask(directory: &Path, file: &str) -> Result<String, WiringError> {
         .current_dir(Path::new(".").join(directory))
         .envs(interpreter::search_path().map(|path| ("PATH", path)))
         .env("PYTHONBREAKPOINT", "0")
+        .env(REVIEW_VARIABLE, question)
         .env_remove("NOTIFY_SOCKET")
         .stdin(OwnedFd::from(of_shim))
         .stdout(stdout)
@@ -69,16 +113,26 @@ pub fn kept(data: &Path) -> Result<String, PathError> {
 
 /// Stores `wiring` durably, so that a later start cannot fall back behind the node's subscriptions.
 pub fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
-    if kept(data).is_ok_and(|before| before == wiring) {
+    keep_file(data, KEPT_NAME, wiring)
+}
+
+/// Stores the declarations of the code that runs on `data`, for a comparison with the next edit.
+pub fn keep_declarations(data: &Path, declarations: &str) -> Result<(), PathError> {
+    keep_file(data, DECLARATIONS_NAME, declarations)
+}
+
+fn keep_file(data: &Path, name: &str, text: &str) -> Result<(), PathError> {
+    let path = data.join(name);
+    if read_small_text(&path).is_ok_and(|before| before == text) {
         return Ok(());
     }
     create_directory(data)
-        .and_then(|()| replace_file(&data.join(KEPT_NAME), wiring))
+        .and_then(|()| replace_file(&path, text))
         .and_then(|()| sync_directory(data))
         .map_err(PathError::at(data))
 }
 
-/// A pipe that a thread reads. Its text is cut at a length that no module may have.
+/// A pipe that a thread reads. Its text is cut at a length that no module and its review may have.
 struct Output(mpsc::Receiver<String>);
 
 impl Output {
@@ -87,7 +141,7 @@ impl Output {
         let (sender, receiver) = mpsc::sync_channel(1);
         spawn_thread("wiring", move || {
             let mut bytes = Vec::new();
-            let _cut_short = reader.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
+            let _cut_short = reader.take(2 * MODULE_BYTES_MAX as u64).read_to_end(&mut bytes);
             let _not_needed = sender.send(String::from_utf8_lossy(&bytes).into_owned());
         })?;
         Ok((Self(receiver), writer))
@@ -109,6 +163,8 @@ pub enum WiringError {
         "is not imported after {PATIENCE:?}: look for a loop or a call to the network outside its methods"
     )]
     Hangs,
+    #[error("has printed a review that is too long or damaged: {0}")]
+    Review(serde_json::Error),
     #[error("does not start:\n{cause}{advice}")]
     Failed { cause: String, advice: &'static str },
 }

@@ -3,6 +3,7 @@
 //! The caller asks the file, and [`App::join`] appends the answer to the module's text. So all later steps
 //! read one ordinary module, and errors find their [`origin`] in that text.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::mqtt_broker::{self, kind_of};
@@ -13,6 +14,7 @@ use crate::origin;
 use crate::yaml::{self, Entry, Value, Yaml};
 
 pub(super) const KIND: &str = "fogfun.python.v1/app";
+const RENAME: &str = "fogfun.state.v1/rename";
 /// The keys that tell documents of one kind apart.
 const NAMING_KEYS: [&str; 4] = ["id", "functions", "function", "formerly"];
 
@@ -20,6 +22,8 @@ const NAMING_KEYS: [&str; 4] = ["id", "functions", "function", "formerly"];
 pub struct App {
     /// The name of a file beside the module.
     pub file: String,
+    /// The `spec` of each rename in the module, as written. The application compares its edits with them.
+    pub renames: Vec<BTreeMap<String, String>>,
     /// `None` if the module has a broker document.
     default_broker: Option<&'static str>,
 }
@@ -45,7 +49,9 @@ impl App {
             (None, Some(_)) => Some("listener"),
             (None, None) => Some("mqtt://${BROKER:-localhost}"),
         };
-        Some(Self { file, default_broker })
+        let renames = documents.iter().filter(|document| kind_of(document) == RENAME);
+        let renames = renames.filter_map(|document| document.find("spec")).map(texts_of).collect();
+        Some(Self { file, renames, default_broker })
     }
 
     pub fn is_mentioned_in(text: &str) -> bool {
@@ -70,6 +76,11 @@ impl App {
     pub fn join(&self, module: &str, wiring: &str) -> String {
         format!("{module}\n{}\n{}", origin::SEPARATOR, self.documents(wiring))
     }
+}
+
+fn texts_of(spec: &Yaml) -> BTreeMap<String, String> {
+    let text = |entry: &Entry| Some((entry.key.clone(), entry.value.text()?.to_owned()));
+    spec.entries().iter().filter_map(text).collect()
 }
 
 pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {

@@ -34,12 +34,18 @@ def main(arguments: list[str]) -> None:
 
 
 def _print_wiring(file: str) -> NoReturn:
+    from ._review import REVIEW_VARIABLE, review
     from ._wiring import wiring
 
+    # An older node asks no question.
+    question = os.environ.pop(REVIEW_VARIABLE, None)
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as documents:
         # What the application prints must not become a part of the documents.
         os.dup2(2, 1)
-        documents.write(wiring(_load(file), file))
+        app = _load(file)
+        documents.write(wiring(app, file, has_exact_numbers=question is not None))
+        if question is not None:
+            documents.write(review(app, question))
     _exit(0)
 
 

@@ -66,6 +66,7 @@ class Handler:
         """`clock` returns the Unix time, in place of the system's."""
         self._bound: dict[str, Any] = functions._functions
         self._needs_threads: Callable[[], bool] = getattr(functions, "_needs_threads", lambda: False)
+        self._has_classes = bool(getattr(functions, "_classes", None))
         self._clock = clock
         self._storage_class = lru_cache(maxsize=1024)(storage_class)
         self.on_skipped: Callable[[str], None] = show_skipped
@@ -169,9 +170,11 @@ class Handler:
 
     def function(self, typename: str) -> Any:
         if typename not in self._bound:
+            name = typename.partition("/")[2]
+            keep = f'If you have renamed its class, give it `name="{name}"`. ' if self._has_classes else ""
             raise LookupError(
-                f"this program has no function {typename}, only {', '.join(sorted(self._bound))}. Correct"
-                " the name in `targets` or in the sender. Messages already sent to it wait until you bind"
+                f"this program has no function {typename}, only {', '.join(sorted(self._bound))}. {keep}"
+                "Correct the name in `targets` or in the sender. Messages already sent to it wait until you bind"
                 " it, or become dead letters"
             )
         return self._bound[typename]

@@ -28,7 +28,7 @@ import json
 import math
 import zlib
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta
 from typing import Any, Callable
 
 from statefun import Context, Message, ValueSpec, simple_type
@@ -42,7 +42,7 @@ from ._states import check_keys
 from ._time_text import parse_time
 from ._values import LazyMessage, to_value
 from ._weights import complete_weight, insert_reading, weighted_mean
-from ._zones import Zone, local_time, occurrences
+from ._zones import Zone, local_time, occurrences, with_fixed_offset
 
 WINDOWS_MESSAGE = "fogfun.types/windows-message"
 
@@ -390,9 +390,7 @@ def _takes_two_arguments(function: Any) -> bool:
 
 
 def _with_fixed_offset(time: int, zone: Zone | None) -> datetime:
-    """Python subtracts two times of one zone by the wall clock, which is wrong at a change of summer time."""
-    local = local_time(time / SECOND, zone)
-    return local.astimezone(timezone(local.utcoffset() or timedelta(), local.tzname() or ""))
+    return with_fixed_offset(local_time(time / SECOND, zone))
 
 
 def _summary_with(summary: dict[str, Any] | None, number: float, time: int) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+from functools import partial
 from typing import Any, Callable, Iterator, List, Mapping, Tuple
 
 from . import BYTES
@@ -16,14 +17,15 @@ from ._inputs import Kind, Mark
 from ._members import Members
 from ._methods import Method
 from ._records import RecordReader
+from ._states import JSON_TYPE
 from ._topics import placeholders
 
 _Entries = List[Tuple[Any, Place]]
 
 
-def wiring(app: App, file: str) -> str:
-    """`file` is the name by which the node starts the program."""
-    return "---\n".join([*_settings(app, file), *_ingresses(app), *_egresses(app)])
+def wiring(app: App, file: str, *, has_exact_numbers: bool = True) -> str:
+    """`file` is the name by which the node starts the program. An older node has no exact numbers."""
+    return "---\n".join([*_settings(app, file), *_ingresses(app, has_exact_numbers), *_egresses(app)])
 
 
 def _settings(app: App, file: str) -> Iterator[str]:
@@ -36,11 +38,11 @@ def _settings(app: App, file: str) -> Iterator[str]:
         yield _document("fogfun.time.v1/settings", {"timeZone": app._zone}, app._place)
 
 
-def _ingresses(app: App) -> Iterator[str]:
+def _ingresses(app: App, has_exact_numbers: bool) -> Iterator[str]:
     _entries(app, "message", _check_message)
-    if topics := _entries(app, "topic", _topic):
+    if topics := _entries(app, "topic", partial(_topic, has_exact_numbers)):
         yield _document("fogfun.mqtt.v1/ingress", {"id": app._ingress}, app._place) + _list("topics", topics)
-    if topics := _entries(app, "kafka", _kafka_topic):
+    if topics := _entries(app, "kafka", partial(_kafka_topic, has_exact_numbers)):
         kafka = {"id": f"{app.name}/kafka", "address": "${KAFKA:-localhost:9092}"}
         yield _document("io.statefun.kafka.v1/ingress", kafka, app._place) + _list("topics", _merged(topics))
     if schedules := _entries(app, "schedule", _schedule):
@@ -79,17 +81,21 @@ def _entries(app: App, kind: Kind, entry: Callable[[Members, Method, Mark], Any]
     return entries
 
 
-def _topic(members: Members, method: Method, mark: Mark) -> dict[str, Any]:
+def _topic(has_exact_numbers: bool, members: Members, method: Method, mark: Mark) -> dict[str, Any]:
     id = mark.keys["id"] or _default_id(members, placeholders(mark.keys["topic"]))
     format = "json" if "{/" in id else method.reader.format
-    return {**mark.keys, "id": id, **_decoding(format), "targets": [members.typename], "method": method.name}
+    decoding = _decoding(format, is_exact=has_exact_numbers and method.reader.takes_int)
+    return {**mark.keys, "id": id, **decoding, "targets": [members.typename], "method": method.name}
 
 
-def _kafka_topic(members: Members, method: Method, mark: Mark) -> dict[str, Any]:
-    return {**mark.keys, **_decoding(method.reader.format), "targets": [members.typename]}
+def _kafka_topic(has_exact_numbers: bool, members: Members, method: Method, mark: Mark) -> dict[str, Any]:
+    decoding = _decoding(method.reader.format, is_exact=has_exact_numbers and method.reader.takes_int)
+    return {**mark.keys, **decoding, "targets": [members.typename]}
 
 
-def _decoding(format: str) -> dict[str, Any]:
+def _decoding(format: str, *, is_exact: bool) -> dict[str, Any]:
+    if format == "number" and is_exact:
+        return {"format": format, "valueType": JSON_TYPE}
     return {"format": format, "valueType": BYTES.typename if format == "raw" else None}
 
 
@@ -100,6 +106,7 @@ def _merged(entries: _Entries) -> _Entries:
         first, first_place = merged.setdefault(entry["topic"], (entry, place))
         if entry["format"] != first["format"]:
             raise place.error(f"{first_place} reads this topic as {first['format']}: use the same type here")
+        first["valueType"] = first["valueType"] or entry["valueType"]
         first["targets"] = list(dict.fromkeys(first["targets"] + entry["targets"]))
     return list(merged.values())
 

@@ -100,6 +100,7 @@ fn hear(bench: &mut Bench, status: &'static str, retain: bool) {
         response_topic: None,
         correlation_data: None,
         user_properties: Vec::new(),
+        subscription_ids: Vec::new(),
     };
     let mut bytes = BytesMut::new();
     codec::write(&Packet::Publish(publish), Protocol::V5, &mut bytes);

@@ -1,7 +1,9 @@
 //! Promise: the commands take `app.py` in place of a `module.yaml`.
 
 use super::{PROMPT, SERVING, User};
+use crate::support::node::PATIENCE;
 use crate::support::skipped::skipped;
+use crate::support::wait_until;
 
 const COUNT: &str = "self.count += 1";
 
@@ -24,11 +26,46 @@ fn dev_stops_at_a_breakpoint_and_follows_the_wiring() {
     user.expect(PROMPT);
     user.enter(r#"app/hall/temperature {"battery": 90}"#);
     user.expect("`celsius`");
+    let has_skipped_line = |user: &User| user.run("fogfun status").unwrap().contains("Skipped ");
+    wait_until("the status names the method", PATIENCE, || has_skipped_line(&user));
     user.enter(r#"app/hall/temperature {"celsius": 7.5}"#);
     user.expect("reading 2: 7.5");
+    assert!(!has_skipped_line(&user));
     assert!(user.run("fogfun why").unwrap().contains(r#"reading({"celsius":7.5})"#));
     let status = user.run("fogfun status --json").unwrap();
     assert!(status.contains(r#"["records-skipped",1]"#), "{status}");
+}
+
+#[test]
+fn an_edit_that_orphans_a_field_is_a_warning_until_it_has_its_remedy() {
+    let Some(mut user) = User::with_python() else { return };
+    user.create("--app");
+    user.start_serving();
+    let declarations = user.directory.join("data/declarations");
+    wait_until("the declarations are kept", PATIENCE, || declarations.exists());
+    let warnings = |user: &User| user.run("fogfun check 2>&1").unwrap().matches("warning: app.py:").count();
+    assert_eq!(warnings(&user), 0);
+
+    user.edit("app.py", "count: int", "total: int");
+    user.expect("warning: app.py:");
+    user.expect(SERVING);
+    assert_eq!(warnings(&user), 1);
+
+    let rename = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n---\n\
+                  kind: fogfun.state.v1/rename\nspec: {function: app/room, state: total, formerly: count}\n";
+    user.save("other.yaml", rename);
+    assert!(!user.run("fogfun check other.yaml 2>&1").unwrap().contains("warning"));
+}
+
+#[test]
+fn check_fails_for_a_method_that_never_runs_and_survives_damaged_declarations() {
+    let Some(mut user) = User::with_python() else { return };
+    user.create("--app");
+    let said = user.run("mkdir old && echo '[' >old/declarations && fogfun check --data old 2>&1").unwrap();
+    assert!(said.contains("warning: cannot compare") && said.contains("valid: "), "{said}");
+    user.edit("app.py", "    @on(", "    @on('leak/{id}')\n    def reading(self): ...\n\n    @on(");
+    let refusal = user.run("fogfun check").unwrap_err();
+    assert!(refusal.contains("app.py:") && refusal.contains("reading"), "{refusal}");
 }
 
 #[test]
