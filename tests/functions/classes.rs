@@ -140,7 +140,7 @@ fn a_topic_that_overlaps_another_leaves_its_queue_alone_and_each_method_gets_a_r
     }
     node.start();
     let results = home.out.wait_for(6, PATIENCE, Duration::from_millis(300));
-    for topic in ["out/zigbee", "out/status"] {
+    for topic in ["out/zigbee/text", "out/status/text"] {
         let texts: Vec<_> = results.iter().filter(|it| it.topic == topic).map(|it| it.text()).collect();
         assert_eq!(texts, ["1", "2", "3"], "{topic}\n{}", node.log_tail());
     }
@@ -152,7 +152,10 @@ fn a_method_that_is_not_served_is_only_a_warning_in_a_node() {
     stage.start(&[]);
     assert_eq!(stage.ask("shop/all/share", "4"), "3");
     let log = stage.node.log();
-    assert!(log.lines().any(|line| line.contains("WARN") && line.contains("app.py:")), "{log}");
+    assert!(
+        log.lines().any(|line| line.starts_with("warn: app.py:") && line.contains("Cellar.changed")),
+        "{log}"
+    );
 }
 
 struct Home {

@@ -174,8 +174,8 @@ class Handler:
             keep = f'If you have renamed its class, give it `name="{name}"`. ' if self._has_classes else ""
             raise LookupError(
                 f"this program has no function {typename}, only {', '.join(sorted(self._bound))}. {keep}"
-                "Correct the name in `targets` or in the sender. Messages already sent to it wait until you bind"
-                " it, or become dead letters"
+                "Correct the name in `targets` or in the sender. Messages already sent to it wait until you"
+                " bind it, or become dead letters"
             )
         return self._bound[typename]
 

@@ -6,7 +6,7 @@ app = App("home")
 
 
 class Device(Function, app=app):
-    out = Output("out/{id}", str)
+    out = Output("out/{id}/text", str)
 
     @on("{id}/status")
     def status(self, text: str) -> None:
