@@ -1,7 +1,7 @@
 //! Renames a function type in the tokens of the timers that Python's classes set.
 //!
-//! Such a token begins with the types of its sender and its target (`src/python/fogfun/_tokens.py`). A renamed
-//! class cancels by its new type, so its timers need that too. All other tokens are their functions' own words.
+//! Such a token begins with the types of its sender and its target (`src/python/fogfun/_tokens.py`). A
+//! renamed class cancels by its new type, so its timers need that too. All other tokens stay as they are.
 
 use fogfun_core::limits::TOKEN_BYTES_MAX;
 use fogfun_core::state::value::TimerMark;
