@@ -146,6 +146,33 @@ fn a_new_board_takes_the_place_of_a_lost_one() {
 }
 
 #[test]
+fn a_spare_replaces_a_lost_board_at_once_when_that_is_removed() {
+    let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
+    let mut boards = boards::<3>(broker.port);
+    for board in &mut boards {
+        let mut arguments = board.set_arguments::<&str>(&[]);
+        let time = arguments.iter().position(|argument| argument == "--replace-after").unwrap() + 1;
+        arguments[time] = "1d".to_owned();
+        board.set_arguments(&arguments);
+        board.start();
+    }
+    let lost = (serving(&boards, None) + 1) % 3;
+    wait_for_equal_copies(&boards);
+    boards[lost].kill();
+    std::fs::remove_dir_all(boards[lost].data()).unwrap();
+    boards[lost].start();
+    wait_until("the spare to be let in", node::PATIENCE, || {
+        let active = &boards[serving(&boards, None)];
+        let name = &active.status().0["node"]["cluster"]["replacement"]["lost"];
+        name.as_str().is_some_and(|name| active.command(&["cluster", "remove", name]).status.success())
+    });
+    let is_ready = |board: &Node| board.command(&["status", "--ready"]).status.success();
+    wait_until("three ready boards", node::PATIENCE, || boards.iter().all(is_ready));
+    let voters = || boards[lost].status().0["node"]["cluster"]["boards"].as_array().unwrap().len();
+    wait_until("the lost board to have left", node::PATIENCE, || voters() == 3);
+}
+
+#[test]
 fn a_board_that_ran_alone_becomes_the_first_of_three_and_goes_on_serving() {
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
     let mut boards = boards::<3>(broker.port);

@@ -78,7 +78,20 @@ impl View<'_> {
                 at.ok_or_else(|| format!("{name} is not one of the other boards: {}", known.join(", ")))?;
             voters.remove(&boards[at]);
         }
+        voters.extend(self.spare_for(&voters));
         Ok(voters)
+    }
+
+    /// Returns a waiting board, if `left` lacks one voter and that one is unreachable. The operator knows that
+    /// it is lost, so the cluster need not wait for `--replace-after`.
+    fn spare_for(&self, left: &BTreeSet<BoardId>) -> Option<BoardId> {
+        let membership = self.member.membership();
+        let voters = &self.member.members_to_change().ok()?.voters;
+        let removed: Vec<BoardId> = voters.difference(left).copied().collect();
+        match removed[..] {
+            [lost] if !membership.is_here(lost) => membership.joining().difference(voters).next().copied(),
+            _ => None,
+        }
     }
 
     fn explain(&self, refusal: &Refusal) -> String {
