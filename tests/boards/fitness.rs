@@ -60,6 +60,24 @@ fn a_board_whose_program_is_broken_is_reported_and_does_not_serve() {
 }
 
 #[test]
+fn a_board_that_has_missed_a_deployment_is_named_although_its_program_is_the_same() {
+    let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
+    if support::program("python3").is_none() {
+        return skipped("python3 is not installed");
+    }
+    let mut boards = cluster(&(module(broker.port) + PROGRAM));
+    for (board, version) in boards.iter_mut().zip(["new", "new", "old"]) {
+        board.write_file("f.py", LISTENS);
+        board.write_file(".deployed", version);
+        board.start();
+    }
+    wait_until("the other version is reported", 2 * PATIENCE, || {
+        boards.iter().map(status).all(|(text, _)| text.contains("runs another deployment"))
+    });
+    boards.iter_mut().for_each(Node::kill);
+}
+
+#[test]
 fn a_standby_with_a_wrong_password_is_reported_until_it_is_corrected() {
     let Some(mut broker) = Mosquitto::start(Tuning::Tuned) else { return };
     broker.stop();

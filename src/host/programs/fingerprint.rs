@@ -71,7 +71,13 @@ pub(crate) fn of_programs(module: &Application) -> BTreeMap<String, u64> {
         UrlTemplate::Program(program) => Some(program),
         UrlTemplate::Text(_) => None,
     });
-    programs.flat_map(|program| of_program(program)).take(FILES_MAX).collect()
+    let of_each = |program: &Program| of_deployment(program).into_iter().chain(of_program(program));
+    programs.flat_map(|program| of_each(program)).take(FILES_MAX).collect()
+}
+
+/// Fingerprints the version that `fogfun deploy` has noted. It covers the whole folder, and the variables.
+fn of_deployment(program: &Program) -> Option<(String, u64)> {
+    Some(("deployment".to_owned(), hash(&program.directory.join(".deployed"), 0).ok()?))
 }
 
 /// Fingerprints the files that a program's arguments name. If they name none, the command is the program and
