@@ -25,7 +25,7 @@ use fogfun_core::store::{self, Base, BaseError, BaseRead, Disk, Mark, OpenError,
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::renew;
 
-use self::place::{Destination, name_end};
+use self::place::{Destination, PlaceError, name_end};
 use self::writers::delay_in;
 use crate::node::kept::Kept;
 use crate::node::snapshot::{Incoming, ReadError, WAIT_MAX, spawn};
@@ -131,7 +131,13 @@ impl SnapshotTask {
         let made_ms = incoming.head.made_ms;
         let mut own: Vec<String> = self.place.list()?.into_iter().map(|(name, _)| name).collect();
         own.retain(|name| name.ends_with(&end));
-        let newest = own.last().map(|newest| self.place.open(newest)).transpose()?;
+        let newest = match own.last().map(|newest| self.place.open(newest)).transpose() {
+            // Another board of the share has another user id. This board then keeps its own schedule.
+            Err(PlaceError::Failed { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {
+                None
+            }
+            newest => newest?,
+        };
         let newest = newest.and_then(|mut newest| {
             let Incoming { head, mark, .. } = Incoming::open(&mut *newest).ok()?;
             Some((head, mark))
