@@ -343,11 +343,11 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn copy_program(path: &Path) -> io::Result<()> {
-    let own = std::env::current_exe()?;
-    if own == path {
+    if std::env::current_exe()? == path {
         return Ok(());
     }
-    replace(path, 0o755, &|beside| fs::copy(&own, beside).map(drop))
+    // This binary may be that of the version which the update has just deleted.
+    replace(path, 0o755, &|beside| fs::copy("/proc/self/exe", beside).map(drop))
 }
 
 /// Replaces a file through a rename, which a power cut cannot tear, and which a running executable allows.

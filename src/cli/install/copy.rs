@@ -8,6 +8,8 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
+use fogfun_host::node::snapshot::{Incoming, ReadError};
+
 use crate::cli::module_file::has_application;
 use crate::cli::print;
 
@@ -29,6 +31,11 @@ fn is_of_node(directory: &Path) -> bool {
     NAMES.iter().any(|name| directory.ends_with(name))
         && NAMES.iter().all(|name| directory.with_file_name(name).is_dir())
         && !directory.parent().is_some_and(has_application)
+}
+
+fn is_snapshot(file: &Path) -> bool {
+    let Ok(mut file) = fs::File::open(file) else { return false };
+    matches!(Incoming::open(&mut file), Ok(_) | Err(ReadError::Format(_)))
 }
 
 struct Copy {
@@ -62,6 +69,9 @@ impl Copy {
             Err(_) if from.is_symlink() => return skip("a link that leads nowhere"),
             found => found?,
         };
+        if found.is_file() && is_snapshot(from) {
+            return skip("a snapshot");
+        }
         if found.is_file() {
             return self.file(from, to, &found).map(|()| None);
         }
