@@ -38,6 +38,7 @@ pub(super) enum Command {
     Flink(Flink),
     Serve(Serve),
     Status(Status),
+    Logs(Logs),
     Top(Top),
     Why(Why),
     Replay(Replay),
@@ -269,11 +270,11 @@ pub(super) struct ClusterAdd {
     pub(super) data: PathBuf,
 }
 
-/// Remove two boards from the cluster permanently.
+/// Remove two boards from the cluster permanently, or a lost one whose successor is waiting.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "remove", example = "{command_name} attic cellar --data /var/lib/fogfun")]
 pub(super) struct ClusterRemove {
-    /// the two boards, as `cluster status` names them
+    /// the boards, as `cluster status` names them
     #[argh(positional)]
     pub(super) names: Vec<String>,
     /// proceed even if the remaining boards cannot tolerate a failure
@@ -342,9 +343,9 @@ pub(super) struct SnapshotCreate {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "list", example = "{command_name} /mnt/backup")]
 pub(super) struct SnapshotList {
-    /// a directory, or s3://BUCKET/PREFIX (default: the current directory)
-    #[argh(positional, default = "String::from(\".\")")]
-    pub(super) place: String,
+    /// a directory, or s3://BUCKET/PREFIX (default: the current directory; with --on, that board's --snapshots)
+    #[argh(positional)]
+    pub(super) place: Option<String>,
 }
 
 /// Verify a snapshot and summarise its contents.

@@ -9,11 +9,11 @@ use fogfun_cluster::LifeWatch;
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::backups::{self, BackupStatus};
 use fogfun_core::admin::status::LinksStatus;
-use fogfun_core::admin::wording::with_data;
 use fogfun_host::cluster::key::ClusterKey;
 use fogfun_host::process::clock::wall_ms;
 
 use super::arguments::ClusterCommand;
+use super::data::with_data;
 use super::terminal::{Colour, put, size};
 use super::words::{count, duration};
 use super::{Exit, Failure, ask, print, status};
@@ -65,6 +65,11 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
                 return Err(risk.into());
             }
             let question = AdminRequest::RemoveBoards { names: arguments.names.clone() };
+            if let [lost] = &arguments.names[..] {
+                ask::count(&arguments.data, &question)?;
+                print(&format!("The waiting board takes the place of {lost}, once it has a copy."));
+                return Ok(Exit::Done);
+            }
             return ask::done(&arguments.data, &question, "boards that leave");
         }
     }

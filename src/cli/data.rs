@@ -7,6 +7,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use fogfun_core::admin::wording;
 use fogfun_host::process::platform::platform;
 
 use super::arguments::{
@@ -16,6 +17,8 @@ use super::{Exit, Failure};
 
 /// The data directory of the service and of the image.
 pub(super) const OF_SERVICE: &str = "/var/lib/fogfun";
+/// `--on` sets this variable on a board, to the login by which it has reached that board.
+const ADDRESSED_AS: &str = "FOGFUN_ON";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Use {
@@ -62,6 +65,18 @@ fn is_of_node(directory: &Path) -> bool {
     let is_absent = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory);
     let has = |name: &&str| !directory.join(name).metadata().is_err_and(|error| is_absent(error.kind()));
     ["log", "base"].iter().any(has)
+}
+
+/// Completes a `fogfun` command that FogFun advises, so that the user can paste it where they have typed.
+pub(super) fn with_data(command: &str, data: &Path) -> String {
+    match std::env::var(ADDRESSED_AS) {
+        Ok(login) if command.starts_with("fogfun ") => {
+            let command =
+                if data == Path::new(OF_SERVICE) { command } else { &wording::with_data(command, data) };
+            format!("{command} --on {}", wording::quoted(&login))
+        }
+        _ => wording::with_data(command, data),
+    }
 }
 
 /// Returns whether `command` works on the data of an existing node.

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::status::BoardStatus;
-use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{Action, AdminReply, AdminRequest, Lacks, Migration, MigrationStatus, Status};
 use fogfun_host::node::start;
 use fogfun_module::BoardProfile;
 
 use super::arguments::{StateDelete, StateRename};
+use super::data::with_data;
 use super::terminal::{can_draw, put, redraw};
 use super::words::count;
 use super::{Exit, Failure, ask, print};

@@ -144,8 +144,12 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         Command::Flink(arguments) => flink::flink(module, &arguments.command),
         Command::Serve(serve) => flink::serve(module, &serve),
         Command::Status(status) => status::status(&status),
+        Command::Logs(logs) => deploy::logs::logs(&logs),
         Command::Top(top) => top::top(&top),
         Command::Why(why) => why::why(why),
+        Command::Replay(arguments) if arguments.on.is_some() || arguments.file.is_some() => {
+            deploy::adopt_variables().and_then(|()| replay::replay(module, &arguments))
+        }
         Command::Replay(arguments) => replay::replay(module, &arguments),
         Command::Timers(timers) => timers::timers(timers),
         Command::Doctor(doctor) => doctor::doctor(&module, &doctor),

@@ -77,17 +77,22 @@ impl ModuleFile {
 
     /// Imports the application. The wiring of a module without one is empty.
     pub(super) fn ask(&self) -> Result<String, Failure> {
-        Ok(self.import(None).map_err(|error| self.explain(&error))?.wiring)
+        Ok(self.import(None, &[]).map_err(|error| self.explain(&error))?.wiring)
     }
 
     /// Imports the application, and compares it with the code that last ran on `data`.
     pub(super) fn review(&self, data: &Path) -> Result<Review, Failure> {
-        self.import(Some(data)).map_err(|error| self.explain(&error).into())
+        self.review_with(data, &[])
+    }
+
+    /// Like [`review`](Self::review), with further variables in the application's environment.
+    pub(super) fn review_with(&self, data: &Path, variables: &[(String, String)]) -> Result<Review, Failure> {
+        self.import(Some(data), variables).map_err(|error| self.explain(&error).into())
     }
 
     /// Like [`review`](Self::review), but takes the last wiring on `data` if the application does not start.
     pub(super) fn review_or_recall(&self, data: &Path) -> Result<Review, Failure> {
-        let error = match self.import(Some(data)) {
+        let error = match self.import(Some(data), &[]) {
             Ok(review) => return Ok(review),
             Err(error) => error,
         };
@@ -115,9 +120,15 @@ impl ModuleFile {
         (self.name.clone(), text)
     }
 
-    fn import(&self, data: Option<&Path>) -> Result<Review, WiringError> {
+    fn import(&self, data: Option<&Path>, variables: &[(String, String)]) -> Result<Review, WiringError> {
         let Some(app) = &self.app else { return Ok(Review::default()) };
-        wiring::ask(Path::new(&self.name).parent().unwrap_or(Path::new("")), &app.file, data, &app.renames)
+        wiring::ask(
+            Path::new(&self.name).parent().unwrap_or(Path::new("")),
+            &app.file,
+            data,
+            &app.renames,
+            variables,
+        )
     }
 
     fn explain(&self, error: &WiringError) -> String {

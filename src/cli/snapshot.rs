@@ -31,7 +31,9 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
                 return Err(Failure(Exit::Degraded, text));
             }
         }
-        SnapshotCommand::List(arguments) => list(&Destination::parse(&arguments.place)?)?,
+        SnapshotCommand::List(arguments) => {
+            list(&Destination::parse(arguments.place.as_deref().unwrap_or("."))?)?
+        }
         SnapshotCommand::Inspect(arguments) => return read(&arguments.file, inspect),
         SnapshotCommand::Restore(arguments) => {
             let Restored { lacks, has_moved } =

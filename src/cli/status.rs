@@ -9,13 +9,13 @@ use fogfun_advice::judgement::{Judgement, Need, THIS_BOARD, judge};
 use fogfun_advice::methods::only_skipping;
 use fogfun_advice::probes::{Observation, readiness};
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
-use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, MethodStatus, Status};
 use fogfun_host::process::clock::{LocalTime, wall_ms};
 use fogfun_host::process::logger::printable;
 use fogfun_host::process::ram;
 use serde_json::Value;
 
+use super::data::with_data;
 use super::terminal::{BOLD, Colour, FAINT, RED, paint, put, size, wrap};
 use super::words::{bytes, clock, count, duration, grouped};
 use super::{Exit, Failure, arguments, ask, print};

@@ -14,11 +14,10 @@ use super::words::{count, duration};
 use super::{Exit, Failure, ask, decode, print, span};
 
 pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
-    let Why { address, since, until, find, full, max, erase, data, json } = arguments;
+    let mut query = query(&arguments)?;
+    let CallQuery { since_unix_ms, until_unix_ms, .. } = query;
+    let Why { address, since, full, max, erase, data, json, .. } = arguments;
     let (function_type, id) = named(&address)?;
-    let [since_unix_ms, until_unix_ms] = span::parse(since.as_deref(), until.as_deref())?;
-    let mut query =
-        CallQuery { since_unix_ms, until_unix_ms, text: find, is_whole: full, ..CallQuery::default() };
     let is_search = query.is_search();
     if is_search && let Some(word) = function_type.as_ref().filter(|word| !word.contains('/')) {
         return Err(Failure::usage(format!(
@@ -71,6 +70,13 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
         }
         Ok(if history.calls.is_empty() { Exit::NotFound } else { Exit::Done })
     })
+}
+
+/// Returns the times and the text that the options ask for.
+pub(super) fn query(arguments: &Why) -> Result<CallQuery, Failure> {
+    let [since_unix_ms, until_unix_ms] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
+    let text = arguments.find.clone();
+    Ok(CallQuery { since_unix_ms, until_unix_ms, text, is_whole: arguments.full, ..CallQuery::default() })
 }
 
 fn truncate(history: &mut IdCalls, calls_max: usize) {

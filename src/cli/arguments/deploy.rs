@@ -1,4 +1,4 @@
-//! The options of `deploy`.
+//! The options of `deploy` and `logs`.
 
 use argh::FromArgs;
 
@@ -24,10 +24,37 @@ pub(in crate::cli) struct Deploy {
     /// write hourly snapshots below this directory of the boards, or to s3://BUCKET/PREFIX
     #[argh(option)]
     pub(in crate::cli) snapshots: Option<String>,
+    /// remove a variable, a secret file or `snapshots` from the boards, which otherwise keep them
+    #[argh(option, arg_name = "name")]
+    pub(in crate::cli) unset: Vec<String>,
+    /// return to the previous application and its variables
+    #[argh(switch)]
+    pub(in crate::cli) back: bool,
+    /// leave out this dead board; the service may pause while the others restart
+    #[argh(option, arg_name = "board")]
+    pub(in crate::cli) without: Vec<String>,
+    /// start boards without state from this snapshot, or from the newest in this directory
+    #[argh(option, arg_name = "file")]
+    pub(in crate::cli) restore: Option<String>,
     /// only check, and print the steps
     #[argh(switch)]
     pub(in crate::cli) dry_run: bool,
     /// only print the stack file that the Swarm runs
     #[argh(switch)]
     pub(in crate::cli) print_stack: bool,
+}
+
+/// Show the log of the service or its container. On a terminal, follow it until Ctrl-C.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "logs", example = "{command_name} --on pi@attic")]
+pub(in crate::cli) struct Logs {
+    /// show the log of this board, over SSH (default: this machine)
+    #[argh(option, arg_name = "board")]
+    pub(in crate::cli) on: Option<String>,
+    /// the number of earlier lines (default: 50)
+    #[argh(option, short = 'n', default = "50")]
+    pub(in crate::cli) lines: u32,
+    /// follow the log also if the output is a pipe or a file
+    #[argh(switch, short = 'f')]
+    pub(in crate::cli) follow: bool,
 }

@@ -4,27 +4,45 @@ use std::cell::RefCell;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use fogfun_host::commands::wiring::keep_declarations;
 use fogfun_host::storage::files::read_small;
 use fogfun_module::Specification;
 
-use super::facts::{Facts, head};
-use super::settings::{Mode, Settings, name_from, read_assignments};
+use super::env_file::{VARIABLES_FILE, Variables, is_portable};
+use super::facts::{Facts, newest};
+use super::placement;
+use super::sdk::Sdk;
+use super::settings::{Mode, Settings, name_from};
+use super::values::Values;
 use crate::cli::Failure;
 use crate::cli::load::is_this_machine;
 use crate::cli::module_file::ModuleFile;
+use crate::cli::temporary::TemporaryDirectory;
 
-pub(super) const VARIABLES_FILE: &str = "deploy.env";
+pub(super) const PROTOBUF: &str = "python3-protobuf";
 /// The node's login at the Mosquitto of the stack.
 const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
 
 #[derive(Default)]
 pub(super) struct Application {
     pub(super) name: String,
+    pub(super) folder: PathBuf,
+    /// Whether this is the version of `--back`.
+    pub(super) is_previous: bool,
     /// The name of its Cargo package, if it is in Rust.
     pub(super) package: Option<String>,
     /// The Debian packages that it needs as a service.
     pub(super) needs: Vec<&'static str>,
-    pub(super) variables: Vec<(String, String)>,
+    /// What a service needs for Python, if a board lacks it and this computer has it.
+    pub(super) sdk: Option<Sdk>,
+    /// The user's variables, from the folder or from an earlier run.
+    pub(super) variables: Variables,
+    /// The variables that follow from the boards.
+    pub(super) derived: Variables,
+    /// The place of the snapshots.
+    pub(super) snapshots: Option<String>,
+    /// The `--peers` of a cluster of services.
+    pub(super) peers: Option<String>,
     /// The files in the folder that the module names: passwords, keys, users and access lists.
     pub(super) secrets: Vec<PathBuf>,
     /// The port of a broker that the module expects on the node's own machine.
@@ -38,57 +56,102 @@ pub(super) struct Application {
     pub(super) logins: Vec<String>,
     /// The `module.yaml` for the boards, if it needs a login added.
     pub(super) module: Option<String>,
+    /// What the edit will do to the stored data.
+    pub(super) warnings: Vec<String>,
 }
 
 impl Application {
-    pub(super) fn load(settings: &Settings, boards: &[Facts]) -> Result<Self, Failure> {
+    /// `own` are the variables of the folder. `kept` has the values that only the boards have.
+    pub(super) fn load(
+        settings: &Settings,
+        own: Variables,
+        kept: &Values,
+        boards: &[Facts],
+    ) -> Result<Self, Failure> {
+        let mut application = Self {
+            folder: PathBuf::from("."),
+            package: package(),
+            needs: needs(),
+            variables: kept.variables.clone().into_iter().chain(own).collect(),
+            peers: placement::peers(settings, kept.peers.as_deref(), boards),
+            ..Self::default()
+        };
         let source = ModuleFile::read(None, None)?;
-        let (file, text) = source.with(&source.ask()?);
-        let variables = read_assignments(VARIABLES_FILE)?;
-        let mut application = Self { package: package(), needs: needs(), variables, ..Self::default() };
-        let has_broker = application.variable("BROKER", boards).is_some();
-        let may_bring_broker = settings.mode == Mode::Swarm && !has_broker;
+        let (file, text) = source.with(&application.import(&source, boards)?);
+        let may_bring_broker =
+            settings.mode == Mode::Swarm && application.variable("BROKER", boards).is_none();
         if may_bring_broker {
-            application.variables.push(("BROKER".to_owned(), OF_STACK.to_owned()));
+            application.derived.insert("BROKER".to_owned(), OF_STACK.to_owned());
         }
         let module = application.parse(&file, &text, boards)?;
         application.name = if settings.name.is_empty() { name_of(&module) } else { settings.name.clone() };
+        application.snapshots = settings.place_of_snapshots(&application.name).or(kept.snapshots.clone());
         application.note_addresses(&module);
         let needs_mosquitto =
             may_bring_broker && module.at_brokers.iter().any(|it| it.broker.host == OF_STACK);
         if needs_mosquitto && lacks_login(&module) {
             application.add_login(&source, &text, boards)?;
         }
-        application.read_files(module, settings.mode)?;
-        if may_bring_broker {
-            application.variables.pop();
-        }
-        if needs_mosquitto && let Some(board) = boards.get(head(&application.name, boards)) {
-            application.variables.push(("BROKER".to_owned(), board.address.clone()));
-            application.mosquitto = Some(board.address.clone());
+        application.read_files(module, settings.mode, kept)?;
+        application.derived.clear();
+        if needs_mosquitto {
+            application.use_mosquitto(placement::broker(
+                settings,
+                &application.name,
+                kept.broker.as_deref(),
+                boards,
+            ));
         }
         application.share_variables(&text, settings.mode, boards);
+        let needs_sdk = settings.mode == Mode::Service && application.needs.contains(&PROTOBUF);
+        if needs_sdk && boards.iter().any(|board| !board.has(PROTOBUF)) {
+            application.sdk = Sdk::find();
+        }
         Ok(application)
+    }
+
+    pub(super) fn use_mosquitto(&mut self, address: Option<String>) {
+        self.derived.extend(address.clone().map(|address| ("BROKER".to_owned(), address)));
+        self.mosquitto = address;
+    }
+
+    /// Returns the wiring of `app.py`, and notes what it changes for the data that the boards have.
+    fn import(&mut self, source: &ModuleFile, boards: &[Facts]) -> Result<String, Failure> {
+        let data = TemporaryDirectory::guarded()?;
+        if let Some(declarations) = newest(boards).and_then(|board| board.deployed.declarations.as_ref()) {
+            keep_declarations(&data.path, declarations)?;
+        }
+        let review = source.review_with(&data.path, &self.environment(boards))?;
+        self.warnings = review.changes.iter().map(|change| format!("warning: {change}")).collect();
+        // The start check on a board would fail for these.
+        if review.unserved.is_empty() { Ok(review.wiring) } else { Err(review.unserved.join("\n").into()) }
+    }
+
+    /// Returns the variables that `app.py` sees on the boards, as far as they fit this computer.
+    fn environment(&self, boards: &[Facts]) -> Vec<(String, String)> {
+        let of_boards = boards.iter().rev().flat_map(|board| board.variables.clone());
+        of_boards.chain(self.variables.clone()).filter(|(name, _)| is_portable(name)).collect()
     }
 
     /// Looks in `deploy.env`, and then in the boards' `/etc/default/fogfun`. The last line of a file counts.
     fn variable(&self, name: &str, boards: &[Facts]) -> Option<String> {
-        let of_boards = boards.iter().flat_map(|board| board.variables.iter().rev());
-        let found = self.variables.iter().rev().chain(of_boards).find(|(known, _)| known == name);
+        let mut of_boards = boards.iter().flat_map(|board| board.variables.iter().rev());
+        let of_board = of_boards.find(|(known, _)| known == name).map(|(_, value)| value);
+        let found = self.variables.get(name).or(self.derived.get(name)).or(of_board);
         let of_systemd = (name == "CREDENTIALS_DIRECTORY").then_some("/run/credentials/fogfun.service");
-        found.map(|(_, value)| value.as_str()).or(of_systemd).map(str::to_owned)
+        found.map(String::as_str).or(of_systemd).map(str::to_owned)
     }
 
     /// Gives all boards the variables that the module uses and only some have. A container also lacks `TZ`.
-    fn share_variables(&mut self, text: &str, mode: Mode, boards: &[Facts]) {
-        let is_among =
-            |name: &str, variables: &[(String, String)]| variables.iter().any(|(known, _)| known == name);
-        for (name, value) in boards.iter().flat_map(|board| board.variables.iter().rev()) {
+    pub(super) fn share_variables(&mut self, text: &str, mode: Mode, boards: &[Facts]) {
+        let has = |board: &Facts, name: &str| board.variables.iter().any(|(known, _)| known == name);
+        // A new card may not have its time zone yet.
+        let (old, new): (Vec<_>, Vec<_>) = boards.iter().partition(|board| board.has_application());
+        for (name, value) in old.iter().chain(&new).flat_map(|board| board.variables.iter().rev()) {
             let is_missing = mode == Mode::Swarm
-                || text.contains(&format!("${{{name}"))
-                    && !boards.iter().all(|board| is_among(name, &board.variables));
-            if is_missing && !is_among(name, &self.variables) {
-                self.variables.push((name.clone(), value.clone()));
+                || text.contains(&format!("${{{name}")) && !boards.iter().all(|board| has(board, name));
+            if is_missing && !self.variables.contains_key(name) {
+                self.derived.entry(name.clone()).or_insert_with(|| value.clone());
             }
         }
     }
@@ -130,11 +193,12 @@ impl Application {
     }
 
     /// Checks the files that the module names. Only a board can check one with an absolute path.
-    fn read_files(&mut self, module: Specification, mode: Mode) -> Result<(), Failure> {
+    fn read_files(&mut self, module: Specification, mode: Mode, kept: &Values) -> Result<(), Failure> {
         let paths = RefCell::new(Vec::new());
         let module = module.with_files(&|path| {
             paths.borrow_mut().push(path.to_owned());
-            read_small(path)
+            let name = path.strip_prefix(".").unwrap_or(path).to_string_lossy();
+            kept.files.get(&*name).map_or_else(|| read_small(path), |content| Ok(content.clone()))
         });
         let mut has_foreign_file = false;
         for path in paths.into_inner() {
@@ -202,14 +266,20 @@ fn needs() -> Vec<&'static str> {
     let mut entries = fs::read_dir(".").into_iter().flatten().flatten();
     let requirements = fs::read_to_string("requirements.txt");
     if requirements.is_ok() || entries.any(|entry| entry.path().extension() == Some("py".as_ref())) {
-        needs.extend(["python3", "python3-protobuf"]);
+        needs.extend(["python3", PROTOBUF]);
     }
-    if requirements.unwrap_or_default().lines().any(|line| !line.trim().is_empty() && !line.starts_with('#'))
-    {
+    if requirements.unwrap_or_default().lines().any(needs_pip) {
         needs.push("python3-venv");
     }
     if Path::new("package.json").exists() {
         needs.push("npm");
     }
     needs
+}
+
+/// Whether a line of `requirements.txt` names another package than FogFun, which `install` leaves out.
+fn needs_pip(line: &str) -> bool {
+    let line = line.trim();
+    let name = line.split([' ', '\t', '=', '<', '>', '~', '!', '@', ';']).next().unwrap_or_default();
+    !line.is_empty() && !line.starts_with('#') && !name.eq_ignore_ascii_case("fogfun")
 }

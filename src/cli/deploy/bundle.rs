@@ -4,13 +4,16 @@
 //! app/          the folder; in a Swarm it is the image's context, and has no secret
 //! bin/          a program in Rust, for each architecture
 //! variables     deploy.env, in the syntax of systemd or Docker
-//! settings      variables for the scripts
 //! deployed      the facts `name` and `version`
+//! returning     marks the version of `--back`
+//! sdk/          for services that lack protobuf
 //! cluster-key   for services; a Swarm keeps its own
+//! settings      for a Swarm: variables for the scripts
 //! stack.yaml    for a Swarm, beside the secrets and configs that it names
 //! mounts        where the container sees each secret
 //! ```
-//! Keys and passwords that a board has are used again, so no run replaces one.
+//! Keys and passwords that a board has are used again, so no run replaces one. The options of a service are no
+//! part of its version, so a new place for snapshots does not push out the version for `--back`.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -18,62 +21,71 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use fogfun_core::admin::wording::quoted;
 use fogfun_host::cluster::key::ClusterKey;
 use fogfun_host::storage::users::random_password;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::application::{Application, VARIABLES_FILE};
+use super::application::Application;
+use super::env_file::VARIABLES_FILE;
 use super::facts::Facts;
-use super::plan::Goal;
-use super::release::{Files, entries};
+use super::release::{Files, files_in};
 use super::settings::{Mode, SETTINGS_FILE, Settings};
-use super::stack::{self, PAGE_USERS_TARGET, Stack};
+use super::stack::{self, Stack};
+use super::values::{self, ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
 use crate::cli::Failure;
 use crate::cli::install::copy;
-use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
 
-pub(super) const DEVICES_PASSWORD: &str = "devices-password";
-const PAGE_USERS: &str = "page-users";
-const ACCESS_LIST: &str = "access.acl";
-/// Files with these endings stay out of an image, even if only the functions read them.
-const SECRET_ENDINGS: [&str; 6] = ["-password", "-token", "users", ".env", ".key", ".pem"];
-const ALL_TOPICS: &str = "pattern readwrite #\npattern readwrite $fogfun/#\npattern read $SYS/broker/#\n";
+/// The boards compare this file of their folders, so `status` names one that has missed a deployment.
+const MARK: &str = ".deployed";
+/// `survey.sh` reports no larger file of a service.
+const REMEMBERED_BYTES_MAX: u64 = 511 * 1024;
 const RUST_DOCKERFILE: &str = "FROM fogfun-python\nCOPY --chown=10001:10001 .program /fogfun\nCOPY --chown=10001:10001 . /etc/fogfun/\n";
 
 pub(super) struct Bundle {
     directory: TemporaryDirectory,
-    pub(super) goal: Goal,
+    pub(super) version: String,
+    /// The digest of a Swarm's stack.
+    pub(super) stack: Option<String>,
+    /// What the boards will remember.
+    pub(super) values: Values,
 }
 
 impl Bundle {
+    /// `kept` has the files that only the boards have.
     pub(super) fn pack(
         settings: &Settings,
         application: &Application,
+        kept: &Values,
         files: &Files,
         boards: &[Facts],
     ) -> Result<Self, Failure> {
-        let mut bundle = Self { directory: TemporaryDirectory::guarded()?, goal: Goal::default() };
+        let values = Values {
+            variables: application.variables.clone(),
+            snapshots: application.snapshots.clone(),
+            broker: application.mosquitto.clone(),
+            peers: application.peers.clone(),
+            ..Values::default()
+        };
+        let directory = TemporaryDirectory::guarded()?;
+        let mut bundle = Self { directory, version: String::new(), stack: None, values };
         fs::create_dir_all(bundle.path("bin"))?;
-        copy::application(Path::new("."), &bundle.path(""), None)?;
-        for name in [SETTINGS_FILE, VARIABLES_FILE, DEVICES_PASSWORD] {
-            let _absent = fs::remove_file(bundle.path("app").join(name));
-        }
+        let of_devices = bundle.add_folder(application, kept)?;
         for program in boards.iter().filter_map(|board| files.program_for(board)) {
             fs::copy(&program.path, bundle.path("bin").join(program.architecture))?;
         }
-        let of_mode = match settings.mode {
-            Mode::Service => bundle.add_for_service(application, boards)?,
-            Mode::Swarm => bundle.add_for_swarm(settings, application, boards)?,
-        };
-        let name = &settings.name;
         bundle.write(
-            "settings",
-            &format!("name={name} snapshots={} {of_mode}\n", settings.place_of_snapshots()),
+            "variables",
+            &values::encode(&application.variables, &application.derived, settings.mode),
         )?;
-        bundle.goal.version = bundle.digest(&[""], "")?;
-        bundle.write("deployed", &format!("name {name}\nversion {}\n", bundle.goal.version))?;
+        match settings.mode {
+            Mode::Service => bundle.add_for_service(settings, application, boards)?,
+            Mode::Swarm => bundle.add_for_swarm(settings, application, of_devices, boards)?,
+        }
+        bundle.write("deployed", &format!("name {}\nversion {}\n", settings.name, bundle.version))?;
+        if application.is_previous {
+            bundle.write("returning", "")?;
+        }
         let mut tar = Command::new("tar");
         tar.arg("-czf").arg(bundle.archive()).arg("-C").arg(bundle.path("")).arg(".");
         if !tar.status().is_ok_and(|status| status.success()) {
@@ -99,78 +111,91 @@ impl Bundle {
         }
     }
 
-    /// Returns the settings of `service.sh`.
-    fn add_for_service(&self, application: &Application, boards: &[Facts]) -> io::Result<String> {
-        let line = |(name, value): &(String, String)| {
-            format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\""))
-        };
-        self.write("variables", &application.variables.iter().map(line).collect::<String>())?;
-        if boards.len() == 1 {
-            return Ok("peers=".to_owned());
+    /// Copies the folder, and adds the files that it lacks. Returns the password for devices, if there is one.
+    fn add_folder(&self, application: &Application, kept: &Values) -> Result<Option<String>, Failure> {
+        copy::application(&application.folder, &self.path(""), None)?;
+        let app = self.path("app");
+        for (name, content) in &kept.files {
+            let path = app.join(name);
+            fs::create_dir_all(path.parent().unwrap_or(&app))?;
+            fs::write(&path, content)?;
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o640))?;
         }
-        self.add_secret("cluster-key", &ClusterKey::random()?.text(), boards)?;
-        let peer = |board: &Facts| {
-            let is_unknown = is_this_machine(&board.host)
-                || boards.iter().any(|other| other.unresolved.contains(&board.host));
-            if is_unknown { board.address.clone() } else { board.host.clone() }
-        };
-        let peers: Vec<String> = boards.iter().map(peer).collect();
-        Ok(format!("peers={} boards={}", quoted(&peers.join(",")), peers.len()))
+        let of_devices = fs::read_to_string(app.join(DEVICES_PASSWORD)).ok();
+        for name in [SETTINGS_FILE, VARIABLES_FILE, DEVICES_PASSWORD, MARK] {
+            let _absent = fs::remove_file(app.join(name));
+        }
+        Ok(of_devices)
     }
 
-    /// Returns the settings of `swarm.sh`.
-    fn add_for_swarm(
+    fn add_for_service(
         &mut self,
         settings: &Settings,
         application: &Application,
         boards: &[Facts],
-    ) -> Result<String, Failure> {
-        let line = |(name, value): &(String, String)| format!("{name}={value}\n");
-        self.write("variables", &application.variables.iter().map(line).collect::<String>())?;
+    ) -> io::Result<()> {
+        self.version = self.digest(&[""], &settings.name)?;
+        for (name, path) in self.files_of_folder() {
+            if values::is_secret(&name) && (1..=REMEMBERED_BYTES_MAX).contains(&path.metadata()?.len()) {
+                self.values.files.insert(name, fs::read(path)?);
+            }
+        }
+        if let Some(sdk) = &application.sdk {
+            sdk.copy_to(&self.path("sdk"))?;
+        }
+        if application.peers.is_some() {
+            self.add_secret("cluster-key", &ClusterKey::random()?.text(), boards)?;
+        }
+        Ok(())
+    }
+
+    fn add_for_swarm(
+        &mut self,
+        settings: &Settings,
+        application: &Application,
+        of_devices: Option<String>,
+        boards: &[Facts],
+    ) -> Result<(), Failure> {
         // This password is also the salt of every digest, so that none gives a weak password away.
         let password = self.add_secret("mqtt-password", &random_password()?, boards)?;
         let mut stack = Stack { secrets: self.move_secrets(application)?, ..Stack::default() };
         self.complete_context(application)?;
         if application.mosquitto.is_some() {
-            self.add_mosquitto(application, &password, boards)?;
+            self.add_mosquitto(application, &password, of_devices, boards)?;
             stack.broker = Some(self.digest(&["mosquitto", "logins"], &password)?);
         }
+        self.write(&format!("app/{MARK}"), &self.digest(&["app"], "")?)?;
         // A change of the node's service must change its image's tag too.
         let without_digests =
             Stack { secrets: stack.secrets.clone(), ..Stack::default() }.text(settings, application);
         stack.node = self.digest(&["secrets", "variables", "mqtt-password"], &without_digests)?;
-        self.goal.stack = stack.digest();
+        self.stack = Some(stack.digest());
         self.write("stack.yaml", &stack.text(settings, application))?;
         let mosquitto = if stack.broker.is_some() { stack::image_of_mosquitto() } else { "" };
-        Ok(format!(
-            "image={} mosquitto={mosquitto} logins={}",
+        let line = format!(
+            "name={} snapshots={} image={} mosquitto={mosquitto} logins={}\n",
+            settings.name,
+            application.snapshots.as_deref().unwrap_or_default(),
             stack.image(settings),
             stack.of_broker(settings, "logins")
-        ))
+        );
+        self.write("settings", &line)?;
+        self.version = self.digest(&[""], "")?;
+        Ok(())
     }
 
     /// Moves the secrets out of the image's context. Returns each with its path in the container.
-    fn move_secrets(&self, application: &Application) -> io::Result<Vec<(String, String)>> {
+    fn move_secrets(&mut self, application: &Application) -> io::Result<Vec<(String, String)>> {
         let mut secrets = vec![("mqtt-password".to_owned(), "/run/secrets/mqtt-password".to_owned())];
         fs::create_dir(self.path("secrets"))?;
-        let app = self.path("app");
-        for path in files_in(&app) {
-            let relative = path.strip_prefix(&app).unwrap_or(&path);
-            let name = relative.to_string_lossy();
-            let is_secret = application.secrets.iter().any(|secret| secret == relative)
-                || SECRET_ENDINGS.iter().any(|ending| name.ends_with(ending));
+        for (name, path) in self.files_of_folder() {
+            let is_secret = application.secrets.contains(&PathBuf::from(&name)) || values::is_secret(&name);
             // Docker refuses an empty secret.
             if is_secret && path.metadata()?.len() > 0 {
                 let file = format!("secrets/{}", secrets.len());
+                secrets.push((file.clone(), values::target_of(&name)));
+                self.values.files.insert(name, fs::read(&path)?);
                 fs::rename(&path, self.path(&file))?;
-                secrets.push((
-                    file,
-                    if name == PAGE_USERS {
-                        PAGE_USERS_TARGET.to_owned()
-                    } else {
-                        format!("/etc/fogfun/{name}")
-                    },
-                ));
             }
         }
         let line = |(file, target): &(String, String)| format!("{file} {target}\n");
@@ -196,9 +221,10 @@ impl Bundle {
     }
 
     fn add_mosquitto(
-        &self,
+        &mut self,
         application: &Application,
         password: &str,
+        of_devices: Option<String>,
         boards: &[Facts],
     ) -> Result<(), Failure> {
         fs::create_dir(self.path("mosquitto"))?;
@@ -206,11 +232,14 @@ impl Bundle {
             self.write(file, text)?;
         }
         self.write(stack::ACCESS_FILE, ALL_TOPICS)?;
-        let _allows_all = fs::rename(self.path("app").join(ACCESS_LIST), self.path(stack::ACCESS_FILE));
-        let of_devices = match fs::read_to_string(DEVICES_PASSWORD) {
-            Ok(chosen) => self.add_secret(DEVICES_PASSWORD, chosen.trim(), &[])?,
-            Err(_) => self.add_secret(DEVICES_PASSWORD, &random_password()?, boards)?,
+        if fs::rename(self.path("app").join(ACCESS_LIST), self.path(stack::ACCESS_FILE)).is_ok() {
+            self.values.files.insert(ACCESS_LIST.to_owned(), fs::read(self.path(stack::ACCESS_FILE))?);
+        }
+        let of_devices = match of_devices {
+            Some(chosen) => self.add_secret(DEVICES_PASSWORD, chosen.trim(), &[])?,
+            None => self.add_secret(DEVICES_PASSWORD, &random_password()?, boards)?,
         };
+        self.values.files.insert(DEVICES_PASSWORD.to_owned(), format!("{of_devices}\n").into());
         let mut logins = String::new();
         for login in
             application.logins.iter().chain(&[format!("fogfun:{password}"), format!("devices:{of_devices}")])
@@ -240,19 +269,18 @@ impl Bundle {
         Ok(format!("{:012x}", xxh3_64(listing.as_bytes()) >> 16))
     }
 
+    /// Returns each file of the folder, by its name there.
+    fn files_of_folder(&self) -> Vec<(String, PathBuf)> {
+        let app = self.path("app");
+        let name = |path: &Path| path.strip_prefix(&app).unwrap_or(path).to_string_lossy().into_owned();
+        files_in(&app).into_iter().map(|path| (name(&path), path)).collect()
+    }
+
     fn write(&self, name: &str, text: &str) -> io::Result<()> {
         fs::write(self.path(name), text)
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.directory.path.join("bundle").join(name)
-    }
-}
-
-fn files_in(path: &Path) -> Vec<PathBuf> {
-    if path.is_file() {
-        vec![path.to_owned()]
-    } else {
-        entries(path).iter().flat_map(|entry| files_in(entry)).collect()
     }
 }

@@ -1,13 +1,14 @@
 //! Lists all that stands in the way of a deployment, each with its remedy. It is pure.
 
-use std::path::Path;
-
 use fogfun_core::admin::wording::quoted;
 
-use super::application::Application;
-use super::facts::{Facts, Role, head};
+use super::application::{Application, PROTOBUF};
+use super::env_file::{VARIABLES_FILE, Variables};
+use super::facts::{Facts, Role, manager};
 use super::release::{ARCHITECTURES, Files};
-use super::settings::{Mode, Settings};
+use super::settings::{Mode, SNAPSHOTS, Settings};
+use super::ssh::pasteable;
+use super::values::DEVICES_PASSWORD;
 
 /// Chosen: two versions with their packages, and the node's log.
 const SERVICE_MIB_MIN: u64 = 200;
@@ -31,23 +32,41 @@ pub(super) fn problems(
     checks.packages();
     checks.files(files);
     // A board that does not answer would look like one that the user has left out.
-    if boards.len() == settings.boards.len() {
+    if boards.len() == settings.present().count() {
         checks.cluster();
         checks.swarm();
+        checks.absence();
+        checks.restore();
     }
     checks.problems
 }
 
-/// Warns if snapshots would go to a board's system disk. That is no obstacle, since a job may copy them away.
-pub(super) fn warning(settings: &Settings, board: &Facts) -> Option<String> {
-    let place = settings.place_of_snapshots();
-    let is_mounted = board.mounts.iter().any(|mount| Path::new(&place).starts_with(mount));
-    (place.starts_with('/') && !is_mounted).then(|| {
-        format!(
-            "warning: {} has nothing mounted at {}, so its snapshots would be lost with its disk. Mount a share there.",
-            board.login, settings.snapshots
-        )
-    })
+/// Checks the variables of the folder, and that `--unset` names nothing that the folder would set again.
+pub(super) fn of_variables(
+    settings: &Settings,
+    own: &Variables,
+    has_file: &dyn Fn(&str) -> bool,
+) -> Result<(), String> {
+    for name in &settings.unset {
+        if name == DEVICES_PASSWORD {
+            return Err(format!(
+                "--unset {name}: the broker needs one. Write a new password into that file."
+            ));
+        }
+        if own.contains_key(name) {
+            return Err(format!("--unset {name}: remove it from {VARIABLES_FILE} first."));
+        }
+        if name != SNAPSHOTS && has_file(name) {
+            return Err(format!("--unset {name}: remove that file from this folder first."));
+        }
+    }
+    match own.iter().find(|(_, value)| value.contains('\n')) {
+        Some((name, _)) if settings.mode == Mode::Swarm => Err(format!(
+            "{VARIABLES_FILE}: Docker takes no value of several lines. Put that of {name} into a file, such as one \
+             whose name ends in .key."
+        )),
+        _ => Ok(()),
+    }
 }
 
 struct Checks<'c> {
@@ -77,24 +96,27 @@ impl Checks<'_> {
 
     fn machine(&mut self, board: &Facts) {
         let is_swarm = self.settings.mode == Mode::Swarm;
-        if ARCHITECTURES.iter().all(|known| known.debian != board.architecture)
+        if !ARCHITECTURES.iter().any(|known| board.has_architecture(known.debian))
             || !is_swarm && !board.has("systemd")
         {
             let text = "needs Raspberry Pi OS, Debian or Ubuntu with systemd, for arm64, armhf or amd64";
             self.add(board, &format!("{text}. docs/reference/install.md has other ways."), "");
         }
         let mib_min = if is_swarm { SWARM_MIB_MIN } else { SERVICE_MIB_MIN };
-        if board.free_mib < mib_min {
-            let text = format!("has {} MiB free, and needs {mib_min}. This may free enough:", board.free_mib);
+        if let Some(free_mib) = board.free_mib
+            && free_mib < mib_min
+        {
+            let text = format!("has {free_mib} MiB free, and needs {mib_min}. This may free enough:");
             self.add(board, &text, "sudo apt clean && sudo journalctl --vacuum-size=20M");
         }
-        let first = self.boards.iter().find(|other| other.address == board.address);
+        let first = self.boards.iter().find(|other| other.address() == board.address());
         if let Some(first) = first.filter(|first| !std::ptr::eq(*first, board)) {
             self.add(board, &format!("is the same machine as {}. Name each board once.", first.login), "");
         }
-        let gets_broker =
-            self.application.mosquitto.as_ref() == Some(&board.address) && board.swarm.brokers.is_empty();
-        let is_new = board.node.role == Role::Stopped && board.names.is_empty();
+        let is_of_broker =
+            self.application.mosquitto.as_ref().is_some_and(|address| board.has_address(address));
+        let gets_broker = is_of_broker && !board.has_broker(&self.application.name);
+        let is_new = board.node.role == Role::Stopped && !board.has_application();
         for port in &board.ports {
             if is_new && self.application.ports.contains(port) || gets_broker && *port == 1883 {
                 let text = format!(
@@ -151,11 +173,13 @@ impl Checks<'_> {
         let mut missing = Vec::new();
         let mut commands = Vec::new();
         for board in self.boards {
-            // pip can fetch protobuf.
-            let has = |package: &str| {
-                board.has(package) || package == "python3-protobuf" && board.has("python3-venv")
-            };
+            // The bundle may bring protobuf, or pip can fetch it.
+            let gets_protobuf = self.application.sdk.is_some() || board.has("python3-venv");
+            let has = |package: &str| board.has(package) || package == PROTOBUF && gets_protobuf;
             let mut lacks: Vec<&str> = needs.iter().copied().filter(|package| !has(package)).collect();
+            if board.lacks_docker_cli {
+                lacks.push("docker-cli");
+            }
             if self.settings.boards.len() == 1
                 && self.application.local_broker == Some(1883)
                 && !board.ports.contains(&1883)
@@ -164,8 +188,8 @@ impl Checks<'_> {
             }
             if !lacks.is_empty() {
                 missing.push(format!("{} lacks {}.", board.login, lacks.join(", ")));
-                commands.push(ssh_to(
-                    board,
+                commands.push(pasteable(
+                    &board.login,
                     &format!("sudo apt update && sudo apt install -y {}", lacks.join(" ")),
                 ));
             }
@@ -187,7 +211,7 @@ impl Checks<'_> {
         let mut used = Vec::new();
         let mut missing = Vec::new();
         for architecture in &ARCHITECTURES {
-            let boards = || self.boards.iter().filter(|board| board.architecture == architecture.debian);
+            let boards = || self.boards.iter().filter(|board| board.has_architecture(architecture.debian));
             used.extend(boards().next().map(|_| architecture.debian));
             if (is_swarm || !is_rust) && boards().any(lacks_fogfun) {
                 missing.push(architecture.debian);
@@ -219,7 +243,7 @@ impl Checks<'_> {
             "No current {kind} of FogFun for {} was found. Build it in your clone of FogFun:\n    {command}",
             missing.join(", ")
         );
-        if files.clone.is_none() || !self.settings.release.is_empty() {
+        if files.clone.is_none() || self.settings.release.is_some() {
             text += &format!(
                 "\nThen add --release {clone}/target/{folder}, or name another folder with a release's files."
             );
@@ -239,12 +263,12 @@ impl Checks<'_> {
                 );
             }
         }
-        let is_lone = |board: &&Facts| board.has_data && board.boards == 0;
+        let is_lone = |board: &&Facts| board.has_data && board.boards.is_none();
         let mut lone = boards.iter().filter(is_lone);
         // A member that is stopped cannot tell whether its cluster has been founded.
         let is_member = |board: &&Facts| {
             board.node.cluster.is_some()
-                || board.has_data && board.boards > 0 && board.node.role == Role::Stopped
+                || board.has_data && board.boards.is_some() && board.node.role == Role::Stopped
         };
         if let Some(first) = boards.iter().find(is_member).or_else(|| lone.next()) {
             for board in lone {
@@ -255,10 +279,14 @@ impl Checks<'_> {
                 self.add(board, &text, SET_ASIDE);
             }
         }
-        let named = boards.iter().filter(|board| board.boards > 0 || board.node.cluster.is_some()).count();
-        let size = |board: &Facts| if board.node.voters > 1 { board.node.voters } else { board.boards };
+        let members = boards.iter().filter(|board| board.boards.is_some() || board.node.cluster.is_some());
+        let named = members.count() + self.settings.absent.len();
+        let size = |board: &Facts| match board.node.voters {
+            0 | 1 => board.boards.unwrap_or(1),
+            voters => voters,
+        };
         if let Some(board) =
-            boards.iter().find(|board| size(board) > boards.len() || board.node.reached > named)
+            boards.iter().find(|board| size(board) > self.settings.boards.len() || board.node.reached > named)
         {
             self.add(board, &format!("is in a cluster of {} boards. Name all of them.", size(board)), "");
         }
@@ -266,35 +294,62 @@ impl Checks<'_> {
 
     fn swarm(&mut self) {
         let boards = self.boards;
-        let head = &boards[head(&self.application.name, boards)];
-        let is_it = |machine: &str, board: &Facts| machine.split(' ').next() == Some(&board.swarm.id);
-        for board in boards.iter().filter(|board| !board.swarm.id.is_empty()) {
-            if !head.swarm.machines.iter().any(|machine| is_it(machine, board)) {
+        let manager = &boards[manager(boards)];
+        let up = || manager.swarm.machines.iter().filter(|machine| machine.is_up);
+        for board in boards.iter().filter(|board| board.swarm.id.is_some()) {
+            if !up().any(|machine| machine.is(board)) {
                 let text = format!(
                     "is in a Swarm, but not up in one that {} manages. To see its state:",
-                    head.login
+                    manager.login
                 );
                 self.add(board, &text, "sudo docker node ls");
             }
         }
-        for machine in &head.swarm.machines {
-            if !boards.iter().any(|board| is_it(machine, board)) {
-                let host = machine.rsplit(' ').next().unwrap_or_default();
-                self.add(
-                    head,
-                    &format!(
-                        "is in a Swarm with {host}, and the stack runs on every machine. Name all of them."
-                    ),
-                    "",
-                );
+        let unnamed = up().filter(|machine| !boards.iter().any(|board| machine.is(board)));
+        for machine in unnamed.skip(self.settings.absent.len()) {
+            let host = &machine.hostname;
+            let text =
+                format!("is in a Swarm with {host}, and the stack runs on every machine. Name all of them.");
+            self.add(manager, &text, "");
+        }
+    }
+
+    fn absence(&mut self) {
+        let count = self.settings.boards.len();
+        if !self.settings.absent.is_empty() && self.boards.iter().all(|board| board.boards != Some(count)) {
+            self.problems.push(format!(
+                "These boards are no cluster of {count} yet, and all of them must answer to form one. Leave out --without."
+            ));
+        }
+    }
+
+    /// The state of an unfinished restore of the same snapshot is no obstacle.
+    fn restore(&mut self) {
+        let snapshot = &self.settings.restore;
+        if snapshot.is_none() || self.boards.iter().any(|board| board.restored == *snapshot) {
+            return;
+        }
+        let name = &self.application.name;
+        let remove = format!(
+            "sudo docker stack rm {name}; sleep 120; sudo docker container prune -f \
+             --filter label=com.docker.stack.namespace={name}; sudo docker volume rm {name}_data"
+        );
+        for board in self.boards.iter().filter(|board| board.has_state(name) || board.swarm.stack.is_some()) {
+            let text = "has state, and a restore never replaces that.";
+            match self.settings.mode {
+                Mode::Service => self.add(board, &format!("{text} To set it aside:"), SET_ASIDE),
+                Mode::Swarm => self.add(board, &format!("{text} To delete it for good:"), &remove),
             }
         }
     }
 
     /// Adds a sentence about a board, and the command that mends it there unless that is empty.
     fn add(&mut self, board: &Facts, text: &str, command: &str) {
-        let remedy =
-            if command.is_empty() { String::new() } else { format!("\n    {}", ssh_to(board, command)) };
+        let remedy = if command.is_empty() {
+            String::new()
+        } else {
+            format!("\n    {}", pasteable(&board.login, command))
+        };
         self.problems.push(format!("{} {text}{remedy}", board.login));
     }
 }
@@ -303,8 +358,4 @@ fn are_of_different_clusters(one: &Facts, other: &Facts) -> bool {
     let keys = one.secret("cluster-key").zip(other.secret("cluster-key"));
     let numbers = one.node.cluster.zip(other.node.cluster);
     keys.is_some_and(|(one, other)| one != other) || numbers.is_some_and(|(one, other)| one != other)
-}
-
-fn ssh_to(board: &Facts, command: &str) -> String {
-    format!("ssh {} {}", quoted(&board.login), quoted(command))
 }

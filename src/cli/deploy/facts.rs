@@ -1,66 +1,125 @@
 //! What a board reports about itself. `survey.sh` prints one fact a line, as a key and its value.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::probes::{NotReady, Observation, readiness};
 use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
 
 use super::settings::{assignment, name_from};
 
-/// An empty text stands for a fact that the board does not have.
+/// `None` stands for a fact that the board does not have, or that could not be read.
 #[derive(Default)]
 pub(super) struct Facts {
     /// The board as the user names it to ssh.
     pub(super) login: String,
     /// The host name to which ssh connects.
     pub(super) host: String,
-    pub(super) address: String,
+    /// The name that the board gives itself.
+    pub(super) hostname: Option<String>,
+    /// The address at which ssh has reached the board, if other machines can use that.
+    address: Option<String>,
+    other_addresses: Vec<String>,
     /// The hosts of the other boards that this one cannot resolve.
     pub(super) unresolved: Vec<String>,
-    pub(super) architecture: String,
-    pub(super) free_mib: u64,
+    pub(super) architecture: Option<String>,
+    pub(super) free_mib: Option<u64>,
     /// The mount points, apart from `/`.
     pub(super) mounts: Vec<String>,
     /// Debian's names for what is installed and works.
     pub(super) packages: Vec<String>,
+    /// Whether Docker's command is missing, and is a package of its own on this system.
+    pub(super) lacks_docker_cli: bool,
     /// The TCP ports at which a program listens.
     pub(super) ports: Vec<u16>,
     pub(super) has_lossy_broker: bool,
+    /// The board's time zone, and the variables of `/etc/default/fogfun`.
     pub(super) variables: Vec<(String, String)>,
     /// Keys and passwords, as `name=value`.
-    pub(super) secrets: Vec<String>,
+    secrets: Vec<String>,
 
     /// The time and commit of FogFun's build, which sort by age. A build by pip has none.
-    pub(super) build: String,
+    pub(super) build: Option<String>,
     /// Whether that build is older than `0b7a19d`.
     pub(super) is_ancient: bool,
-    /// The service's program.
-    pub(super) program: String,
-    pub(super) container: String,
+    pub(super) runner: Option<Runner>,
     /// Whether FogFun runs as a service here although a Swarm is wanted, or the reverse.
     pub(super) has_other_mode: bool,
+    /// Whether the service has state.
     pub(super) has_data: bool,
-    /// The node's `--boards`, or zero if it runs alone.
-    pub(super) boards: usize,
+    /// The node's `--boards`.
+    pub(super) boards: Option<usize>,
     /// The application's name, or the namespaces of one that was installed by hand.
     pub(super) names: Vec<String>,
     /// The digest of the bundle that runs.
-    pub(super) version: String,
-    /// Whether the board still keeps a version to return to.
+    pub(super) version: Option<String>,
+    /// Whether a run has changed the board, and has not cleaned up.
     pub(super) is_unfinished: bool,
+    /// The snapshot that such a run has restored here, as the user has named it.
+    pub(super) restored: Option<String>,
+    /// Whether the application's packages were installed for another Python than the board has now.
+    pub(super) has_lost_packages: bool,
+    pub(super) deployed: Deployed,
     pub(super) node: Node,
     pub(super) swarm: Swarm,
+}
+
+/// Where a board's FogFun runs.
+pub(super) enum Runner {
+    Service { program: String },
+    Container { id: String },
+}
+
+/// What the board remembers of earlier runs.
+#[derive(Default)]
+pub(super) struct Deployed {
+    /// Grows with each version. It is zero if an earlier `deploy` has set the board up, or none.
+    pub(super) serial: u64,
+    /// The file `variables` of the bundle.
+    pub(super) variables: Option<String>,
+    /// The secret files, each by its path in the folder or the container.
+    pub(super) files: Vec<(String, Vec<u8>)>,
+    pub(super) snapshots: Option<String>,
+    pub(super) peers: Option<String>,
+    /// Whether the stack has Mosquitto.
+    pub(super) has_mosquitto: bool,
+    pub(super) module: Option<String>,
+    /// What the Python application that last ran has declared.
+    pub(super) declarations: Option<String>,
+    pub(super) kept: Vec<Kept>,
+}
+
+/// A version that the board keeps besides the one that runs.
+pub(super) struct Kept {
+    pub(super) slot: Slot,
+    pub(super) version: String,
+    pub(super) serial: u64,
+    /// Whether it is another program in Rust than the one that runs, or only one of the two is such a program.
+    pub(super) has_other_binary: bool,
+}
+
+/// The directories of `steps.sh`, from the oldest version to the newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Slot {
+    Back,
+    Previous,
+    New,
 }
 
 #[derive(Default)]
 pub(super) struct Swarm {
     /// The board's id in its Swarm.
-    pub(super) id: String,
-    /// The id and host name of each machine that is up. Only a manager knows them.
-    pub(super) machines: Vec<String>,
+    pub(super) id: Option<String>,
+    /// Only a manager knows the machines.
+    pub(super) machines: Vec<Machine>,
     /// The digest of the deployed stack.
-    pub(super) stack: String,
-    /// The stacks whose Mosquitto has its volume here.
-    pub(super) brokers: Vec<String>,
+    pub(super) stack: Option<String>,
+    volumes: Vec<String>,
     pub(super) is_by_hand: bool,
+}
+
+pub(super) struct Machine {
+    pub(super) id: String,
+    pub(super) hostname: String,
+    pub(super) is_up: bool,
 }
 
 /// What a rollout needs from a node's status.
@@ -69,6 +128,7 @@ pub(super) struct Node {
     pub(super) role: Role,
     /// Why the running node is not ready.
     pub(super) obstacle: Option<String>,
+    pub(super) has_idle_program: bool,
     /// Whether a program has ended again and again.
     pub(super) is_failing: bool,
     pub(super) is_connected: bool,
@@ -78,6 +138,7 @@ pub(super) struct Node {
     pub(super) reached: usize,
     /// The host name of the active board.
     pub(super) active: Option<String>,
+    pub(super) status: Option<Box<Status>>,
 }
 
 /// The variants stand in the order in which boards are updated.
@@ -96,63 +157,183 @@ const STARTS_MAX: u64 = 4;
 
 impl Facts {
     pub(super) fn parse(login: &str, answer: &str) -> Self {
-        let mut facts = Self { login: login.to_owned(), ..Self::default() };
-        for (key, value) in answer.lines().filter_map(|line| line.split_once(' ')) {
-            let text = value.to_owned();
-            match key {
-                "address" => facts.address = text,
-                "unresolved" => facts.unresolved.push(text),
-                "architecture" => facts.architecture = text,
-                "free" => facts.free_mib = value.parse().unwrap_or(0),
-                "mount" => facts.mounts.push(text),
-                "has" => facts.packages.push(text),
-                "port" => facts.ports.push(value.parse().unwrap_or(0)),
-                "lossy-broker" => facts.has_lossy_broker = true,
-                "variable" => facts.variables.extend(assignment(value)),
-                "secret" => facts.secrets.push(text),
-                "build" => facts.build = text,
-                "ancient" => facts.is_ancient = true,
-                "program" => facts.program = text,
-                "container" => facts.container = text,
-                "other-mode" => facts.has_other_mode = true,
-                "data" => facts.has_data = true,
-                "boards" => facts.boards = value.parse().unwrap_or(0),
-                "name" => facts.names.push(name_from(value)),
-                "version" => facts.version = text,
-                "unfinished" => facts.is_unfinished = true,
-                "status" => facts.node = Status::decode(value).map(Node::of).unwrap_or_default(),
-                "starting" if facts.node.obstacle.is_none() => {
-                    facts.node.obstacle = Some("the container has not passed its health check".to_owned());
-                }
-                "node" => facts.swarm.id = text,
-                "swarm-node" => facts.swarm.machines.push(text),
-                "stack" => facts.swarm.stack = text,
-                "broker" => facts.swarm.brokers.push(text),
-                "by-hand" => facts.swarm.is_by_hand = true,
-                // A login script may print anything.
-                _ => {}
-            }
+        let mut facts = Self { login: login.to_owned(), host: login.to_owned(), ..Self::default() };
+        let lines = answer.lines().filter_map(|line| line.split_once(' '));
+        for (key, value) in lines.filter(|(_, value)| !value.is_empty()) {
+            facts.note_machine(key, value);
+            facts.note_installation(key, value);
+            facts.deployed.note(key, value);
+            facts.swarm.note(key, value);
         }
         facts
+    }
+
+    fn note_machine(&mut self, key: &str, value: &str) {
+        match key {
+            "hostname" => self.hostname = Some(value.to_owned()),
+            "address" => self.address = Some(value.to_owned()),
+            "other-address" => self.other_addresses.push(value.to_owned()),
+            "unresolved" => self.unresolved.push(value.to_owned()),
+            "architecture" => self.architecture = Some(value.to_owned()),
+            "free-kib" => {
+                let mib = value.parse::<u64>().ok().map(|kib| kib / 1024);
+                self.free_mib = self.free_mib.into_iter().chain(mib).min();
+            }
+            "mount" => self.mounts.push(value.to_owned()),
+            "has" => self.packages.push(value.to_owned()),
+            "lacks-docker-cli" => self.lacks_docker_cli = true,
+            "port" => self.ports.extend(value.parse::<u16>().ok()),
+            "lossy-broker" => self.has_lossy_broker = true,
+            "variable" => self.variables.extend(assignment(value)),
+            "secret" => self.secrets.push(value.to_owned()),
+            _ => {}
+        }
+    }
+
+    fn note_installation(&mut self, key: &str, value: &str) {
+        match key {
+            "build" => self.build = Some(value.to_owned()),
+            "ancient" => self.is_ancient = true,
+            "program" => self.runner = Some(Runner::Service { program: value.to_owned() }),
+            "container" => self.runner = Some(Runner::Container { id: value.to_owned() }),
+            "other-mode" => self.has_other_mode = true,
+            "data" => self.has_data = true,
+            "boards" => self.boards = value.parse().ok(),
+            "name" => self.names.push(name_from(value)),
+            "version" => self.version = Some(value.to_owned()),
+            "unfinished" => self.is_unfinished = true,
+            "restored" => self.restored = Some(value.to_owned()),
+            "lost-packages" => self.has_lost_packages = true,
+            "status" => self.node = Status::decode(value).map(Node::of).unwrap_or_default(),
+            "starting" if self.node.obstacle.is_none() => {
+                self.node.obstacle = Some("the container has not passed its health check".to_owned());
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the board's address, or else the name by which ssh reaches it.
+    pub(super) fn address(&self) -> &str {
+        self.address.as_deref().unwrap_or(&self.host)
+    }
+
+    pub(super) fn has_address(&self, address: &str) -> bool {
+        self.address() == address || self.other_addresses.iter().any(|other| other == address)
+    }
+
+    /// Whether a cluster or a Swarm may know this board as `name`.
+    pub(super) fn is_called(&self, name: &str) -> bool {
+        self.hostname.as_deref() == Some(name) || self.host == name || self.has_address(name)
     }
 
     pub(super) fn has(&self, package: &str) -> bool {
         self.packages.iter().any(|name| name == package)
     }
 
+    pub(super) fn has_architecture(&self, architecture: &str) -> bool {
+        self.architecture.as_deref() == Some(architecture)
+    }
+
     pub(super) fn secret(&self, name: &str) -> Option<&str> {
         let secret = self.secrets.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         secret.filter(|secret| !secret.is_empty())
     }
+
+    pub(super) fn has_application(&self) -> bool {
+        !self.names.is_empty()
+    }
+
+    /// Whether the service, or the stack `name`, has a data directory here.
+    pub(super) fn has_state(&self, name: &str) -> bool {
+        self.has_data || self.swarm.volumes.contains(&format!("{name}_data"))
+    }
+
+    /// Whether the Mosquitto of the stack `name` has its volume here.
+    pub(super) fn has_broker(&self, name: &str) -> bool {
+        self.swarm.volumes.contains(&format!("{name}_broker"))
+    }
+}
+
+impl Deployed {
+    fn note(&mut self, key: &str, value: &str) {
+        let bytes = |encoded: &str| BASE64_STANDARD.decode(encoded).ok();
+        let text = || bytes(value).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        match key {
+            "serial" => self.serial = value.parse().unwrap_or_default(),
+            "deployed-variables" => self.variables = text(),
+            "file" => {
+                let file = value.split_once(' ');
+                self.files.extend(file.and_then(|(content, path)| Some((path.to_owned(), bytes(content)?))));
+            }
+            "snapshots" => self.snapshots = Some(value.to_owned()),
+            "peers" => self.peers = Some(value.to_owned()),
+            "mosquitto" => self.has_mosquitto = true,
+            "module" => self.module = text(),
+            "declarations" => self.declarations = text(),
+            "kept" => self.kept.extend(Kept::parse(value)),
+            _ => {}
+        }
+    }
+}
+
+impl Kept {
+    fn parse(value: &str) -> Option<Self> {
+        let [slot, version, serial, binary] = value.split(' ').collect::<Vec<_>>()[..] else { return None };
+        Some(Self {
+            slot: [Slot::Back, Slot::Previous, Slot::New].into_iter().find(|it| it.directory() == slot)?,
+            version: version.to_owned(),
+            serial: serial.parse().ok()?,
+            has_other_binary: binary != "same",
+        })
+    }
+}
+
+impl Slot {
+    pub(super) fn directory(self) -> &'static str {
+        match self {
+            Self::Back => "back",
+            Self::Previous => "previous",
+            Self::New => "new",
+        }
+    }
+}
+
+impl Swarm {
+    fn note(&mut self, key: &str, value: &str) {
+        match (key, &value.split(' ').collect::<Vec<_>>()[..]) {
+            ("node", _) => self.id = Some(value.to_owned()),
+            ("machine", &[state, id, hostname]) => self.machines.push(Machine {
+                id: id.to_owned(),
+                hostname: hostname.to_owned(),
+                is_up: state == "Ready",
+            }),
+            ("stack", _) => self.stack = Some(value.to_owned()),
+            ("volume", _) => self.volumes.push(value.to_owned()),
+            ("by-hand", _) => self.is_by_hand = true,
+            _ => {}
+        }
+    }
+
+    pub(super) fn is_manager(&self) -> bool {
+        !self.machines.is_empty()
+    }
+}
+
+impl Machine {
+    pub(super) fn is(&self, board: &Facts) -> bool {
+        board.swarm.id.as_ref() == Some(&self.id)
+    }
 }
 
 impl Node {
-    fn of(status: Status) -> Self {
+    pub(super) fn of(status: Status) -> Self {
         let idle = status.node.programs.iter().find(|program| program.state != ProgramState::Serving);
         let mut node = Self {
             obstacle: idle.map(|program| format!("`{}` does not serve", program.program)),
+            has_idle_program: idle.is_some(),
             is_failing: idle.is_some_and(|program| program.starts >= STARTS_MAX),
             is_connected: status.connectors().all(ConnectorStatus::is_connected),
+            status: Some(Box::new(status.clone())),
             ..Self::default()
         };
         if let Some(cluster) = &status.node.cluster {
@@ -177,8 +358,17 @@ impl Node {
     }
 }
 
-/// Returns the board that deploys the stack `name`: that of its broker, or else the first manager.
-pub(super) fn head(name: &str, boards: &[Facts]) -> usize {
-    let of_broker = boards.iter().position(|board| board.swarm.brokers.iter().any(|stack| stack == name));
-    of_broker.or(boards.iter().position(|board| !board.swarm.machines.is_empty())).unwrap_or(0)
+pub(super) fn active(boards: &[Facts]) -> Option<&Facts> {
+    boards.iter().find(|board| board.node.role == Role::Active)
+}
+
+/// Returns the board that has the latest settings. Another one may have missed a deployment.
+pub(super) fn newest(boards: &[Facts]) -> Option<&Facts> {
+    let rank = |board: &&Facts| (board.deployed.serial, board.deployed.variables.is_some(), board.node.role);
+    boards.iter().filter(|board| board.has_application()).max_by_key(rank)
+}
+
+/// Returns the position of the Swarm's first manager, or of the board that becomes that.
+pub(super) fn manager(boards: &[Facts]) -> usize {
+    boards.iter().position(|board| board.swarm.is_manager()).unwrap_or(0)
 }

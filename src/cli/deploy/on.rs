@@ -1,19 +1,24 @@
 //! The option `--on BOARD`: runs a command at the node of that board, in its service or its container.
 
-use std::io::{self, BufRead, BufReader, IsTerminal, Write};
-use std::process::{ChildStdout, Command, ExitStatus, Stdio};
+use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 
+use fogfun_advice::judgement::THIS_BOARD;
+use fogfun_core::admin::wording::quoted;
+use fogfun_host::process::clock::wall_ms;
+
+use super::calls::Call;
 use super::facts::{Facts, Role};
 use super::settings::{Mode, Settings};
-use super::ssh::{AS_ROOT, Ssh, SshError, host_of, line_of};
+use super::ssh::{Errors, Input, Ssh, SshError, is_named};
+use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand};
 use crate::cli::data::{OF_SERVICE, uses_data};
-use crate::cli::{Exit, Failure, help, print, print_error};
+use crate::cli::{Exit, Failure, help, print, print_error, why};
 
 /// Returns the board, and the words to run there. Returns `None` unless `--on` is an option of `words`.
 pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w str>)> {
     let at = words.iter().take_while(|word| **word != "--").position(|word| *word == "--on")?;
     if help::parse("fogfun", words).is_ok() {
-        // The word is the value of another option.
+        // The word is the value of another option, or the command has the option itself.
         return None;
     }
     Some((words.get(at + 1)?, [&words[..at], &words[at + 2..]].concat()))
@@ -21,153 +26,297 @@ pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w s
 
 pub(in crate::cli) fn run(board: &str, words: &[&str]) -> Result<Exit, Failure> {
     let mut command = help::parse("fogfun", words).map_err(|exit| Failure::usage(exit.output))?.command;
-    if !uses_data(&mut command) {
+    let asks_node = uses_data(&mut command);
+    let target = Target::of(&command)?;
+    if !asks_node && !matches!(target, Target::Files | Target::Place) {
         return Err(Failure::usage(
             "--on is for commands that ask a node, such as status, why, state and dlq",
         ));
     }
-    let known = Settings::read()?.boards;
-    let login = login_of(board, &known);
-    let ssh = Ssh::new(Mode::Service)?;
-    let mut board = probe(&ssh, login)?;
-    if needs_active_board(words) {
-        if let Some(active) = active_beside(&ssh, &board, &known)? {
-            print_error(&format!("Asking {}, which is active.", active.login));
-            board = active;
-        } else if board.node.role == Role::Stopped {
-            print_error(&format!(
-                "No node runs on {login}. If it is in a cluster, its data may be outdated."
-            ));
+    let words = if asks_node { with_data_of_service(words) } else { words.to_vec() };
+    let (session, board) = Session::open(board)?;
+    let run = |board: &Facts| session.run(board, &words, input_of(&command));
+    match target {
+        Target::Named | Target::Files => run(&board),
+        Target::Place => {
+            let missing = || format!("{} writes no snapshots by itself: name a directory", board.login);
+            let place = board.deployed.snapshots.as_deref().ok_or_else(missing)?;
+            session.run(&board, &with(&words, &[place]), Input::None)
+        }
+        Target::Advice => session.advise(&board, &words),
+        Target::Status => {
+            let exit = session.advise(&board, &words)?;
+            // Only the active board knows the problems with messages.
+            let Ok(Some(active)) = session.active_beside(&board) else { return Ok(exit) };
+            let of_active = show_status(&session.ssh, &active)?;
+            Ok(if exit == Exit::Done { of_active } else { exit })
+        }
+        Target::Active => run(&session.active_or(board)?),
+        Target::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
+        Target::Journals => session.search_journals(&board, &words),
+        Target::OneJournal => {
+            session.name_other_journals(&board);
+            run(&board)
         }
     }
-    let exit = run_at(&ssh, &board, words)?;
-    // Only the active board knows the problems with messages.
-    if words == ["status"]
-        && let Ok(Some(active)) = active_beside(&ssh, &board, &known)
-    {
-        let of_active = show_status(&ssh, &active)?;
-        return Ok(if matches!(exit, Exit::Done) { of_active } else { exit });
-    }
-    Ok(exit)
 }
 
-/// Runs a command at this very board, and returns its standard output.
-pub(in crate::cli) fn output(board: &str, words: &[&str]) -> Result<Vec<u8>, Failure> {
-    let ssh = Ssh::new(Mode::Service)?;
-    let board = probe(&ssh, login_of(board, &Settings::read()?.boards))?;
-    let output = command_at(&ssh, &board, words, Streams::Plain)?.stderr(Stdio::inherit()).output()?;
-    match exit_of(output.status) {
-        Exit::Done => Ok(output.stdout),
+/// Runs a command at this very board, and writes its standard output to `to`.
+pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) -> Result<(), Failure> {
+    let (session, board) = Session::open(board)?;
+    let words = with_data_of_service(words);
+    let mut copy = |output: &mut dyn Read| io::copy(output, to).map(drop);
+    let ended =
+        session.ssh.call(&board.login, &at(&board, &words)?, Input::None, Errors::Shown, &mut copy)?;
+    match exit_of(Some(ended.code)) {
+        Exit::Done => Ok(()),
         exit => Err(Failure(exit, format!("`fogfun {}` has failed on {}", words[0], board.login))),
     }
 }
 
-fn login_of<'a>(board: &'a str, known: &'a [String]) -> &'a str {
-    known.iter().find(|login| is_named(login, board)).map_or(board, String::as_str)
+/// Which boards get a command.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    /// The board that the user names.
+    Named,
+    /// That board, whose answer advises further commands.
+    Advice,
+    /// That board, and then the active one.
+    Status,
+    /// That board, although the command reads only files.
+    Files,
+    /// That board, with the place of its snapshots as a further word.
+    Place,
+    Active,
+    /// The active board, and the others if that has no call.
+    LatestCalls,
+    /// All boards, since each has its own journal.
+    Journals,
+    /// The named board, because the answer must be one document.
+    OneJournal,
 }
 
-fn is_named(login: &str, host: &str) -> bool {
-    login.rsplit('@').next() == Some(host) || host_of(login) == host
+impl Target {
+    pub(super) fn of(command: &Command) -> Result<Self, Failure> {
+        Ok(match command {
+            Command::Why(why) if why.erase => Self::Named,
+            Command::Why(arguments) => match (why::query(arguments)?.is_search(), arguments.json) {
+                (true, true) => Self::OneJournal,
+                (true, false) => Self::Journals,
+                (false, true) => Self::Active,
+                (false, false) => Self::LatestCalls,
+            },
+            Command::Status(it) if it.json || it.healthy || it.ready || it.serves => Self::Named,
+            Command::Status(status) if status.all => Self::Advice,
+            Command::Status(_) => Self::Status,
+            Command::Doctor(doctor) if !doctor.json => Self::Advice,
+            Command::Doctor(_) | Command::Passwd(_) => Self::Named,
+            Command::Snapshot(snapshot) => match &snapshot.command {
+                SnapshotCommand::List(list) if list.place.is_none() => Self::Place,
+                SnapshotCommand::List(_) | SnapshotCommand::Inspect(_) => Self::Files,
+                SnapshotCommand::Create(_) | SnapshotCommand::Restore(_) => Self::Named,
+            },
+            Command::Cluster(cluster) => match cluster.command {
+                ClusterCommand::Status(_) | ClusterCommand::Recover(_) => Self::Named,
+                _ => Self::Active,
+            },
+            _ => Self::Active,
+        })
+    }
+}
+
+/// Other commands leave standard input alone, so that they can stand in a loop which reads it.
+fn input_of(command: &Command) -> Input<'static> {
+    match command {
+        Command::Passwd(_) => Input::Own,
+        Command::Snapshot(snapshot) => match &snapshot.command {
+            SnapshotCommand::Inspect(inspect) if inspect.file == STANDARD_STREAM => Input::Own,
+            _ => Input::None,
+        },
+        _ => Input::None,
+    }
+}
+
+/// The connections of one command, and the boards of `deploy.conf`.
+pub(super) struct Session {
+    ssh: Ssh,
+    known: Vec<String>,
+}
+
+impl Session {
+    /// Also returns the facts of the board that the user names.
+    pub(super) fn open(board: &str) -> Result<(Self, Facts), Failure> {
+        let session = Self { ssh: Ssh::new(Mode::Service)?, known: Settings::read()?.boards };
+        let login = session.known.iter().find(|login| is_named(login, board)).map_or(board, String::as_str);
+        let board = probe(&session.ssh, login).map_err(SshError::into_failure)?;
+        Ok((session, board))
+    }
+
+    pub(super) fn show(&self, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exit, Failure> {
+        show(&self.ssh, login, call, input)
+    }
+
+    fn run(&self, board: &Facts, words: &[&str], input: Input<'_>) -> Result<Exit, Failure> {
+        self.show(&board.login, &at(board, words)?, input)
+    }
+
+    fn advise(&self, board: &Facts, words: &[&str]) -> Result<Exit, Failure> {
+        let exit = self.run(board, words, Input::None)?;
+        // A FogFun knows how it was addressed since it has this command.
+        if self.ssh.ask(&board.login, &at(board, &["logs", "--help"])?).is_err() {
+            let on = quoted(&board.login);
+            print_error(&format!(
+                "The board has an older FogFun. Add --on {on} to the commands that it advises."
+            ));
+        }
+        Ok(exit)
+    }
+
+    /// After an update or a failover, the latest calls are in the journal of a standby.
+    fn find_latest_calls(&self, active: &Facts, words: &[&str]) -> Result<Exit, Failure> {
+        let exit = self.run(active, words, Input::None)?;
+        if exit != Exit::NotFound {
+            return Ok(exit);
+        }
+        // A standby answers only a search.
+        let now = (wall_ms() / 1000 + 1).to_string();
+        Ok(self.ask_others(active, &with(words, &["--until", &now]), exit))
+    }
+
+    fn search_journals(&self, named: &Facts, words: &[&str]) -> Result<Exit, Failure> {
+        if self.others(named).next().is_some() {
+            print(&format!("On {}:", named.login));
+        } else {
+            self.name_other_journals(named);
+        }
+        match self.run(named, words, Input::None)? {
+            Exit::Usage => Ok(Exit::Usage),
+            exit => Ok(self.ask_others(named, words, exit)),
+        }
+    }
+
+    /// Returns [`Exit::Done`] if another board does, and else the `exit` of the board that was `asked`.
+    fn ask_others(&self, asked: &Facts, words: &[&str], mut exit: Exit) -> Exit {
+        for login in self.others(asked) {
+            print(&format!("\nOn {login}:"));
+            let board = probe(&self.ssh, login).map_err(Failure::from);
+            match board.and_then(|board| self.run(&board, words, Input::None)) {
+                Ok(Exit::Done) => exit = Exit::Done,
+                Ok(_) => {}
+                Err(Failure(_, why)) => print_error(&format!("Its journal was not searched. {why}")),
+            }
+        }
+        exit
+    }
+
+    fn name_other_journals(&self, board: &Facts) {
+        let cluster = board.node.status.as_ref().and_then(|status| status.node.cluster.as_ref());
+        let members = cluster.iter().flat_map(|cluster| &cluster.boards).map(|member| member.name.as_str());
+        let others: Vec<&str> = members.filter(|name| *name != THIS_BOARD).collect();
+        if !others.is_empty() {
+            print_error(&format!(
+                "Each board has its own journal. Calls may also be on {}.",
+                others.join(", ")
+            ));
+        }
+    }
+
+    /// The other boards of `deploy.conf`, if this one is among them.
+    fn others(&self, board: &Facts) -> impl Iterator<Item = &String> {
+        let is_known = self.known.contains(&board.login);
+        self.known.iter().filter(move |login| is_known && **login != board.login)
+    }
+
+    fn active_or(&self, board: Facts) -> Result<Facts, SshError> {
+        if let Some(active) = self.active_beside(&board)? {
+            print_error(&format!("Asking {}, which is active.", active.login));
+            return Ok(active);
+        }
+        if board.node.role == Role::Stopped {
+            let login = &board.login;
+            print_error(&format!(
+                "No node runs on {login}. If it is in a cluster, its data may be outdated."
+            ));
+        }
+        Ok(board)
+    }
+
+    /// Finds the active board of another board's cluster: among the known boards, or else by its host name.
+    fn active_beside(&self, board: &Facts) -> Result<Option<Facts>, SshError> {
+        if board.node.role == Role::Active {
+            return Ok(None);
+        }
+        let name = board.node.active.as_deref().unwrap_or_default();
+        // A stopped node does not tell its cluster.
+        let is_it = |other: &Facts| {
+            other.node.role == Role::Active
+                && (board.node.cluster.is_none() || other.node.cluster == board.node.cluster)
+        };
+        if self.known.contains(&board.login) {
+            // Asking the likely board first avoids the wait for one that is off.
+            let (likely, rest): (Vec<_>, Vec<_>) =
+                self.others(board).partition(|login| login.contains(name) || is_named(login, name));
+            return Ok(likely
+                .iter()
+                .chain(&rest)
+                .filter_map(|login| probe(&self.ssh, login).ok())
+                .find(is_it));
+        }
+        if name.is_empty()
+            || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte))
+        {
+            return Ok(None);
+        }
+        let user = board.login.rfind('@').map_or("", |at| &board.login[..=at]);
+        Ok(Some(probe(&self.ssh, &format!("{user}{name}"))?).filter(is_it))
+    }
+}
+
+pub(super) fn probe(ssh: &Ssh, login: &str) -> Result<Facts, SshError> {
+    Ok(Facts::parse(login, &ssh.ask(login, &Call::Probe)?))
 }
 
 pub(super) fn show_status(ssh: &Ssh, board: &Facts) -> Result<Exit, Failure> {
     print(&format!("\n$ fogfun status --on {}", board.login));
-    run_at(ssh, board, &["status"])
+    show(ssh, &board.login, &at(board, &with_data_of_service(&["status"]))?, Input::None)
 }
 
-pub(super) fn probe(ssh: &Ssh, login: &str) -> Result<Facts, SshError> {
-    Ok(Facts::parse(login, &ssh.ask(login, &["probe"])?))
+/// Returns the call that runs a command of a board's FogFun.
+pub(super) fn at<'c>(board: &'c Facts, words: &'c [&'c str]) -> Result<Call<'c>, String> {
+    let login = &board.login;
+    let text = "has neither FogFun's service nor a running container; `fogfun deploy` sets it up";
+    let runner = board.runner.as_ref().ok_or_else(|| format!("{login} {text}"))?;
+    Ok(Call::Fogfun { runner, login, words })
 }
 
-fn needs_active_board(words: &[&str]) -> bool {
-    if let ["why", options @ ..] = words {
-        // Each board has its own journal.
-        return !options.iter().any(|option| ["--since", "--until", "--find", "--erase"].contains(option));
+/// Makes a call with this process's output, and returns its exit code.
+fn show(ssh: &Ssh, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exit, Failure> {
+    if io::stdin().is_terminal() && io::stdout().is_terminal() {
+        return Ok(exit_of(ssh.call_on_terminal(login, call)?));
     }
-    !matches!(
-        words,
-        ["status" | "doctor" | "snapshot" | "passwd", ..] | ["cluster", "status" | "recover", ..]
-    )
-}
-
-/// Finds the active board of another board's cluster: among the `known` boards, or else by its host name.
-fn active_beside(ssh: &Ssh, board: &Facts, known: &[String]) -> Result<Option<Facts>, SshError> {
-    if board.node.role == Role::Active {
-        return Ok(None);
-    }
-    let name = board.node.active.as_deref().unwrap_or_default();
-    // A stopped node does not tell its cluster.
-    let is_it = |other: &Facts| {
-        other.node.role == Role::Active
-            && (board.node.cluster.is_none() || other.node.cluster == board.node.cluster)
+    let mut pass_on = |output: &mut dyn Read| {
+        io::copy(output, &mut io::stdout())?;
+        io::stdout().flush()
     };
-    if known.contains(&board.login) {
-        // Asking the likely board first avoids the wait for one that is off.
-        let (likely, others): (Vec<_>, Vec<_>) =
-            known.iter().partition(|login| login.contains(name) || is_named(login, name));
-        return Ok(likely.iter().chain(&others).filter_map(|login| probe(ssh, login).ok()).find(is_it));
+    match ssh.call(login, call, input, Errors::Shown, &mut pass_on) {
+        // A reader such as `head` has seen enough.
+        Err(SshError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(Exit::Failed),
+        ended => Ok(exit_of(Some(ended?.code))),
     }
-    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte)) {
-        return Ok(None);
-    }
-    let user = board.login.rfind('@').map_or("", |at| &board.login[..=at]);
-    Ok(Some(probe(ssh, &format!("{user}{name}"))?).filter(is_it))
 }
 
-/// Runs a command with this process's input and output, and returns its exit code.
-fn run_at(ssh: &Ssh, board: &Facts, words: &[&str]) -> Result<Exit, Failure> {
-    let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-    let mut command =
-        command_at(ssh, board, words, if has_terminal { Streams::Terminal } else { Streams::Plain })?;
-    if matches!(words, ["status" | "doctor", ..]) {
-        command.stdout(Stdio::piped());
-    }
-    let mut child = command.spawn()?;
-    if let Some(output) = child.stdout.take() {
-        show_advice(output, &board.login);
-    }
-    Ok(exit_of(child.wait()?))
+pub(super) fn with_data_of_service<'w>(words: &[&'w str]) -> Vec<&'w str> {
+    let has_data = words.iter().take_while(|word| **word != "--").any(|word| *word == "--data");
+    with(words, if has_data { &[] } else { &["--data", OF_SERVICE] })
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Streams {
-    Terminal,
-    Plain,
-}
-
-fn command_at(ssh: &Ssh, board: &Facts, words: &[&str], streams: Streams) -> Result<Command, Failure> {
-    let has_terminal = streams == Streams::Terminal;
-    let mut line = match (board.container.as_str(), board.program.as_str()) {
-        ("", "") => {
-            let text = "has neither FogFun's service nor a running container; `fogfun deploy` sets it up";
-            return Err(format!("{} {text}", board.login).into());
-        }
-        ("", program) => vec![program],
-        (container, _) => {
-            vec!["docker", "exec", if has_terminal { "-it" } else { "-i" }, container, "/fogfun"]
-        }
-    };
+/// Adds words to a command, before a `--`.
+fn with<'w>(words: &[&'w str], more: &[&'w str]) -> Vec<&'w str> {
     let (options, rest) = words.split_at(words.iter().position(|word| *word == "--").unwrap_or(words.len()));
-    line.extend(options);
-    if !options.contains(&"--data") {
-        line.extend(["--data", OF_SERVICE]);
-    }
-    line.extend(rest);
-    let mut command = ssh.command(&board.login, if has_terminal { "-qt" } else { "-T" });
-    command.arg(format!("{AS_ROOT} {}", line_of(&line)));
-    Ok(command)
+    [options, more, rest].concat()
 }
 
-fn exit_of(status: ExitStatus) -> Exit {
+pub(super) fn exit_of(code: Option<i32>) -> Exit {
     let exits = [Exit::Done, Exit::Usage, Exit::NotFound, Exit::Degraded, Exit::Interrupted];
-    exits.into_iter().find(|exit| status.code() == Some(*exit as i32)).unwrap_or(Exit::Failed)
-}
-
-/// Shows a board's output so that the commands which it advises work on this machine.
-fn show_advice(output: ChildStdout, login: &str) {
-    let there = line_of(&["--data", OF_SERVICE]);
-    let here = line_of(&["--on", login]);
-    for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
-        let _closed = writeln!(io::stdout(), "{}", String::from_utf8_lossy(&line).replace(&there, &here));
-    }
+    exits.into_iter().find(|exit| code == Some(*exit as i32)).unwrap_or(Exit::Failed)
 }

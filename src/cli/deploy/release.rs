@@ -49,31 +49,30 @@ pub(super) struct Built {
     pub(super) path: PathBuf,
     pub(super) architecture: &'static str,
     /// Compares with [`Facts::build`].
-    pub(super) build: String,
+    pub(super) build: Option<String>,
 }
 
 impl Files {
     /// Returns the newest FogFun for a board, if the board has none or an older one.
     pub(super) fn upgrade_for(&self, board: &Facts) -> Option<&Built> {
-        let fitting = self.fogfun.iter().filter(|file| file.architecture == board.architecture);
+        let fitting = self.fogfun.iter().filter(|file| board.has_architecture(file.architecture));
         let newest = fitting.max_by_key(|file| &file.build)?;
         let is_needed = newest.build > board.build || newest.build == board.build && !board.has("fogfun");
         is_needed.then_some(newest)
     }
 
     pub(super) fn program_for(&self, board: &Facts) -> Option<&Built> {
-        self.programs.iter().find(|file| file.architecture == board.architecture)
+        self.programs.iter().find(|file| board.has_architecture(file.architecture))
     }
 }
 
 pub(super) fn find(settings: &Settings, application: &Application) -> Files {
     let own = std::env::current_exe().unwrap_or_default();
     let clone = own.ancestors().find(|folder| folder.join("cross/release").exists()).map(Path::to_owned);
-    let folders = match &clone {
-        Some(clone) if settings.release.is_empty() => {
-            vec![clone.join("target/dist"), clone.join("target/debian")]
-        }
-        _ => vec![PathBuf::from(&settings.release)],
+    let folders = match (&settings.release, &clone) {
+        (Some(release), _) => vec![PathBuf::from(release)],
+        (None, Some(clone)) => vec![clone.join("target/dist"), clone.join("target/debian")],
+        (None, None) => Vec::new(),
     };
     let mut files = Files { clone, ..Files::default() };
     for architecture in &ARCHITECTURES {
@@ -85,10 +84,10 @@ pub(super) fn find(settings: &Settings, application: &Application) -> Files {
                 Mode::Service if application.package.is_some() => None,
                 Mode::Service => build_of_package(&path, architecture),
             };
-            files.fogfun.extend(build.map(|build| built(path, build)));
+            files.fogfun.extend(build.map(|build| built(path, Some(build))));
         }
         let program = application.package.as_ref().and_then(|name| program(name, architecture));
-        files.programs.extend(program.map(|path| built(path, String::new())));
+        files.programs.extend(program.map(|path| built(path, None)));
     }
     files
 }
@@ -142,4 +141,13 @@ pub(super) fn entries(folder: &Path) -> Vec<PathBuf> {
         fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     entries.sort();
     entries
+}
+
+/// Returns the file at `path`, or the files below it.
+pub(super) fn files_in(path: &Path) -> Vec<PathBuf> {
+    if path.is_file() {
+        vec![path.to_owned()]
+    } else {
+        entries(path).iter().flat_map(|entry| files_in(entry)).collect()
+    }
 }

@@ -1,30 +1,29 @@
 //! Takes the steps of a plan on the boards, waits for each board, and takes the way back after a failure.
 
-use std::fs::File;
-use std::io;
-use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use fogfun_core::admin::wording::duration;
+
 use super::bundle::Bundle;
-use super::facts::{Facts, Role};
-use super::on::{probe, show_status};
-use super::plan::{Action, Step, may_stop, take_next, way_back};
+use super::calls::{Call, Change};
+use super::facts::{Facts, Role, Slot, active, manager};
+use super::on::{at, probe, with_data_of_service};
+use super::plan::{self, Action, Goal, Step};
 use super::release::Files;
+use super::restore::Snapshot;
 use super::settings::Settings;
-use super::ssh::{Ssh, SshError};
-use crate::cli::{Exit, Failure, print, print_error};
+use super::ssh::{Input, Ssh, SshError};
+use crate::cli::{print, print_error};
 
 /// Chosen: more than a small board needs to replay its log and to start a program with large imports.
 const READY_TIME_MAX: Duration = Duration::from_secs(300);
 /// Chosen: ample for an election, or for a standby to catch up.
 const MAJORITY_TIME_MAX: Duration = Duration::from_secs(60);
-/// Chosen: more than the 5 s after which `status` says why a session has no connection.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-const AGAIN: &str = "The deployment is not finished. `fogfun deploy` continues it.";
+const AGAIN: &str = "The deployment is not finished. The same command continues it.";
 
 pub(super) struct Rollout<'r> {
     pub(super) ssh: &'r Ssh,
@@ -33,10 +32,12 @@ pub(super) struct Rollout<'r> {
     pub(super) boards: &'r [Facts],
     pub(super) files: &'r Files,
     pub(super) bundle: &'r Bundle,
+    pub(super) goal: &'r Goal,
+    pub(super) snapshot: Option<&'r Snapshot>,
 }
 
-/// Why a step has not succeeded.
-enum Halt {
+/// Why a step or a run has not succeeded.
+pub(super) enum Halt {
     /// The new version may be the cause.
     Failed(String),
     /// A connection or a majority is missing, which the way back would need too.
@@ -53,14 +54,15 @@ impl From<SshError> for Halt {
 }
 
 impl Rollout<'_> {
-    pub(super) fn run(&self, steps: &[Step]) -> Result<(), String> {
+    pub(super) fn run(&self, steps: &[Step]) -> Result<(), Halt> {
         for step in steps {
             match self.take(step) {
                 Ok(()) => {}
-                Err(Halt::Paused(why)) => return Err(format!("{why}\n{AGAIN}")),
+                Err(Halt::Paused(why)) => return Err(Halt::Paused(format!("{why}\n{AGAIN}"))),
                 Err(Halt::Failed(why)) => {
                     print_error(&why);
-                    return Err(self.go_back(&way_back(step.action, self.settings, self.boards)));
+                    let way_back = plan::way_back(step.action, self.settings, self.goal, self.boards);
+                    return Err(Halt::Failed(self.go_back(&way_back)));
                 }
             }
         }
@@ -75,7 +77,7 @@ impl Rollout<'_> {
                 "The new version has failed. A board on which a new binary has run keeps it, because the FogFun \
                  in the old binary may not read its data. The other boards are as before."
             }
-            Ok(()) if self.boards.iter().any(|board| board.names.is_empty()) => {
+            Ok(()) if !self.boards.iter().all(Facts::has_application) => {
                 "The new version has failed. The boards that had an older one run that again."
             }
             Ok(()) => "The new version has failed, and the boards run the old application.",
@@ -83,17 +85,17 @@ impl Rollout<'_> {
                 &format!("{why}\nNot all boards have returned to the old application.")
             }
         };
-        format!("\n{outcome} Mend the error above, and run `fogfun deploy` again.")
+        format!("\n{outcome} Mend the error above, and run the same command again.")
     }
 
     fn take(&self, step: &Step) -> Result<(), Halt> {
-        if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Restore) {
+        if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Revert) {
             return step.boards.iter().try_for_each(|&board| self.act(step.action, board));
         }
         // Another board may have become active since the survey.
         let mut pending = step.boards.clone();
         while !pending.is_empty()
-            && let Some(board) = take_next(&mut pending, &self.probe_all()?)
+            && let Some(board) = plan::take_next(&mut pending, &self.probe_all()?)
         {
             self.act(step.action, board)?;
         }
@@ -104,65 +106,141 @@ impl Rollout<'_> {
         let board = &self.boards[at];
         print(&action.describe(board, self.files));
         let _progress = show_progress();
-        let call = |words: &[&str]| self.ssh.step(&board.login, words, &mut io::empty());
-        let send = |function, path: &Path| {
-            let mut file =
-                File::open(path).map_err(|error| Halt::Paused(format!("{}: {error}", path.display())))?;
-            Ok::<(), Halt>(self.ssh.step(&board.login, &[function], &mut file)?)
-        };
+        let snapshots = self.goal.snapshots_of(board);
         match action {
-            Action::Found => call(&["found", &board.address])?,
-            Action::Join { manager } => {
-                let manager = &self.boards[manager];
-                let answer = self.ssh.ask(&manager.login, &["token"])?;
-                let token = format!("{}\n", answer.lines().last().unwrap_or_default());
-                self.ssh.step(
-                    &board.login,
-                    &["join", &board.address, &manager.address],
-                    &mut token.as_bytes(),
-                )?;
+            Action::RemoveMachines => {
+                self.change(board, Change::RemoveMachines(&plan::lost_machines(self.settings, self.boards)))
             }
-            Action::Upgrade => {
-                let Some(file) = self.files.upgrade_for(board) else { return Ok(()) };
-                let was_ready = self.await_majority_without(at)?[at].node.is_ready();
-                send("upgrade", &file.path)?;
-                if was_ready {
-                    self.await_ready(board)?;
-                }
+            Action::InitSwarm => self.change(board, Change::InitSwarm { address: board.address() }),
+            Action::Join => self.join(board),
+            Action::Upgrade => self.upgrade(at),
+            Action::Stage => {
+                let is_new_place = snapshots != board.deployed.snapshots.as_deref();
+                self.send(
+                    board,
+                    Change::Stage { snapshots, is_new_place },
+                    Input::File(&self.bundle.archive()),
+                )
             }
-            Action::Stage => send("stage", &self.bundle.archive())?,
+            Action::Restore => self.restore(board),
+            Action::Broker => self.change(board, Change::Broker(Slot::New)),
             Action::Stack => {
                 // The Swarm chooses the order of the standbys.
                 for other in 0..self.boards.len() {
                     self.await_majority_without(other)?;
                 }
-                self.deploy_stack(board, "new")?;
+                self.deploy_stack(board, Slot::New)
             }
-            Action::Switch | Action::Restore => {
-                let before = self.await_majority_without(at)?;
-                call(&[if action == Action::Switch { "switch" } else { "restore" }])?;
-                // A new board cannot be ready before the other new boards are there.
-                let is_served = before
-                    .iter()
-                    .any(|other| other.node.role == Role::Active && other.node.voters == before.len());
-                if before[at].node.role >= Role::Standby || is_served && !board.names.is_empty() {
-                    self.await_ready(board)?;
-                }
+            Action::Switch => {
+                let peers = self.goal.peers.as_deref();
+                self.restart(at, Change::Switch { serial: self.goal.serial, snapshots, peers })
             }
-            Action::Await => self.await_ready(board)?,
-            Action::Finish => call(&["finish"])?,
-            Action::RestoreStack => self.deploy_stack(board, "previous")?,
+            Action::Replace => self.replace(at),
+            Action::Await => self.await_ready(board),
+            Action::Finish => self.change(board, Change::Finish),
+            Action::RevertStack => self.deploy_stack(board, Slot::Previous),
+            Action::Revert => self.restart(at, Change::Revert),
+        }
+    }
+
+    fn join(&self, board: &Facts) -> Result<(), Halt> {
+        let manager = &self.boards[manager(self.boards)];
+        let token = self.ssh.ask(&manager.login, &Call::Token)?;
+        self.send(
+            board,
+            Change::Join { address: board.address(), manager: manager.address() },
+            Input::Text(&token),
+        )
+    }
+
+    fn upgrade(&self, at: usize) -> Result<(), Halt> {
+        let board = &self.boards[at];
+        let Some(file) = self.files.upgrade_for(board) else { return Ok(()) };
+        let was_ready = self.await_majority_without(at)?[at].node.is_ready();
+        self.send(board, Change::Upgrade, Input::File(&file.path))?;
+        if was_ready { self.await_ready(board) } else { Ok(()) }
+    }
+
+    fn restore(&self, board: &Facts) -> Result<(), Halt> {
+        let label = self.settings.restore.as_deref().unwrap_or_default();
+        match self.snapshot {
+            Some(Snapshot::Here(path)) => {
+                self.send(board, Change::Restore { label, path: None }, Input::File(path))
+            }
+            Some(Snapshot::There(path)) => self.change(board, Change::Restore { label, path: Some(path) }),
+            None => Ok(()),
+        }
+    }
+
+    /// The board that deploys the stack is updated last, so the active one does that if it can.
+    fn deploy_stack(&self, first: &Facts, slot: Slot) -> Result<(), Halt> {
+        if self.goal.broker.is_some() || self.settings.absent.is_empty() {
+            self.change(first, Change::Broker(slot))?;
+        }
+        let active = self.probe_all()?.iter().position(|board| board.node.role == Role::Active);
+        let is_able = |board: &&Facts| board.swarm.is_manager() && board.has_application();
+        self.change(active.map(|at| &self.boards[at]).filter(is_able).unwrap_or(first), Change::Stack(slot))
+    }
+
+    /// Makes a change that stops the board's node.
+    fn restart(&self, at: usize, change: Change<'_>) -> Result<(), Halt> {
+        let board = &self.boards[at];
+        let before = self.await_majority_without(at)?;
+        self.change(board, change)?;
+        // A new board cannot be ready before the other new boards are there, or before it has a place.
+        let is_served =
+            active(&before).is_some_and(|active| active.node.voters == self.settings.boards.len());
+        let is_member = board.has_application() && !plan::newcomers(self.settings, self.boards).contains(&at);
+        if before[at].node.role >= Role::Standby || is_served && is_member {
+            self.await_ready(board)?;
         }
         Ok(())
     }
 
-    /// The board that deploys the stack is updated last, so the active one does that if it can.
-    fn deploy_stack(&self, head: &Facts, bundle: &str) -> Result<(), SshError> {
-        self.ssh.step(&head.login, &["broker", bundle], &mut io::empty())?;
-        let active = self.probe_all()?.iter().position(|board| board.node.role == Role::Active);
-        let is_able = |board: &&Facts| !board.swarm.machines.is_empty() && !board.names.is_empty();
-        let last = active.map(|at| &self.boards[at]).filter(is_able).unwrap_or(head);
-        self.ssh.step(&last.login, &["stack", bundle], &mut io::empty())
+    /// Has the cluster replace a lost member now. An older FogFun refuses, and waits for `--replace-after`.
+    fn replace(&self, position: usize) -> Result<(), Halt> {
+        let begin = Instant::now();
+        let mut delay = None;
+        while begin.elapsed() < READY_TIME_MAX + delay.unwrap_or_default() {
+            let boards = self.probe_all()?;
+            let node = &boards[position].node;
+            if node.is_failing {
+                return Err(self.not_ready(&boards[position]));
+            }
+            if let Some(active) = active(&boards) {
+                if node.role >= Role::Standby
+                    || plan::lost_members(&active.node, self.settings, self.boards) == 0
+                {
+                    return Ok(());
+                }
+                if delay.is_none() {
+                    delay = self.hasten_replacement(active)?;
+                }
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        Err(self.not_ready(&probe(self.ssh, &self.boards[position].login)?))
+    }
+
+    /// Returns the time for which the cluster waits, if that cannot be shortened.
+    fn hasten_replacement(&self, active: &Facts) -> Result<Option<Duration>, Halt> {
+        let cluster = active.node.status.as_ref().and_then(|status| status.node.cluster.as_ref());
+        let Some((cluster, replacement)) = cluster.and_then(|it| Some((it, it.replacement.as_ref()?))) else {
+            return Ok(None);
+        };
+        if let Some(lost) = plan::member_to_replace(&cluster.away, self.settings, self.boards) {
+            let words = with_data_of_service(&["cluster", "remove", "--", lost]);
+            match self.ssh.ask(&active.login, &at(active, &words).map_err(Halt::Paused)?) {
+                Ok(_) => return Ok(None),
+                Err(SshError::Failed { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if replacement.in_seconds > 0 {
+            let time = duration(replacement.in_seconds * 1000);
+            print(&format!("    The cluster replaces {} in {time}.", replacement.lost));
+        }
+        Ok(Some(Duration::from_secs(replacement.in_seconds)))
     }
 
     /// Returns the boards as they are once this one may stop.
@@ -170,7 +248,7 @@ impl Rollout<'_> {
         let begin = Instant::now();
         while begin.elapsed() < MAJORITY_TIME_MAX {
             let boards = self.probe_all()?;
-            if may_stop(at, &boards) {
+            if plan::may_stop(at, self.settings, &boards) {
                 return Ok(boards);
             }
             thread::sleep(POLL_INTERVAL);
@@ -183,46 +261,37 @@ impl Rollout<'_> {
 
     fn await_ready(&self, board: &Facts) -> Result<(), Halt> {
         let begin = Instant::now();
-        let node = loop {
-            let node = probe(self.ssh, &board.login)?.node;
-            if node.is_ready() {
+        loop {
+            let board = probe(self.ssh, &board.login)?;
+            if board.node.is_ready() {
                 return Ok(());
             }
-            if node.is_failing || begin.elapsed() > READY_TIME_MAX {
-                break node;
-            }
-            thread::sleep(POLL_INTERVAL);
-        };
-        let _has_no_log = self.ssh.step(&board.login, &["log"], &mut io::empty());
-        let why = format!(
-            "{} is not ready: {}.",
-            board.login,
-            node.obstacle.as_deref().unwrap_or("its node does not run")
-        );
-        // A board that waits for the cluster or for its copy says nothing about the new version.
-        Err(if node.role == Role::Waiting && !node.is_failing {
-            Halt::Paused(why)
-        } else {
-            Halt::Failed(why)
-        })
-    }
-
-    /// Shows the status of the active board, once it has had time to connect.
-    pub(super) fn show_status(&self) -> Result<Exit, Failure> {
-        let begin = Instant::now();
-        loop {
-            let board = self.probe_all()?.into_iter().max_by_key(|board| board.node.role).unwrap_or_default();
-            if board.node.role == Role::Active && board.node.is_connected
-                || begin.elapsed() > CONNECT_TIME_MAX
-            {
-                let exit = show_status(self.ssh, &board)?;
-                return Ok(if board.node.is_connected { exit } else { Exit::Degraded });
+            if board.node.is_failing || begin.elapsed() > READY_TIME_MAX {
+                return Err(self.not_ready(&board));
             }
             thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn probe_all(&self) -> Result<Vec<Facts>, SshError> {
+    /// Shows the end of the board's log.
+    fn not_ready(&self, board: &Facts) -> Halt {
+        let _has_no_log = self.ssh.step(&board.login, &Call::LastWords, Input::None);
+        let node = &board.node;
+        let obstacle = node.obstacle.as_deref().unwrap_or("its node does not run");
+        let why = format!("{} is not ready: {obstacle}.", board.login);
+        // A board that waits for the cluster or for its copy says nothing about the new version.
+        if node.role == Role::Waiting && !node.is_failing { Halt::Paused(why) } else { Halt::Failed(why) }
+    }
+
+    fn change(&self, board: &Facts, change: Change<'_>) -> Result<(), Halt> {
+        self.send(board, change, Input::None)
+    }
+
+    fn send(&self, board: &Facts, change: Change<'_>, input: Input<'_>) -> Result<(), Halt> {
+        Ok(self.ssh.step(&board.login, &Call::Change(change), input)?)
+    }
+
+    pub(super) fn probe_all(&self) -> Result<Vec<Facts>, SshError> {
         self.boards.iter().map(|board| probe(self.ssh, &board.login)).collect()
     }
 }

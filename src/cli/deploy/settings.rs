@@ -1,4 +1,4 @@
-//! The file `deploy.conf`, in which `deploy` remembers its arguments. It holds no secret.
+//! The arguments of `deploy`, and the file `deploy.conf`, in which it remembers some. That holds no secret.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -7,19 +7,28 @@ use std::path::Path;
 use fogfun_core::admin::wording::quoted;
 use fogfun_host::storage::files::read_small_text;
 
+use super::env_file::is_name;
 use crate::cli::arguments::Deploy;
 
 pub(super) const SETTINGS_FILE: &str = "deploy.conf";
+/// The key in that file, and the name for `--unset`.
+pub(super) const SNAPSHOTS: &str = "snapshots";
 
-/// An empty text stands for a setting that is absent.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Settings {
-    /// Identifies the application on the boards, and names its stack.
+    /// Identifies the application on the boards, and names its stack. It is empty before the first run.
     pub(super) name: String,
     pub(super) boards: Vec<String>,
     pub(super) mode: Mode,
-    pub(super) release: String,
-    pub(super) snapshots: String,
+    pub(super) release: Option<String>,
+    pub(super) snapshots: Option<String>,
+
+    /// Those of `boards` that this run leaves out.
+    pub(super) absent: Vec<String>,
+    /// The values that this run removes from the boards.
+    pub(super) unset: Vec<String>,
+    /// The snapshot that this run restores, as the user names it.
+    pub(super) restore: Option<String>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -32,14 +41,14 @@ pub(super) enum Mode {
 impl Settings {
     pub(super) fn read() -> Result<Self, String> {
         let mut settings = Self::default();
-        for (key, value) in read_assignments(SETTINGS_FILE)? {
+        for (key, value) in read_assignments()? {
             match (key.as_str(), value.as_str()) {
                 ("name", _) => settings.name = value,
                 ("boards", _) => settings.boards = value.split_whitespace().map(str::to_owned).collect(),
                 ("swarm", "true") => settings.mode = Mode::Swarm,
                 ("swarm", "false") => settings.mode = Mode::Service,
-                ("release", _) => settings.release = value,
-                ("snapshots", _) => settings.snapshots = value,
+                ("release", _) => settings.release = Some(value),
+                (SNAPSHOTS, _) => settings.snapshots = Some(value),
                 _ => {
                     let keys = "name, boards, swarm (true or false), release and snapshots";
                     return Err(format!("{SETTINGS_FILE}: `{key}={value}` is no setting; there are {keys}"));
@@ -49,43 +58,68 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Applies the command line, and checks the result.
-    pub(super) fn with(mut self, arguments: &Deploy) -> Result<Self, String> {
+    /// Applies the command line, and checks the result. `is_named` tells whether a name stands for a login.
+    pub(super) fn with(
+        mut self,
+        arguments: &Deploy,
+        is_named: fn(&str, &str) -> bool,
+    ) -> Result<Self, String> {
         if !arguments.boards.is_empty() {
             self.boards.clone_from(&arguments.boards);
         }
         if arguments.swarm {
             self.mode = Mode::Swarm;
         }
-        self.release = arguments.release.clone().unwrap_or(self.release);
-        self.snapshots = arguments.snapshots.clone().unwrap_or(self.snapshots);
-        let is_place = self.snapshots.is_empty()
-            || self.snapshots.starts_with('/')
-            || self.snapshots.starts_with("s3://");
-        let error = match (self.mode, self.boards.len()) {
+        self.unset.clone_from(&arguments.unset);
+        if self.unset.iter().any(|name| name == SNAPSHOTS) {
+            self.snapshots = None;
+        }
+        self.release = arguments.release.clone().or(self.release).filter(|folder| !folder.is_empty());
+        self.snapshots = arguments.snapshots.clone().or(self.snapshots).filter(|place| !place.is_empty());
+        self.restore.clone_from(&arguments.restore);
+        for name in &arguments.without {
+            let login = self.boards.iter().find(|login| is_named(login, name));
+            let login =
+                login.ok_or_else(|| format!("--without: {name} is none of {}", self.boards.join(", ")))?;
+            if !self.absent.contains(login) {
+                self.absent.push(login.clone());
+            }
+        }
+        match self.mistake().or_else(|| conflict(arguments, self.mode)) {
+            Some(mistake) => Err(mistake.to_owned()),
+            None => Ok(self),
+        }
+    }
+
+    fn mistake(&self) -> Option<&'static str> {
+        let is_place = |place: &String| {
+            (place.starts_with('/') || place.starts_with("s3://")) && quoted(place) == *place
+        };
+        Some(match (self.mode, self.boards.len()) {
             (_, 0) => "name the boards as you do for ssh: fogfun deploy pi@attic",
             (Mode::Service, 2 | 4 | 6 | 8..) => {
                 "name one board, or 3, 5 or 7: a cluster needs a majority when one fails"
             }
             (Mode::Swarm, 1 | 2 | 4 | 6..) => "name three or five boards for a Swarm",
-            (Mode::Service, _) if arguments.print_stack => {
-                "there is no stack, because this folder was not deployed with --swarm"
+            (_, count) if self.absent.len() > count / 2 => {
+                "--without: most of the boards must take part, since a cluster needs a majority"
             }
-            _ if !is_place || quoted(&self.snapshots) != self.snapshots => {
+            _ if !self.snapshots.as_ref().is_none_or(is_place) => {
                 "--snapshots: expected an absolute path on the boards, or s3://BUCKET/PREFIX, without blanks"
             }
             _ if name_from(&self.name) != self.name => {
                 "deploy.conf: `name` may have only a to z, digits and `-`"
             }
-            _ => return Ok(self),
-        };
-        Err(error.to_owned())
+            _ => return None,
+        })
     }
 
     pub(super) fn write(&self) -> Result<(), String> {
-        let Self { name, release, snapshots, .. } = self;
+        let name = &self.name;
         let boards = self.boards.join(" ");
         let is_swarm = self.mode == Mode::Swarm;
+        let release = self.release.as_deref().unwrap_or_default();
+        let snapshots = self.snapshots.as_deref().unwrap_or_default();
         let text = format!(
             "# `fogfun deploy` remembers its arguments here. Variables and secrets belong in deploy.env.\n\
              name={name}\nboards={boards}\nswarm={is_swarm}\nrelease={release}\nsnapshots={snapshots}\n"
@@ -93,12 +127,43 @@ impl Settings {
         fs::write(SETTINGS_FILE, text).map_err(|error| format!("{SETTINGS_FILE}: {error}"))
     }
 
-    /// The place of the snapshots. In a directory, the application gets one of its own.
-    pub(super) fn place_of_snapshots(&self) -> String {
-        match self.snapshots.starts_with('/') {
-            true => format!("{}/{}", self.snapshots.trim_end_matches('/'), self.name),
-            false => self.snapshots.clone(),
-        }
+    /// The boards that take part in this run.
+    pub(super) fn present(&self) -> impl Iterator<Item = &String> {
+        self.boards.iter().filter(|login| !self.absent.contains(login))
+    }
+
+    /// Whether the user decides about snapshots in this run. Otherwise the boards keep what they have.
+    pub(super) fn sets_snapshots(&self) -> bool {
+        self.snapshots.is_some() || self.unset.iter().any(|name| name == SNAPSHOTS)
+    }
+
+    /// The place of the snapshots. In a directory, the application `name` gets one of its own.
+    pub(super) fn place_of_snapshots(&self, name: &str) -> Option<String> {
+        let place = self.snapshots.as_ref()?;
+        Some(if place.starts_with('/') {
+            format!("{}/{name}", place.trim_end_matches('/'))
+        } else {
+            place.clone()
+        })
+    }
+}
+
+/// Returns why the options do not go together.
+fn conflict(arguments: &Deploy, mode: Mode) -> Option<&'static str> {
+    let changes_more = arguments.snapshots.is_some()
+        || arguments.release.is_some()
+        || arguments.restore.is_some()
+        || !arguments.unset.is_empty();
+    if arguments.print_stack && mode == Mode::Service {
+        Some("there is no stack, because this folder was not deployed with --swarm")
+    } else if arguments.back && changes_more {
+        Some("--back changes only the application: leave out --snapshots, --release, --restore and --unset")
+    } else if arguments.restore.is_some() && !arguments.without.is_empty() {
+        Some("--restore needs all boards, because a missing one may still have the old state")
+    } else if arguments.snapshots.is_some() && arguments.unset.iter().any(|name| name == SNAPSHOTS) {
+        Some("give either --snapshots or --unset snapshots")
+    } else {
+        None
     }
 }
 
@@ -110,28 +175,26 @@ pub(super) fn name_from(text: &str) -> String {
         .to_owned()
 }
 
-/// Reads a file of lines `NAME=value`. A missing file has none.
-pub(super) fn read_assignments(file: &str) -> Result<Vec<(String, String)>, String> {
-    let text = match read_small_text(Path::new(file)) {
+fn read_assignments() -> Result<Vec<(String, String)>, String> {
+    let text = match read_small_text(Path::new(SETTINGS_FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        text => text.map_err(|error| format!("{file}: {error}"))?,
+        text => text.map_err(|error| format!("{SETTINGS_FILE}: {error}"))?,
     };
     let mut assignments = Vec::new();
     for (index, line) in text.lines().map(str::trim).enumerate() {
         if !line.is_empty() && !line.starts_with('#') {
-            assignments
-                .push(assignment(line).ok_or_else(|| format!("{file}:{}: expected NAME=value", index + 1))?);
+            let mistake = || format!("{SETTINGS_FILE}:{}: expected NAME=value", index + 1);
+            assignments.push(assignment(line).ok_or_else(mistake)?);
         }
     }
     Ok(assignments)
 }
 
-/// Parses `NAME=value`, and removes quotes around the value.
+/// Parses `NAME=value` as systemd does: it removes quotes around the value, and a `#` is a part of that.
 pub(super) fn assignment(line: &str) -> Option<(String, String)> {
     let (name, value) = line.split_once('=')?;
     let name = name.trim();
     let value = value.trim();
     let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
-    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    is_name.then(|| (name.to_owned(), inside('"').or(inside('\'')).unwrap_or(value).to_owned()))
+    is_name(name).then(|| (name.to_owned(), inside('"').or(inside('\'')).unwrap_or(value).to_owned()))
 }

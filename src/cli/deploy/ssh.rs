@@ -1,93 +1,284 @@
-//! Runs the functions of the scripts on a board, through the system's `ssh` and `sudo`.
+//! Runs a script as root on a board, through the system's `ssh` and `sudo`.
 //!
-//! The scripts travel on standard input, followed by the function's own input. So no file and no secret is
-//! part of a command line. All calls to one board share a connection, and ssh asks for a password only once.
+//! ```text
+//! login shell ─► sh ─► sudo ─► bash      standard input: [password\n] MARK\n script\0 the script's input
+//! ```
+//! The login shell may be any: it gets only words in single quotes, without a backslash or a `!`. No file and
+//! no secret is part of a command line. All calls to one board share a connection, so ssh asks for its
+//! password only once. The password for `sudo` is asked for once too, and stays in this process's memory.
 
 use std::cell::RefCell;
-use std::io::{self, BufRead, BufReader, Read};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read, Write};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::thread;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::wording::quoted;
 
+use super::calls::Call;
+use super::frame::{Frame, Progress};
+use super::password;
 use super::settings::Mode;
-use crate::cli::print;
 use crate::cli::temporary::TemporaryDirectory;
+use crate::cli::{Exit, Failure, print, print_error};
 
-const SURVEY: &str = include_str!("survey.sh");
-const STEPS: &str = include_str!("steps.sh");
-const SERVICE: &str = include_str!("service.sh");
-const SWARM: &str = include_str!("swarm.sh");
-/// Makes the remote command run as root, without a prompt.
-pub(super) const AS_ROOT: &str = r#"$([ "$(id -u)" = 0 ] || echo sudo -n)"#;
+/// Runs as the user, with [`AS_ROOT`] as `$0` and the mark as `$1`. `SUDO` stands for the way to call sudo.
+const AS_USER: &str = r#"[ "$(id -u)" = 0 ] && exec bash -c "$0" "$1" "$SSH_CONNECTION"; command -v sudo >/dev/null || exit 78; SUDO bash -c "$0" "$1" "$SSH_CONNECTION" || exit 77"#;
+/// Skips a password that sudo has left unread, and runs the script inside a [`Frame`].
+const AS_ROOT: &str = r#"until [ "$line" = "$0" ]; do read -r line || exit; done; IFS= read -r -d "" script || exit; echo "$0"; (connection=$1; eval "$script"); echo "$0 $?""#;
+/// With `-k`, sudo reads the password each time, and remembers nothing.
+const SUDO_WITH_PASSWORD: &str = r#"sudo -S -k -p """#;
+/// Runs the script `$1`, which is in Base64, on a terminal. `$2` may name a pipe with the password.
+const ON_TERMINAL: &str = r#"[ "$(id -u)" = 0 ] && exec bash -c "$0" "$1"; [ -z "$2" ] || sudo -S -p "" -v <"$2"; exec sudo bash -c "$0" "$1""#;
+const DECODE: &str = r#"eval "$(echo "$0" | base64 -d)""#;
+/// Passes standard input through the named pipe `$0`, which holds no byte on a disk.
+const THROUGH_PIPE: &str =
+    r#"mkfifo -m 600 "$0" || exit; echo "$0"; timeout 60 dd of="$0" conv=nocreat 2>/dev/null; rm -f "$0""#;
+
 /// The exit code with which ssh reports a failure of its own.
 const NO_CONNECTION: i32 = 255;
-/// The exit code of a remote command that cannot become root: `EX_NOPERM` of `sysexits.h`.
-const NO_ROOT: i32 = 77;
+/// The exit codes of [`AS_USER`] if sudo refuses, and if there is none.
+const SUDO_REFUSES: i32 = 77;
+const NO_SUDO: i32 = 78;
+/// As in sudo.
+const TRIES_MAX: usize = 3;
 
 pub(super) struct Ssh {
     mode: Mode,
     sockets: TemporaryDirectory,
     /// The boards that may have a connection. A board's position names its socket.
     logins: RefCell<Vec<String>>,
+    /// The password of each board whose sudo has accepted one.
+    passwords: RefCell<Vec<(String, Vec<u8>)>>,
+}
+
+/// The standard input of a call.
+#[derive(Clone, Copy)]
+pub(super) enum Input<'i> {
+    None,
+    Text(&'i str),
+    File(&'i Path),
+    /// The standard input of this process.
+    Own,
+}
+
+/// Where the standard error of a call goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Errors {
+    Shown,
+    Returned,
+}
+
+/// A script has run to its end.
+pub(super) struct Ended {
+    pub(super) code: i32,
+    errors: String,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SshError {
     #[error("cannot run ssh: {0}\n    sudo apt install openssh-client")]
-    NoClient(#[from] io::Error),
+    NoClient(io::Error),
+    #[error("{0}")]
+    Io(#[from] io::Error),
     #[error(
         "{login}: no connection: {why}\nCheck that the board is on, and that this logs in:\n    ssh {login}"
     )]
     NoConnection { login: String, why: String },
     #[error(
-        "{login}: FogFun needs root, or sudo without a password ({why}). To allow that:\n    \
-         ssh -t {login} 'echo \"$USER ALL=(ALL) NOPASSWD: ALL\" | sudo tee /etc/sudoers.d/zz-fogfun'"
+        "{login}: the login does not run commands. {why}\nCheck that this prints a version:\n    \
+         ssh {login} bash --version"
     )]
-    NoSudo { login: String, why: String },
+    NoShell { login: String, why: String },
+    #[error("{login}: FogFun needs root, and the board has no sudo. Install that, or log in as root.")]
+    NoSudo { login: String },
+    #[error(
+        "{login}: FogFun needs root, and sudo needs a password ({why}).\nRun this command on a terminal, where it \
+         asks for the password. A script needs a login that is root, or whose sudo asks for none."
+    )]
+    NeedsPassword { login: String, why: String },
+    #[error("{login}: FogFun needs root, and sudo refuses ({why}). Check this:\n    ssh -t {login} sudo id")]
+    Refused { login: String, why: String },
+    #[error("No password was given.")]
+    Interrupted,
     #[error("{login}: the step has failed. {why}")]
     Failed { login: String, why: String },
 }
 
 impl Ssh {
     pub(super) fn new(mode: Mode) -> Result<Self, String> {
-        Ok(Self { mode, sockets: TemporaryDirectory::guarded()?, logins: RefCell::default() })
+        let sockets = TemporaryDirectory::guarded()?;
+        Ok(Self { mode, sockets, logins: RefCell::default(), passwords: RefCell::default() })
     }
 
-    /// Calls a function that changes nothing, and returns its output.
-    pub(super) fn ask(&self, login: &str, words: &[&str]) -> Result<String, SshError> {
-        finish(login, self.start(login, words, &mut io::empty())?)
+    /// Makes a call, and returns its output.
+    pub(super) fn ask(&self, login: &str, call: &Call<'_>) -> Result<String, SshError> {
+        Ok(String::from_utf8_lossy(&self.fetch(login, call)?).into_owned())
     }
 
-    /// Calls a function as a step, which outlives its connection, and shows its output.
-    pub(super) fn step(&self, login: &str, words: &[&str], input: &mut dyn Read) -> Result<(), SshError> {
-        let mut child = self.start(login, &[&["step"], words].concat(), input)?;
-        if let Some(output) = child.stdout.take() {
-            for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
-                print(&format!("    {}", String::from_utf8_lossy(&line)));
+    pub(super) fn fetch(&self, login: &str, call: &Call<'_>) -> Result<Vec<u8>, SshError> {
+        let mut bytes = Vec::new();
+        let mut keep = |output: &mut dyn Read| output.read_to_end(&mut bytes).map(drop);
+        self.call(login, call, Input::None, Errors::Returned, &mut keep)?.require_success(login)?;
+        Ok(bytes)
+    }
+
+    /// Makes a call, and shows its output below the line that names the step.
+    pub(super) fn step(&self, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<(), SshError> {
+        let mut show = |output: &mut dyn Read| {
+            for line in BufReader::new(output).split(b'\n') {
+                print(&format!("    {}", String::from_utf8_lossy(&line?)));
             }
-        }
-        finish(login, child).map(drop)
+            Ok(())
+        };
+        self.call(login, call, input, Errors::Returned, &mut show)?.require_success(login)
     }
 
-    fn start(&self, login: &str, words: &[&str], input: &mut dyn Read) -> io::Result<Child> {
-        let steps = if self.mode == Mode::Swarm { SWARM } else { SERVICE };
-        let script = format!("connection=$1\n{SURVEY}{STEPS}{steps}{}", line_of(words));
-        // dd leaves the rest of the input unread.
-        let read = format!(r#"eval "$(dd bs={} count=1 iflag=fullblock status=none)""#, script.len());
+    /// Makes a call, and lets `take` read its output.
+    pub(super) fn call(
+        &self,
+        login: &str,
+        call: &Call<'_>,
+        input: Input<'_>,
+        errors: Errors,
+        take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
+    ) -> Result<Ended, SshError> {
+        let script = call.script(self.mode);
+        match self.run(login, &script, input, errors, take) {
+            Err(SshError::Refused { why, .. }) if self.password_of(login).is_none() => {
+                self.find_password(login, why)?;
+                self.run(login, &script, input, errors, take)
+            }
+            ended => ended,
+        }
+    }
+
+    /// Makes a call on this process's terminal, and returns its exit code. An earlier call must have
+    /// found the password.
+    pub(super) fn call_on_terminal(&self, login: &str, call: &Call<'_>) -> Result<Option<i32>, SshError> {
+        let mut pipe = String::new();
+        let mut feeder = None;
+        if let Some(password) = self.password_of(login) {
+            pipe = format!("/tmp/{}", new_mark());
+            let mut child = self.start(login, &[THROUGH_PIPE, &pipe], line(&password), Errors::Shown)?;
+            // If the pipe is missing, sudo asks by itself.
+            let lines = child.stdout.as_mut().map(|output| BufReader::new(output).split(b'\n'));
+            lines.into_iter().flatten().map_while(Result::ok).find(|line| line.ends_with(pipe.as_bytes()));
+            feeder = Some(child);
+        }
+        let script = BASE64_STANDARD.encode(call.script(self.mode));
+        let mut command = self.command(login, "-qt");
+        let status = command.arg(for_any_shell(&[ON_TERMINAL, DECODE, &script, &pipe])).status();
+        if let Some(feeder) = feeder {
+            feeder.wait_with_output()?;
+        }
+        Ok(status.map_err(SshError::NoClient)?.code())
+    }
+
+    fn run(
+        &self,
+        login: &str,
+        script: &str,
+        input: Input<'_>,
+        errors: Errors,
+        take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
+    ) -> Result<Ended, SshError> {
+        let mark = new_mark();
+        let password = self.password_of(login);
+        let as_user =
+            AS_USER.replace("SUDO", if password.is_some() { SUDO_WITH_PASSWORD } else { "sudo -n" });
+        let head = line(&password.unwrap_or_default()).chain(Cursor::new(format!("{mark}\n{script}\0")));
+        let mut child = self.start(login, &[&as_user, AS_ROOT, &mark], head.chain(input.open()?), errors)?;
+        let errors = child.stderr.take().map(|pipe| thread::Builder::new().spawn(|| text_of(pipe)));
+        let output = child.stdout.take().ok_or(io::Error::from(ErrorKind::BrokenPipe))?;
+        let mut frame = Frame::new(output, &mark);
+        let progress = take(&mut frame).and_then(|()| frame.finish());
+        if progress.is_err() {
+            let _has_ended = child.kill();
+        }
+        let status = child.wait()?;
+        let why = errors.transpose()?.and_then(|reader| reader.join().ok()).unwrap_or_default();
+        let login = login.to_owned();
+        match (progress?, status.code()) {
+            (Progress::Ended { code }, _) => Ok(Ended { code, errors: why }),
+            (Progress::Begun, _) if why.is_empty() => {
+                Err(SshError::NoConnection { login, why: "the answer was cut off".to_owned() })
+            }
+            (Progress::Begun, _) | (_, Some(NO_CONNECTION) | None) => {
+                Err(SshError::NoConnection { login, why })
+            }
+            (Progress::NotBegun, Some(SUDO_REFUSES)) => Err(SshError::Refused { login, why }),
+            (Progress::NotBegun, Some(NO_SUDO)) => Err(SshError::NoSudo { login }),
+            (Progress::NotBegun, Some(_)) => Err(SshError::NoShell { login, why }),
+        }
+    }
+
+    /// Tries the latest password of another board, and then asks the user.
+    fn find_password(&self, login: &str, mut why: String) -> Result<(), SshError> {
+        let known = self.passwords.borrow().last().map(|(_, password)| password.clone());
+        if let Some(known) = known
+            && self.try_password(login, known)?.is_ok()
+        {
+            return Ok(());
+        }
+        for _ in 0..TRIES_MAX {
+            let typed = match password::ask(&format!("[sudo] password for {login}: ")) {
+                Ok(typed) => typed,
+                Err(error) if error.kind() == ErrorKind::Interrupted => return Err(SshError::Interrupted),
+                Err(_no_terminal) => return Err(SshError::NeedsPassword { login: login.to_owned(), why }),
+            };
+            match self.try_password(login, typed)? {
+                Ok(()) => return Ok(()),
+                Err(refusal) => why = refusal,
+            }
+            print_error(&why);
+        }
+        Err(SshError::Refused { login: login.to_owned(), why })
+    }
+
+    /// Keeps the password if sudo accepts it, and returns sudo's last line otherwise. Nothing follows the
+    /// password, because sudo would take each further line for another try.
+    fn try_password(&self, login: &str, password: Vec<u8>) -> Result<Result<(), String>, SshError> {
+        let script = format!("exec {SUDO_WITH_PASSWORD} bash -c :");
+        let output = self.start(login, &[&script], line(&password), Errors::Returned)?.wait_with_output()?;
+        let why = text_of(&output.stderr[..]);
+        match output.status.code() {
+            Some(0) => {
+                self.passwords.borrow_mut().push((login.to_owned(), password));
+                Ok(Ok(()))
+            }
+            Some(NO_CONNECTION) | None => Err(SshError::NoConnection { login: login.to_owned(), why }),
+            Some(_) => Ok(Err(why.lines().last().unwrap_or_default().to_owned())),
+        }
+    }
+
+    fn password_of(&self, login: &str) -> Option<Vec<u8>> {
+        self.passwords.borrow().iter().find(|(known, _)| known == login).map(|(_, password)| password.clone())
+    }
+
+    /// Starts `sh -c` with these words on a board. A thread feeds it, because it may write before it reads.
+    fn start(
+        &self,
+        login: &str,
+        words: &[&str],
+        mut input: impl Read + Send + 'static,
+        errors: Errors,
+    ) -> Result<Child, SshError> {
         let mut command = self.command(login, "-T");
-        // sudo has no exit code of its own, so an empty script tells whether sudo or the function has failed.
-        let blame = format!("{AS_ROOT} bash -c : 2>/dev/null && exit 1; exit {NO_ROOT}");
-        command.arg(format!(r#"{AS_ROOT} bash -c '{read}' fogfun "$SSH_CONNECTION" && exit; {blame}"#));
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        command.arg(for_any_shell(words)).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.stderr(if errors == Errors::Shown { Stdio::inherit() } else { Stdio::piped() });
+        let mut child = command.spawn().map_err(SshError::NoClient)?;
         if let Some(mut pipe) = child.stdin.take() {
-            let _exit_code_tells = io::copy(&mut script.as_bytes().chain(input), &mut pipe);
+            thread::Builder::new()
+                .spawn(move || io::copy(&mut input, &mut pipe).and_then(|_| pipe.flush()))?;
         }
         Ok(child)
     }
 
     /// Returns ssh with one more option, ready for the remote command.
-    pub(super) fn command(&self, login: &str, option: &str) -> Command {
+    fn command(&self, login: &str, option: &str) -> Command {
         let mut logins = self.logins.borrow_mut();
         let number = logins.iter().position(|known| known == login).unwrap_or(logins.len());
         if number == logins.len() {
@@ -115,22 +306,60 @@ impl Drop for Ssh {
     }
 }
 
-fn finish(login: &str, child: Child) -> Result<String, SshError> {
-    let output = child.wait_with_output()?;
-    let login = login.to_owned();
-    let why = String::from_utf8_lossy(&output.stderr).trim().replace('\r', "");
-    match output.status.code() {
-        Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        Some(NO_CONNECTION) | None => Err(SshError::NoConnection { login, why }),
-        Some(NO_ROOT) => Err(SshError::NoSudo { login, why }),
-        Some(_) => Err(SshError::Failed { login, why }),
+impl Input<'_> {
+    fn open(self) -> io::Result<Box<dyn Read + Send>> {
+        Ok(match self {
+            Self::None => Box::new(io::empty()),
+            Self::Text(text) => Box::new(Cursor::new(text.to_owned())),
+            Self::File(path) => Box::new(
+                File::open(path).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?,
+            ),
+            Self::Own => Box::new(io::stdin()),
+        })
     }
 }
 
-/// Joins words so that a shell reads the same words again.
-pub(super) fn line_of(words: &[&str]) -> String {
-    let quote = |word: &&str| if word.is_empty() { "''".to_owned() } else { quoted(word) };
-    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+impl SshError {
+    pub(super) fn into_failure(self) -> Failure {
+        Failure(
+            if matches!(self, Self::Interrupted) { Exit::Interrupted } else { Exit::Failed },
+            self.to_string(),
+        )
+    }
+}
+
+impl Ended {
+    fn require_success(self, login: &str) -> Result<(), SshError> {
+        match self.code {
+            0 => Ok(()),
+            _ => Err(SshError::Failed { login: login.to_owned(), why: self.errors }),
+        }
+    }
+}
+
+fn new_mark() -> String {
+    format!("fogfun-{:032x}", fastrand::u128(..))
+}
+
+fn line(password: &[u8]) -> Cursor<Vec<u8>> {
+    Cursor::new([password, b"\n"].concat())
+}
+
+fn text_of(mut errors: impl Read) -> String {
+    let mut bytes = Vec::new();
+    let _cut_short = errors.read_to_end(&mut bytes);
+    String::from_utf8_lossy(&bytes).trim().replace('\r', "")
+}
+
+/// Returns a command for the login shell. Shells differ in what they make of the characters that it forbids.
+fn for_any_shell(words: &[&str]) -> String {
+    assert!(!words.concat().contains(['\'', '\\', '!', '\n']), "the words are FogFun's own");
+    format!("sh -c '{}'", words.join("' '"))
+}
+
+/// Returns a command that the user can paste to run `command` on a board. `-t` lets sudo ask for a password.
+pub(super) fn pasteable(login: &str, command: &str) -> String {
+    format!("ssh -t {} {}", quoted(login), quoted(command))
 }
 
 /// Returns the host name that the user's configuration gives a board. It opens no connection.
@@ -145,4 +374,9 @@ pub(super) fn host_of(login: &str) -> String {
         .find_map(|line| line.strip_prefix("hostname "))
         .unwrap_or(login)
         .to_owned()
+}
+
+/// Whether `name` stands for this login: the user may leave out the user's name, or give the host's.
+pub(super) fn is_named(login: &str, name: &str) -> bool {
+    login == name || login.rsplit('@').next() == Some(name) || host_of(login) == name
 }

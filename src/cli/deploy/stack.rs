@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::application::Application;
 use super::settings::Settings;
+use super::values::PAGE_USERS_TARGET;
 
 const WITH_MOSQUITTO: &str = include_str!("../../../cross/stack.yaml");
 const WITHOUT_MOSQUITTO: &str = include_str!("../../../cross/stack-listener.yaml");
@@ -16,7 +17,6 @@ pub(super) const MOSQUITTO_CONFIGS: [(&str, &str, &str); 3] = [
     ("mosquitto-access", "mosquitto/access.conf", include_str!("../../../cross/mosquitto/access.conf")),
 ];
 pub(super) const ACCESS_FILE: &str = "mosquitto/access.acl";
-pub(super) const PAGE_USERS_TARGET: &str = "/var/lib/fogfun/users";
 const PAGE_PORT: u16 = 8094;
 const OWNER: &str = r#"uid: "10001", gid: "10001", mode: 0400"#;
 
@@ -48,12 +48,11 @@ impl Stack {
         let mut options = Vec::new();
         let mut ports = application.ports.clone();
         let mut volumes = vec!["- data:/var/lib/fogfun".to_owned()];
-        let snapshots = settings.place_of_snapshots();
-        if !snapshots.is_empty() {
+        if let Some(snapshots) = &application.snapshots {
             options.push(format!(r#""--snapshots", "{snapshots}", "#));
-        }
-        if snapshots.starts_with('/') {
-            volumes.push(format!("- {snapshots}:{snapshots}"));
+            if snapshots.starts_with('/') {
+                volumes.push(format!("- {snapshots}:{snapshots}"));
+            }
         }
         if self.secrets.iter().any(|(_, target)| target == PAGE_USERS_TARGET) {
             options.push(r#""--page", "0.0.0.0", "#.to_owned());
@@ -112,6 +111,17 @@ impl Stack {
         file.set("secrets", &secrets);
         file.set("configs", &configs);
     }
+}
+
+/// Returns the ports that the module needs, from the [`Stack::text`] of an earlier run.
+pub(super) fn ports_in(stack: &str) -> Vec<u16> {
+    let of_node = stack.split("\n  mosquitto:").next().unwrap_or_default();
+    let port = |line: &str| line.split_once("published: ")?.1.split(',').next()?.parse().ok();
+    let mut ports: Vec<u16> = of_node.lines().filter_map(port).collect();
+    if of_node.contains(PAGE_USERS_TARGET) {
+        ports.pop();
+    }
+    ports
 }
 
 pub(super) fn image_of_mosquitto() -> &'static str {

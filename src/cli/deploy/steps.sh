@@ -1,12 +1,25 @@
-# What the steps of service.sh and swarm.sh share. Each step can be repeated. $home holds these bundles:
-#   new        the version that is being deployed
+# What the steps of service.sh and swarm.sh share. Each step can be repeated. $home holds:
+#   new        the version that is being deployed; with `returning`, it is that of `--back`
 #   previous   the version to return to, until all boards run the new one
+#   back       the version for `--back`, while the board runs its `successor`
 #   current    in a Swarm, the version that this board runs
+#   serial     a number that grows with each version, so that the newest settings can be told from older ones
+#   restored   which snapshot the unfinished run has restored; it is called `restoring` until then
 
-# step FUNCTION ARGUMENT...: tee keeps reading when the connection is gone, so the function runs to its end.
+# step FUNCTION ARGUMENT...: the second cat reads on when the connection is gone, so the function runs to its end.
 step() {
-    set -o pipefail
-    (set -eu; lock; "$@") 2>&1 | tee -p /dev/null
+    (set -euo pipefail; lock; "$@") 2>&1 | { cat || cat >/dev/null; }
+    return "${PIPESTATUS[0]}"
+}
+
+# write FILE: replaces the file by standard input, so that a power cut leaves the old or the new one.
+write() {
+    mkdir -p "${1%/*}"
+    rm -f "$1.new"
+    (umask 077; cat >"$1.new")
+    [ ! -e "$1" ] || chmod --reference="$1" "$1.new"
+    sync "$1.new"
+    mv "$1.new" "$1"
 }
 
 # Takes the bundle `new` from standard input.
@@ -21,13 +34,82 @@ receive() {
     keep new
 }
 
+# pack BUNDLE
+pack() { tar -cz --exclude=node_modules --exclude=./bin --exclude=./fogfun --exclude=.program -C "$home/$1" .; }
+
 # has_new_program FOLDER: whether it has another program in Rust than `previous`. Such a program may contain
 # a newer FogFun, so a board that has run it does not return.
-has_new_program() { [ -e "$1/app/Cargo.toml" ] && [ -e "$1/fogfun" ] && ! cmp -s "$1/fogfun" $home/previous/fogfun; }
+has_new_program() { is_rust "$1" && ! cmp -s "$1/fogfun" $home/previous/fogfun; }
 
 # keep NAME: gives the directory `part` its name, once it is on the disk.
 keep() {
     sync -f $home
     rm -rf "${home:?}/$1"
     mv $home/part "$home/$1"
+}
+
+# retire RUNNING: keeps `previous` for `--back`, if the version in this directory has replaced it.
+retire() {
+    if [ -d $home/previous ] && [ "$(version_in $home/previous)" != "$(version_in "$1")" ]; then
+        rm -rf $home/back
+        if [ ! -e $home/new/returning ]; then
+            version_in "$1" | write $home/previous/successor
+            mv $home/previous $home/back
+        fi
+    fi
+    rm -rf $home/previous $home/new $home/part $home/restored $home/restoring
+}
+
+# as_user USER GROUP COMMAND...
+as_user() {
+    groups=--clear-groups
+    [ "$1" != fogfun ] || groups=--init-groups
+    setpriv --reuid "$1" --regid "$2" $groups "${@:3}"
+}
+
+# can_write USER DIRECTORY
+can_write() {
+    # shellcheck disable=SC2016 # The inner shell expands the words.
+    as_user "$1" "$1" sh -c 'file=$(mktemp "$0/.test.XXXXXX") && rm "$file"' "$2" 2>/dev/null
+}
+
+# make_writable USER DIRECTORY: a stick may have no owners, and root may have no rights on a share.
+make_writable() {
+    mkdir -p "$2" 2>/dev/null || as_user "$1" "$1" mkdir -p "$2" || return
+    ! can_write "$@" || return 0
+    owner=$(stat -c %u "$2")
+    # Another board of the share may need the owner that is there.
+    if [ "$owner" = 0 ] && chown "$1" "$2" 2>/dev/null && can_write "$@"; then
+        return 0
+    fi
+    chmod a+rwx "$2" 2>/dev/null || as_user "$owner" "$(stat -c %g "$2")" chmod a+rwx "$2" 2>/dev/null || return
+    can_write "$@" && echo "All users may now create files in $2, because it belongs to another user."
+}
+
+# prepare_place USER PLACE new|known
+prepare_place() {
+    [[ $2 = /* ]] || return 0
+    ! make_writable "$1" "$2" || return 0
+    echo "The node's user $(id -u "$1" 2>/dev/null || echo "$1") cannot write snapshots to $2." \
+        'Let that user write there; for FAT or exFAT, mount the disk with the option uid= or umask=000.'
+    [ "$3" = known ]
+}
+
+# restore LABEL PATH: without a path, the snapshot is standard input.
+restore() {
+    echo "$1" | write $home/restoring
+    file=$2
+    if [ -d "$file" ]; then
+        file=$(find "$file/" -maxdepth 1 -name '*.snapshot' | sort | tail -n 1)
+        [ "$file" ] || { echo "$2 has no snapshot."; return 1; }
+        echo "$file"
+    fi
+    case $file in
+        '') restore_from - ;;
+        s3://*) restore_from "$file" ;;
+        *) [ -e "$file" ] || { echo "$file is neither on this computer nor on this board."; return 1; }
+           restore_from - <"$file" ;;
+    esac | sed '/start the node$/d'
+    mv $home/restoring $home/restored
+    sync $home
 }

@@ -8,8 +8,20 @@ of_container() { docker inspect --format "{{$1}}" "$(container)" 2>/dev/null || 
 stop() { quietly docker stop --time 100 "$(container)"; }
 update_node() { quietly docker node update "$@" "$(docker info --format '{{.Swarm.NodeID}}')"; }
 
-found() { quietly docker swarm init --advertise-addr "$1"; }
+init_swarm() { quietly docker swarm init --advertise-addr "$1"; }
 token() { docker swarm join-token --quiet manager; }
+
+# remove_machines ID...: a manager must be demoted first, which takes the Swarm a moment.
+remove_machines() {
+    for id; do
+        quietly docker node demote "$id"
+        for _ in {1..30}; do
+            ! docker node rm --force "$id" >/dev/null 2>&1 || continue 2
+            sleep 1
+        done
+        quietly docker node rm --force "$id"
+    done
+}
 
 # join ADDRESS MANAGER: takes the token from standard input. `docker swarm join` needs it in its command line.
 join() {
@@ -60,10 +72,17 @@ copy() {
     keep "$2"
 }
 
+# stage PLACE new|known
 stage() {
     resume
     receive
-    [ -d $home/previous ] || [ ! -d $home/current ] || copy current previous
+    prepare_place 10001 "$@"
+    if [ ! -d $home/previous ] && [ -d $home/current ]; then
+        copy current previous
+        content $home/serial >$home/previous/serial
+    fi
+    # `--back` keeps the program in Rust that runs.
+    [ ! -e $home/new/returning ] || ! is_rust $home/current || cp $home/current/fogfun $home/new/
     build new
     mounts=()
     while read -r file target; do
@@ -72,8 +91,18 @@ stage() {
     done <mounts
     quietly docker run --rm --no-healthcheck --read-only --tmpfs /tmp --env-file variables "${mounts[@]}" \
         "$(cat image)" check --start /etc/fogfun/module.yaml
-    [[ $snapshots != /* ]] || install -d -o 10001 "$snapshots"
     [ "$(of_container .Config.Image)" = "$image" ] || docker tag "$(cat image)" "$image"
+    # A new board must take the lost one's place before the stack can change.
+    wanted=$(docker service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' "${name}_fogfun" 2>/dev/null) ||
+        return 0
+    docker image inspect "$wanted" >/dev/null 2>&1 || docker tag "$(cat image)" "$wanted"
+}
+
+# restore_from FILE
+restore_from() {
+    . $home/new/settings
+    docker run --rm --interactive --no-healthcheck --log-driver none --env-file $home/new/variables \
+        --volume "${name}_data:$data" "$(cat $home/new/image)" snapshot restore "$1" --data $data
 }
 
 has_secret() { docker secret inspect "$1" >/dev/null 2>&1; }
@@ -106,6 +135,10 @@ enter() {
 broker() {
     enter "$1"
     [ "$mosquitto" ] || return 0
+    own=$(docker info --format '{{.Swarm.NodeID}}')
+    for other in $(docker node ls --quiet --filter node.label=broker=true); do
+        [ "$other" = "$own" ] || quietly docker node update --label-rm broker "$other"
+    done
     update_node --label-add broker=true
     if ! has_secret "$logins"; then
         hashes=$(docker run --rm --interactive --log-driver none --entrypoint sh "$mosquitto" \
@@ -146,19 +179,22 @@ resume() {
     rm $home/paused
 }
 
+# switch SERIAL
 switch() {
     copy new current
+    echo "$1" | write $home/serial
     start current
 }
 
-restore() {
+revert() {
     may_return || return 0
     copy previous current
+    content $home/previous/serial | write $home/serial
     start current
 }
 
 finish() {
-    rm -rf $home/previous $home/new
+    retire $home/current
     . $home/current/settings
     docker tag "$image" "${image%:*}:current"
     # Docker refuses to remove what is in use.
@@ -174,8 +210,8 @@ finish() {
 
 print_stack() { cat $home/current/stack.yaml; }
 
-log() {
+last_words() {
     . $home/new/settings
     docker service ps --no-trunc --format '{{.Error}}' "${name}_fogfun" | sort -u || true
-    docker logs --tail 30 "$(docker ps --latest --quiet --filter 'name=_fogfun\.')"
+    docker logs --tail 30 "$(latest_container)" 2>&1
 }

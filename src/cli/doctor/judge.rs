@@ -6,7 +6,6 @@ use fogfun_advice::judgement;
 use fogfun_advice::metrics::{HostSensors, THROTTLED_FLAGS};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::sentences::connection_cause;
-use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{Platform, Status};
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::moving::GATEWAY;
@@ -20,6 +19,7 @@ use fogfun_module::BoardProfile;
 use fogfun_mqtt::client::reason::describe_connack;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig};
 
+use crate::cli::data::with_data;
 use crate::cli::finding::Finding;
 
 /// A longer median sync, in microseconds, makes the node slow. SD cards of class A1 take 5 to 30 ms.

@@ -8,7 +8,7 @@ mod writes;
 use std::path::Path;
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::admin::wording::{with_data, with_data_in};
+use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, Status};
 use fogfun_core::store::io::WITHOUT_LOG;
 use fogfun_host::commands::examine;
@@ -24,6 +24,7 @@ use fogfun_http::egress::{EgressConfig, REQUESTS_MAX};
 use fogfun_module::{BoardProfile, Specification};
 
 use super::arguments::Doctor;
+use super::data::with_data;
 use super::finding::{Finding, Severity};
 use super::module_file::{ModuleFile, has_application};
 use super::{Exit, Failure, ask, listener, load, print};

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{FlinkStatus, FlinkStep, Status};
 use fogfun_flink::files::{self, MODULE, Serving};
 use fogfun_flink::{Deployment, Edge, next_name, topics};
@@ -18,6 +17,7 @@ use fogfun_host::storage::files::read_small_text;
 use super::{active, gateway, link};
 use crate::Module;
 use crate::cli::arguments::FlinkFiles;
+use crate::cli::data::with_data;
 use crate::cli::load::{is_this_machine, run_of_node};
 use crate::cli::module_file::ModuleFile;
 use crate::cli::{Exit, Failure, print};

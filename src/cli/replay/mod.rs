@@ -131,7 +131,8 @@ fn fetch(board: &str, times: [(&str, Option<u64>); 2]) -> Result<Stretch, Failur
             line += &format!(" {option} {:010}.{:03}", unix_ms / 1000, unix_ms % 1000);
         }
     }
-    let bytes = deploy::on::output(board, &line.split(' ').collect::<Vec<_>>())?;
+    let mut bytes = Vec::new();
+    deploy::on::output(board, &line.split(' ').collect::<Vec<_>>(), &mut bytes)?;
     Ok(Stretch::decode(&bytes).map_err(|error| format!("{board}: {error}"))?)
 }
 

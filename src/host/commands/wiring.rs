@@ -50,16 +50,18 @@ pub struct Review {
 }
 
 /// Imports the application `file` in `directory`. With `data`, the application compares itself with the
-/// declarations that are kept there, and allows for the module's `renames`.
+/// declarations that are kept there, and allows for the module's `renames`. It gets `variables` besides those
+/// of this process.
 pub fn ask(
     directory: &Path,
     file: &str,
     data: Option<&Path>,
     renames: &[BTreeMap<String, String>],
+    variables: &[(String, String)],
 ) -> Result<Review, WiringError> {
     let before = data.map(|data| std::path::absolute(data.join(DECLARATIONS_NAME))).transpose()?;
     let question = json!({ "before": before.as_deref().map(Path::to_string_lossy), "renames": renames });
-    let output = import(directory, file, &question.to_string())?;
+    let output = import(directory, file, &question.to_string(), variables)?;
     let Some((wiring, findings)) = output.rsplit_once(REVIEW_MARK) else {
         return Ok(Review { wiring: output, ..Review::default() });
     };
@@ -68,7 +70,12 @@ pub fn ask(
 }
 
 /// Returns what the application prints.
-fn import(directory: &Path, file: &str, question: &str) -> Result<String, WiringError> {
+fn import(
+    directory: &Path,
+    file: &str,
+    question: &str,
+    variables: &[(String, String)],
+) -> Result<String, WiringError> {
     if rustix::process::geteuid().is_root() && std::env::var_os("SUDO_UID").is_some() {
         return Err(WiringError::UnderSudo);
     }
@@ -79,6 +86,7 @@ fn import(directory: &Path, file: &str, question: &str) -> Result<String, Wiring
     let mut shim = Command::new("/proc/self/exe")
         .args([SHIM_COMMAND, "python3", "-B", "-m", "fogfun", "--wiring", file])
         .current_dir(Path::new(".").join(directory))
+        .envs(variables.iter().cloned())
         .envs(interpreter::search_path().map(|path| ("PATH", path)))
         .env("PYTHONBREAKPOINT", "0")
         .env(REVIEW_VARIABLE, question)

@@ -149,7 +149,7 @@ pub struct Specification {
     pub flink: Option<Declared<FlinkConfig>>,
     pub metrics: Option<Declared<MetricsConfig>>,
     pub when_full: WhenFull,
-    pub(super) renames: Vec<Declared<Rename>>,
+    pub renames: Vec<Declared<Rename>>,
     pub time: TimeSettings,
     pub warnings: Vec<LoadError>,
     pub(super) when_full_place: Option<Span>,

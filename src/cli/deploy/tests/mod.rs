@@ -1,5 +1,7 @@
 //! Tests the pure parts of `deploy`. `tests/trials/deploy` runs the command on real systems.
 
+mod later_days;
+
 use std::process::Command;
 
 use super::application::{Application, with_login};
@@ -7,10 +9,11 @@ use super::facts::{Facts, Node, Role};
 use super::plan::{self, Action, Goal, Step};
 use super::release::{Built, Files};
 use super::settings::{Mode, Settings};
-use super::stack::{PAGE_USERS_TARGET, Stack};
-use super::{checks, on, ssh};
+use super::stack::{self, Stack};
+use super::values::PAGE_USERS_TARGET;
+use super::{calls, checks, on, report};
 
-const FRESH: &str = "architecture arm64;free 9000;has systemd;has adduser;has procps;has python3";
+const FRESH: &str = "architecture arm64;free-kib 9000000;has systemd;has adduser;has procps;has python3";
 const MEMBER: &str = "has fogfun;build 2;data yes;boards 3;name home;version old;secret cluster-key=one";
 
 /// Boards named a, b and c, each with these facts besides those of a fresh system.
@@ -36,7 +39,7 @@ fn settings(mode: Mode, boards: &[Facts]) -> Settings {
 
 fn files() -> Files {
     Files {
-        fogfun: vec![Built { path: "file".into(), architecture: "arm64", build: "2".to_owned() }],
+        fogfun: vec![Built { path: "file".into(), architecture: "arm64", build: Some("2".to_owned()) }],
         ..Files::default()
     }
 }
@@ -50,9 +53,15 @@ fn problems(mode: Mode, application: &Application, boards: &[Facts]) -> String {
 }
 
 fn steps(mode: Mode, boards: &[Facts]) -> Vec<Step> {
-    let goal =
-        Goal { version: "new".to_owned(), stack: if mode == Mode::Swarm { "new" } else { "" }.to_owned() };
-    plan::steps(&settings(mode, boards), &goal, &files(), boards)
+    plan::steps(&settings(mode, boards), &goal(mode), &files(), boards)
+}
+
+fn goal(mode: Mode) -> Goal {
+    Goal {
+        version: "new".to_owned(),
+        stack: (mode == Mode::Swarm).then(|| "new".to_owned()),
+        ..Goal::default()
+    }
 }
 
 /// Gives the first word of each step, and its boards.
@@ -98,7 +107,9 @@ fn a_swarm_is_formed_once_and_new_code_leaves_its_stack_alone() {
         plan(Mode::Swarm, &boards(&[""; 3]))
             .starts_with("create a, join bc, install abc, prepare abc, deploy a")
     );
-    assert!(plan(Mode::Swarm, &boards(&["", "node 2;swarm-node 2 b", ""])).starts_with("join ac, install"));
+    assert!(
+        plan(Mode::Swarm, &boards(&["", "node 2;machine Ready 2 b", ""])).starts_with("join ac, install")
+    );
     assert_eq!(
         plan(Mode::Swarm, &cluster(["node 1;stack new"; 3])),
         "prepare bca, start bca, wait bca, clean bca"
@@ -108,26 +119,31 @@ fn a_swarm_is_formed_once_and_new_code_leaves_its_stack_alone() {
 #[test]
 fn the_way_back_takes_all_boards_and_never_undoes_an_upgrade() {
     let boards = cluster(["node 1;build 1", "node 2;version new", "node 3"]);
-    let after = |failed| outline(&plan::way_back(failed, &settings(Mode::Swarm, &boards), &boards), &boards);
+    let settings = settings(Mode::Swarm, &boards);
+    let after = |failed| outline(&plan::way_back(failed, &settings, &goal(Mode::Swarm), &boards), &boards);
     assert_eq!([Action::Upgrade, Action::Stage, Action::Switch].map(after), ["", "", "return a, return abc"]);
 }
 
 #[test]
 fn a_board_stops_only_if_the_others_keep_a_majority() {
     let mut boards = cluster([""; 3]);
-    let may_stop = |boards: &[Facts]| [0, 1, 2].map(|at| plan::may_stop(at, boards));
+    let settings = settings(Mode::Service, &boards);
+    let may_stop = |boards: &[Facts]| [0, 1, 2].map(|at| plan::may_stop(at, &settings, boards));
     assert_eq!(may_stop(&boards), [true; 3]);
     boards[2].node.role = Role::Waiting;
     assert_eq!(may_stop(&boards), [false, false, true]);
     boards[0].node.reached = 1;
-    assert!(plan::may_stop(0, &boards), "a board without a majority has none to lose");
+    assert!(may_stop(&boards)[0], "a board without a majority has none to lose");
 }
 
 #[test]
 fn all_that_is_missing_is_listed_at_once() {
     let application = Application { local_broker: Some(1883), needs: vec!["npm"], ..home() };
-    let text =
-        problems(Mode::Service, &application, &boards(&["free 5", "architecture armhf", "ancient yes"]));
+    let text = problems(
+        Mode::Service,
+        &application,
+        &boards(&["free-kib 5200", "architecture armhf", "ancient yes"]),
+    );
     for part in [
         "BROKER=HOST",
         "a has 5 MiB",
@@ -155,25 +171,29 @@ fn boards_that_do_not_belong_together_are_refused() {
     ] {
         assert!(of_service(&boards(facts)).contains(expected), "{expected}");
     }
-    let text =
-        problems(Mode::Swarm, &home(), &boards(&["node 1;swarm-node 1 a;swarm-node 4 shed", "node 2", ""]));
+    let text = problems(
+        Mode::Swarm,
+        &home(),
+        &boards(&["node 1;machine Ready 1 a;machine Ready 4 shed", "node 2", ""]),
+    );
     assert!(text.contains("b is in a Swarm, but") && text.contains("with shed"), "{text}");
 }
 
 #[test]
 fn snapshots_on_the_system_disk_get_a_warning() {
     let board = Facts::parse("a", "mount /mnt/backup");
-    let warns = |place: &str| {
-        checks::warning(&Settings { snapshots: place.to_owned(), ..Settings::default() }, &board).is_some()
-    };
-    assert_eq!(["/mnt/backups", "/mnt/backup", "s3://bucket", ""].map(warns), [true, false, false, false]);
+    let warns = |place| report::warning(place, &board).is_some();
+    let places = [Some("/mnt/backups/home"), Some("/mnt/backup/home"), Some("s3://bucket"), None];
+    assert_eq!(places.map(warns), [true, false, false, false]);
 }
 
 #[test]
 fn both_stacks_are_fitted_to_the_application() {
     for broker in [None, Some("b".to_owned())] {
-        let settings = Settings { snapshots: "/mnt".to_owned(), ..settings(Mode::Swarm, &boards(&[""; 3])) };
-        let application = Application { mosquitto: broker.clone(), ..home() };
+        let settings =
+            Settings { snapshots: Some("/mnt".to_owned()), ..settings(Mode::Swarm, &boards(&[""; 3])) };
+        let snapshots = settings.place_of_snapshots("home");
+        let application = Application { mosquitto: broker.clone(), snapshots, ports: vec![8090], ..home() };
         let secrets = vec![("secrets/1".to_owned(), PAGE_USERS_TARGET.to_owned())];
         let text = Stack { secrets, node: "n".to_owned(), broker }.text(&settings, &application);
         for part in [
@@ -187,6 +207,7 @@ fn both_stacks_are_fitted_to_the_application() {
         }
         assert!(!text.contains("functions") && !text.contains("MODULE") && !text.contains("8883"), "{text}");
         assert_eq!(text.contains("home-mosquitto-acl-b"), application.mosquitto.is_some());
+        assert_eq!(stack::ports_in(&text), application.ports);
     }
 }
 
@@ -205,8 +226,11 @@ fn only_the_broker_of_the_stack_gets_its_login() {
 #[test]
 fn ids_and_values_stay_text_in_a_remote_command() {
     let words = ["living room", "", "it's", "$(echo no)", "*", "a;b\nc", "~", "Küche"];
-    let output =
-        Command::new("sh").arg("-c").arg(format!("printf '%s|' {}", ssh::line_of(&words))).output().unwrap();
+    let output = Command::new("sh")
+        .arg("-c")
+        .arg(format!("printf '%s|' {}", calls::line_of(&words)))
+        .output()
+        .unwrap();
     assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("|") + "|");
 }
 
@@ -223,23 +247,25 @@ fn a_board_returns_only_to_the_binary_that_it_runs() {
         home=.
         installed() { echo current; }
         content() { echo "$1"; }
+        configure() { :; }
+        systemctl() { :; }
         write() { :; }
         copy() { :; }
-        install_folder() { printf returns; }
+        install_bundle() { printf returns; }
         start() { printf returns; }
         mkdir -p {previous,current}/app
-        touch previous/variables current/app/Cargo.toml
+        touch previous/snapshots current/app/Cargo.toml
         echo old >previous/fogfun
         echo "$0" >current/fogfun
-        restore
+        revert
     "#;
-    for steps in [include_str!("service.sh"), include_str!("swarm.sh")] {
-        let script = [include_str!("steps.sh"), steps, board].concat();
-        let restore = |binary| {
+    for steps in [include_str!("../service.sh"), include_str!("../swarm.sh")] {
+        let script = [include_str!("../survey.sh"), include_str!("../steps.sh"), steps, board].concat();
+        let revert = |binary| {
             let home = tempfile::tempdir().unwrap();
             let output = Command::new("bash").args(["-c", &script, binary]).current_dir(&home).output();
             String::from_utf8(output.unwrap().stdout).unwrap()
         };
-        assert_eq!(["old", "new"].map(restore), ["returns", ""]);
+        assert_eq!(["old", "new"].map(revert), ["returns", ""]);
     }
 }

@@ -1,0 +1,171 @@
+//! The option `--back`: fetches the previous version from a board, and makes a folder of it again.
+//!
+//! That folder is deployed like any other, so all boards get it, and keep their peers, broker and snapshots.
+//! No FogFun is a part of it, because an older one may not read newer data.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use fogfun_core::admin::wording::{count, quoted};
+use fogfun_core::admin::{Rename, Status};
+use fogfun_module::Specification;
+
+use super::application::Application;
+use super::calls::Call;
+use super::facts::{Facts, Kept, Slot, newest};
+use super::settings::{Mode, Settings};
+use super::ssh::Ssh;
+use super::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values, name_in_folder};
+use super::{placement, stack};
+use crate::cli::Failure;
+use crate::cli::temporary::TemporaryDirectory;
+
+const NONE: &str = "The boards have no previous version. They keep only one, and none after --back.\n\
+                    To run an older application, check it out and run `fogfun deploy`.";
+const OTHER_BINARY: &str = "The previous version has another binary, whose FogFun may not read the present data.\n\
+                            Build your old code with the present FogFun, and run `fogfun deploy`.";
+
+pub(super) struct Previous {
+    directory: TemporaryDirectory,
+}
+
+impl Previous {
+    pub(super) fn fetch(ssh: &Ssh, boards: &[Facts]) -> Result<Self, Failure> {
+        let (board, kept) = choose(boards)?;
+        let previous = Self { directory: TemporaryDirectory::guarded()? };
+        let archive = previous.path("archive.tar.gz");
+        fs::write(&archive, ssh.fetch(&board.login, &Call::Pack(kept.slot))?)?;
+        let mut tar = Command::new("tar");
+        tar.args(["-xz", "--no-same-owner", "-f"]).arg(&archive).arg("-C").arg(&previous.directory.path);
+        if !tar.status().is_ok_and(|status| status.success()) {
+            return Err(format!("tar cannot read the previous version from {}", board.login).into());
+        }
+        // The folder's links to virtual environments lead here.
+        fs::create_dir_all(previous.path("venv"))?;
+        fs::write(previous.path("venv/pyvenv.cfg"), "")?;
+        let running = newest(boards).and_then(|board| board.deployed.module.as_deref());
+        match refusal_of_renames(&previous.text("app/module.yaml"), running.unwrap_or_default()) {
+            Some(refusal) => Err(refusal.into()),
+            None => Ok(previous),
+        }
+    }
+
+    /// Returns the previous application, and those of the `remembered` values that stay.
+    pub(super) fn application(
+        &self,
+        settings: &Settings,
+        remembered: &Values,
+        boards: &[Facts],
+    ) -> Result<(Application, Values), Failure> {
+        let has_mosquitto = self.path("logins").exists();
+        let old = Values::of_variables(&self.text("variables"), settings.mode, has_mosquitto, boards)?;
+        let of_boards = newest(boards).and_then(|board| board.names.first());
+        let name =
+            if settings.name.is_empty() { of_boards.unwrap_or(&settings.name) } else { &settings.name };
+        let mut application = Application {
+            name: name.clone(),
+            folder: self.path("app"),
+            is_previous: true,
+            variables: old.variables,
+            snapshots: remembered.snapshots.clone(),
+            peers: placement::peers(settings, remembered.peers.as_deref(), boards),
+            ..Application::default()
+        };
+        let mut kept = Values::default();
+        if settings.mode == Mode::Swarm {
+            application.secrets = self.return_secrets()?;
+            application.ports = stack::ports_in(&self.text("stack.yaml"));
+        }
+        if has_mosquitto {
+            let before = remembered.broker.as_deref().or(old.broker.as_deref());
+            application.use_mosquitto(placement::broker(settings, name, before, boards));
+            // The devices keep their password.
+            let logins = self.text("logins");
+            application.logins =
+                logins.lines().filter(|it| !it.starts_with("devices:")).map(str::to_owned).collect();
+            kept.files.extend(remembered.files.clone().remove_entry(DEVICES_PASSWORD));
+        }
+        application.share_variables(&self.text("app/module.yaml"), settings.mode, boards);
+        Ok((application, kept))
+    }
+
+    /// Moves the secrets of a stack into the folder, and returns their paths there.
+    fn return_secrets(&self) -> io::Result<Vec<PathBuf>> {
+        let mounts = self.text("mounts");
+        let mut secrets = Vec::new();
+        for (file, target) in mounts.lines().filter_map(|line| line.split_once(' ')) {
+            if let Some((file, name)) = name_in_folder(file).zip(name_in_folder(target)) {
+                fs::rename(self.path(file), self.path("app").join(name))?;
+                secrets.push(PathBuf::from(name));
+            }
+        }
+        if self.path(stack::ACCESS_FILE).exists() && self.text(stack::ACCESS_FILE) != ALL_TOPICS {
+            fs::rename(self.path(stack::ACCESS_FILE), self.path("app").join(ACCESS_LIST))?;
+        }
+        Ok(secrets)
+    }
+
+    /// A missing file has no text.
+    fn text(&self, name: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.path(name)).unwrap_or_default()).into_owned()
+    }
+
+    fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.directory.path.join(name)
+    }
+}
+
+/// Returns the version to go back to, and a board that has it. An unfinished `--back` keeps its goal.
+pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, &Kept), String> {
+    if let Some(new) = boards.iter().find(|board| !board.has_application()) {
+        return Err(format!("{} has no application yet. Run `fogfun deploy`, or add --without.", new.login));
+    }
+    let is_running = |kept: &Kept| boards.iter().all(|board| board.version.as_ref() == Some(&kept.version));
+    let all = || boards.iter().flat_map(|board| board.deployed.kept.iter().map(move |kept| (board, kept)));
+    let candidates = all().filter(|(_, kept)| kept.slot == Slot::New || !is_running(kept));
+    let chosen = candidates.max_by_key(|(_, kept)| (kept.slot == Slot::New, kept.serial, kept.slot));
+    let (board, kept) = chosen.ok_or(NONE)?;
+    if all().any(|(_, other)| other.version == kept.version && other.has_other_binary) {
+        return Err(OTHER_BINARY.to_owned());
+    }
+    Ok((board, kept))
+}
+
+/// The node does not run the functions of an old module once their states have new names.
+pub(super) fn refusal_of_renames(previous: &str, running: &str) -> Option<String> {
+    let known = renames_in(previous);
+    let rename = renames_in(running).into_iter().find(|rename| !known.contains(rename))?;
+    let former = rename.name.as_ref().unwrap_or(&rename.function_type);
+    Some(format!(
+        "The running version has renamed `{former}` to `{}`, so the previous one would not find its states.\n\
+         Check out your old code, give it that rename with the two names swapped, and run `fogfun deploy`.",
+        rename.to
+    ))
+}
+
+/// Parses each document alone, because the others need variables and the wiring of `app.py`.
+fn renames_in(module: &str) -> Vec<Rename> {
+    let parse = |document: &str| Specification::parse("module.yaml", document, &|_| None).ok();
+    let declared = module.split("\n---").filter_map(parse).flat_map(|document| document.renames);
+    declared.map(|rename| Rename::clone(&rename)).collect()
+}
+
+/// Names the dead letters of each function, with the command that sends them again.
+pub(super) fn dead_letters(status: &Status, login: &str) -> Vec<String> {
+    let mut letters = BTreeMap::<&str, u64>::new();
+    for group in status.dead_letters().filter(|group| group.kind.is_empty() && group.letters > 0) {
+        *letters.entry(&group.of).or_default() += group.letters;
+    }
+    let advice = |(function_type, letters): (&str, u64)| {
+        let selection = format!("--type {}", quoted(function_type));
+        let on = format!("--on {}", quoted(login));
+        format!(
+            "`{function_type}` has {}. To see them, and to send them again:\n    \
+             fogfun dlq list {selection} {on}\n    fogfun dlq retry {selection} --yes {on}",
+            count(letters, "dead letter")
+        )
+    };
+    letters.into_iter().map(advice).collect()
+}

@@ -1,0 +1,59 @@
+# What `--on` and `fogfun logs` run on a board. calls.rs adds the line that calls one function.
+
+# export_bucket_keys FILE...: sets the variables for s3:// as the service has them.
+export_bucket_keys() {
+    while IFS= read -r assignment; do
+        export "${assignment?}"
+    done < <(cat "$@" 2>/dev/null | sed -nE "s/^(AWS_[A-Z_]+)=[\"']?([^\"']*)[\"']?\$/\\1=\\2/p")
+}
+
+# in_service PROGRAM LOGIN WORD...
+in_service() {
+    export_bucket_keys /etc/default/fogfun /etc/fogfun/deploy.env
+    FOGFUN_ON=$2 "$1" "${@:3}"
+}
+
+# in_container ID LOGIN WORD...
+in_container() {
+    terminal=
+    [ ! -t 0 ] || terminal=--tty
+    docker exec --interactive $terminal --env "FOGFUN_ON=$2" "$1" /fogfun "${@:3}"
+}
+
+latest_container() { docker ps --latest --quiet --filter 'name=_fogfun\.' 2>/dev/null; }
+
+# logs LINES FOLLOW: FOLLOW is --follow, or empty.
+logs() {
+    if [ "$(latest_container)" ] && ! systemctl --quiet is-active fogfun 2>/dev/null; then
+        container_log "$@"
+    elif systemctl cat fogfun >/dev/null 2>&1; then
+        service_log "$@"
+    else
+        echo "This machine has neither FogFun's service nor a container of its stack." >&2
+        return 3
+    fi
+}
+
+service_log() {
+    if compgen -G '/run/log/journal/*/system.journal' >/dev/null; then
+        echo 'This board keeps its log in RAM, as Raspberry Pi OS does, so a reboot erases it.' \
+            'To keep it, see docs/reference/deploy.md.' >&2
+    fi
+    # The last lines of a process that has ended lack the unit, but have the identifier.
+    journalctl --no-pager --no-hostname --lines="$1" ${2:+"$2"} SYSLOG_IDENTIFIER=fogfun + UNIT=fogfun.service
+}
+
+# An update replaces the container. Its successor gets five minutes to appear.
+container_log() {
+    shown=$(latest_container)
+    docker logs --tail "$1" ${2:+"$2"} "$shown" 2>&1 || return
+    [ "$2" ] || return 0
+    for _ in {1..300}; do
+        sleep 1
+        latest=$(latest_container)
+        if [ "$latest" ] && [ "$latest" != "$shown" ] && [ "$(docker ps --quiet --filter "id=$latest" --filter status=created)" = '' ]; then
+            container_log all "$2"
+            return
+        fi
+    done
+}

@@ -1,0 +1,28 @@
+//! Asks for a password on the controlling terminal, so standard input and output may be redirected.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+
+const CTRL_C: u8 = 3;
+/// Linux ends a terminal's line at this length.
+const LINE_BYTES_MAX: usize = 4096;
+
+/// Returns the typed line without its end. Ctrl-C and Ctrl-D are the error [`ErrorKind::Interrupted`].
+pub(super) fn ask(prompt: &str) -> io::Result<Vec<u8>> {
+    let mut terminal = File::options().read(true).write(true).open("/dev/tty")?;
+    let before = tcgetattr(&terminal)?;
+    let mut silent = before.clone();
+    // As a signal, Ctrl-C would leave the terminal without its echo. So it ends the line instead.
+    silent.local_modes -= LocalModes::ECHO | LocalModes::ISIG;
+    silent.local_modes |= LocalModes::ICANON;
+    silent.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;
+    tcsetattr(&terminal, OptionalActions::Now, &silent)?;
+    let mut line = vec![0; LINE_BYTES_MAX];
+    let count = terminal.write_all(prompt.as_bytes()).and_then(|()| terminal.read(&mut line));
+    tcsetattr(&terminal, OptionalActions::Now, &before)?;
+    terminal.write_all(b"\n")?;
+    line.truncate(count?);
+    if line.pop() == Some(b'\n') { Ok(line) } else { Err(ErrorKind::Interrupted.into()) }
+}

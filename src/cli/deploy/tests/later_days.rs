@@ -1,0 +1,273 @@
+//! Tests what `deploy` decides on boards that have a past: remembered settings, new cards, and the way back.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::Status;
+use serde_json::{Value, json};
+
+use super::super::env_file::Variables;
+use super::super::on::Target;
+use super::super::values::{self, Values};
+use super::super::{back, placement, watch};
+use super::*;
+use crate::cli::help;
+
+fn variables(pairs: &[(&str, &str)]) -> Variables {
+    pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+fn with_variables(text: &str) -> String {
+    format!("name home;deployed-variables {}", BASE64_STANDARD.encode(text))
+}
+
+/// The cluster of a, b and c, in which a has a new card, and b is active.
+fn with_new_card(old: &str) -> Vec<Facts> {
+    let mut all = cluster(["", old, old]);
+    all[0] = boards(&["hostname a"]).remove(0);
+    all[1].node.role = Role::Active;
+    all[1].node.reached = 2;
+    all
+}
+
+#[test]
+fn an_unknown_fact_is_no_obstacle() {
+    let board =
+        Facts::parse("a", &format!("{FRESH};free-kib ?").replace("free-kib 9", "9").replace(';', "\n"));
+    assert_eq!(board.free_mib, None);
+    assert_eq!(problems(Mode::Service, &home(), &[board]), "");
+}
+
+#[test]
+fn dockers_command_is_named_where_it_is_a_package() {
+    let facts = ["lacks-docker-cli yes", "has docker.io;lacks-docker-cli yes", ""];
+    let text = problems(Mode::Swarm, &home(), &boards(&facts));
+    assert!(text.contains("a lacks docker.io, docker-cli. b lacks docker-cli. c lacks docker.io."), "{text}");
+}
+
+#[test]
+fn the_users_variables_come_back_from_a_board_as_they_were_sent() {
+    for mode in [Mode::Service, Mode::Swarm] {
+        let own = variables(&[("A", r#"a\n "b" #c $d"#), ("TZ", "UTC"), ("EMPTY", "")]);
+        let text = values::encode(&own, &variables(&[("BROKER", "10.0.0.1")]), mode);
+        let board = boards(&[&format!("{};variable TZ=UTC;mosquitto yes", with_variables(&text))]);
+        let remembered = Values::remembered(mode, &board).unwrap();
+        assert_eq!((remembered.variables, remembered.broker.as_deref()), (own, Some("10.0.0.1")));
+    }
+}
+
+#[test]
+fn what_an_earlier_deploy_has_derived_is_not_the_users() {
+    let facts = format!("{};variable TZ=UTC;mosquitto yes", with_variables("A=1\nBROKER=b\nTZ=UTC\n"));
+    let remembered = Values::remembered(Mode::Swarm, &boards(&[&facts])).unwrap();
+    assert_eq!(remembered.variables, variables(&[("A", "1")]));
+}
+
+#[test]
+fn a_board_that_has_missed_a_deployment_does_not_bring_a_setting_back() {
+    let old = format!("{};serial 4;snapshots /old", with_variables("GONE=1"));
+    let new = format!("{};serial 5", with_variables("A=1"));
+    let boards = cluster([&old, &new, &new]);
+    let remembered = Values::remembered(Mode::Service, &boards).unwrap();
+    assert_eq!((remembered.variables, remembered.snapshots), (variables(&[("A", "1")]), None));
+    let goal = Goal::new("old".to_owned(), None, &settings(Mode::Service, &boards), &home(), &boards);
+    assert_eq!((goal.serial, goal.snapshots_of(&boards[0])), (5, None));
+}
+
+#[test]
+fn only_unset_removes_a_setting_and_no_value_is_shown() {
+    let before = Values {
+        variables: variables(&[
+            ("KEPT", "secret"),
+            ("GONE", "secret"),
+            ("NEW", "secret"),
+            ("SAME", "secret"),
+        ]),
+        files: [("page-users".to_owned(), b"secret".to_vec())].into(),
+        snapshots: Some("/mnt/home".to_owned()),
+        ..Values::default()
+    };
+    let own = variables(&[("NEW", "other secret"), ("SAME", "secret"), ("ADDED", "secret")]);
+    let settings = Settings { unset: vec!["GONE".to_owned()], ..Settings::default() };
+    let kept = before.kept(&settings, &own, &|_| false);
+    let mut after = kept.clone();
+    after.variables.extend(own);
+    let expected = [
+        "add     ADDED",
+        "remove  GONE",
+        "keep    KEPT (only on the boards)",
+        "change  NEW",
+        "keep    page-users (only on the boards)",
+        "keep    snapshots: /mnt/home (only on the boards)",
+    ];
+    assert_eq!(before.changes(&after, &kept), expected);
+}
+
+#[test]
+fn a_file_of_a_board_never_leads_out_of_the_folder() {
+    let names = ["/etc/fogfun/tls/a.key", PAGE_USERS_TARGET, "/run/secrets/mqtt-password", "../a.key"];
+    assert_eq!(names.map(values::name_in_folder), [Some("tls/a.key"), Some("page-users"), None, None]);
+}
+
+#[test]
+fn the_broker_keeps_its_address_while_a_board_may_have_it() {
+    let boards = with_new_card("other-address vpn");
+    let all = settings(Mode::Swarm, &boards);
+    let broker = |settings, before| placement::broker(settings, "home", before, &boards[..]).unwrap();
+    assert_eq!(
+        [Some("a"), Some("vpn"), Some("gone"), None].map(|it| broker(&all, it)),
+        ["a", "vpn", "a", "a"]
+    );
+    let without = Settings { absent: vec!["d".to_owned()], ..all.clone() };
+    assert_eq!(broker(&without, Some("d")), "d");
+
+    let at = |address: &str| Values { broker: Some(address.to_owned()), ..Values::default() };
+    let texts = report::announcements(&all, &at("gone"), &at("a"), &Values::default()).join("\n");
+    assert!(texts.contains("The broker moves from gone to a"), "{texts}");
+}
+
+#[test]
+fn peers_stay_if_another_computer_has_other_names_for_the_boards() {
+    let boards = cluster(["hostname x", "hostname y", "hostname z"]);
+    let peers = |before| placement::peers(&settings(Mode::Service, &boards), before, &boards).unwrap();
+    assert_eq!([Some("z,y,x"), Some("x,y,lost"), None].map(peers), ["z,y,x", "a,b,c", "a,b,c"]);
+}
+
+#[test]
+fn a_new_card_takes_its_place_before_another_board_stops() {
+    assert_eq!(
+        plan(Mode::Service, &with_new_card("build 1")),
+        "install a, prepare a, start a, take a, install cb, prepare cb, start cb, wait acb, clean acb"
+    );
+    let boards = with_new_card("version new;stack new;node 2;machine Down 1 a;machine Ready 2 b");
+    let settings = settings(Mode::Swarm, &boards);
+    let steps = plan::steps(&settings, &Goal { broker: Some(0), ..goal(Mode::Swarm) }, &files(), &boards);
+    assert_eq!(
+        outline(&steps, &boards),
+        "remove b, join a, install a, prepare a, start a, start a, take a, wait acb, clean acb"
+    );
+    assert_eq!(
+        (steps[4].action, plan::lost_machines(&settings, &boards)),
+        (Action::Broker, vec!["1".to_owned()])
+    );
+}
+
+#[test]
+fn a_board_that_may_return_is_never_replaced() {
+    let boards = with_new_card("node 2;machine Down 4 shed");
+    let all = settings(Mode::Swarm, &boards);
+    let without = Settings { absent: vec!["d".to_owned()], ..all.clone() };
+    let lost = |settings, away: &[&str]| {
+        let away: Vec<String> = away.iter().map(|name| (*name).to_owned()).collect();
+        plan::member_to_replace(&away, settings, &boards).cloned()
+    };
+    assert_eq!(lost(&all, &["shed", "a"]).unwrap(), "a");
+    assert_eq!(lost(&all, &["c", "shed"]).unwrap(), "shed");
+    assert_eq!(lost(&without, &["shed"]), None);
+    assert!(plan::lost_machines(&without, &boards).is_empty());
+}
+
+#[test]
+fn the_same_version_is_installed_again_where_it_does_not_serve() {
+    let mut boards = cluster(["version new", "version new;lost-packages yes", "version new"]);
+    boards[2].node.has_idle_program = true;
+    assert_eq!(plan(Mode::Service, &boards), "prepare bca, start bc, wait bca, clean bca");
+}
+
+#[test]
+fn without_a_dead_board_the_others_stop_one_by_one() {
+    let mut boards = cluster([""; 3]);
+    let settings = Settings { absent: vec!["c".to_owned()], ..settings(Mode::Service, &boards) };
+    boards.pop();
+    assert_eq!(checks::problems(&settings, &home(), &files(), &boards), [""; 0]);
+    assert!(plan::may_stop(0, &settings, &boards));
+    boards[1].node.role = Role::Waiting;
+    assert!(!plan::may_stop(0, &settings, &boards));
+    let none = Values::default();
+    let text = report::announcements(&settings, &none, &none, &none).concat();
+    assert!(text.contains("will pause") && text.contains("A rename waits"), "{text}");
+}
+
+#[test]
+fn a_restore_comes_before_any_start_and_refuses_state() {
+    let restore = |mode, facts: &[&str]| {
+        let boards = boards(facts);
+        let settings = Settings { restore: Some("file".to_owned()), ..settings(mode, &boards) };
+        let problems = checks::problems(&settings, &home(), &files(), &boards).concat();
+        (
+            outline(&plan::steps(&settings, &goal(mode), &files(), &boards), &boards),
+            problems.contains("has state"),
+        )
+    };
+    assert!(restore(Mode::Service, &[""; 3]).0.contains("prepare abc, restore a, start abc"));
+    assert!(restore(Mode::Swarm, &[""; 3]).0.contains("prepare abc, restore a, deploy a"));
+    assert!(restore(Mode::Service, &["", "data yes", ""]).1);
+    assert!(restore(Mode::Swarm, &["", "", "volume home_data"]).1);
+    assert!(restore(Mode::Service, &["data yes;restored other"]).1);
+    let (steps, is_refused) = restore(Mode::Service, &["data yes;restored file"]);
+    assert!(!is_refused && !steps.contains("restore"), "{steps}");
+}
+
+#[test]
+fn back_leads_to_the_version_before_the_latest() {
+    let goal = |facts: [&str; 3]| back::choose(&cluster(facts)).map(|(_, kept)| kept.version.clone());
+    let back = "kept back one 1 same";
+    assert_eq!(goal(["kept back zero 0 same", back, ""]).unwrap(), "one", "a has missed a version");
+    let staged = format!("{back};kept previous old 2 same");
+    assert_eq!(goal([&staged; 3]).unwrap(), "one", "a failed run has returned by itself");
+    assert_eq!(goal([&staged, &format!("{staged};version new"), &staged]).unwrap(), "old");
+    assert_eq!(goal(["kept new old 0 same;kept previous bad 3 same"; 3]).unwrap(), "old");
+    assert!(goal([""; 3]).unwrap_err().contains("no previous version"));
+    assert!(goal([back, "kept back one 1 other", back]).unwrap_err().contains("another binary"));
+}
+
+#[test]
+fn back_is_refused_only_across_a_new_rename() {
+    let module = "kind: fogfun.mqtt.v1/broker\nspec: {address: '${BROKER}'}\n";
+    let renamed =
+        format!("{module}---\nkind: fogfun.state.v1/rename\nspec: {{function: a/new, formerly: a/old}}\n");
+    assert!(back::refusal_of_renames(module, &renamed).unwrap().contains("`a/old` to `a/new`"));
+    assert_eq!(back::refusal_of_renames(&renamed, &renamed), None);
+    assert_eq!(back::refusal_of_renames(&renamed, module), None);
+}
+
+/// A node that has run for a minute, and whose function a/f has got `calls`.
+fn node(calls: u64, failure: Option<&str>) -> Status {
+    let function =
+        json!({ "function_type": "a/f", "in": calls, "invocation_failures": u64::from(failure.is_some()) });
+    let last_error = failure.map_or(Value::Null, |cause| format!("a/f/x at url, attempt 1: {cause}").into());
+    let worker = json!({ "functions": [function], "endpoints": [{ "last_error": last_error }] });
+    json!({ "node": { "uptime_ms": 60_000 }, "workers": [worker] }).into()
+}
+
+#[test]
+fn only_a_failure_of_a_new_kind_blames_the_update() {
+    let bad_reading = node(9, Some("ValueError: 'x' is no number (app.py, line 9, in pulse: float(text))"));
+    let moved = node(9, Some("ValueError: 'yy' is no number (app.py, line 12, in pulse: float(text))"));
+    let typo = node(9, Some("NameError: name 'whh' is not defined (app.py, line 9, in pulse: whh)"));
+    let blames = |before, now| !watch::new_failures(before, now).is_empty();
+    let well = node(9, None);
+    assert!(blames(Some(&well), &typo) && blames(Some(&bad_reading), &typo) && blames(None, &typo));
+    assert!(!blames(Some(&bad_reading), &moved) && !blames(Some(&typo), &well));
+}
+
+#[test]
+fn a_quiet_home_is_not_kept_waiting() {
+    let seconds = |(before, now)| watch::time(Some(&node(before, None)), &node(now, None)).as_secs();
+    assert_eq!([(0, 0), (2, 0), (60, 0), (0, 1)].map(seconds), [1, 1, 6, 6]);
+}
+
+#[test]
+fn the_parsed_command_decides_which_boards_are_asked() {
+    for (line, target) in [
+        ("why --find --erase", Target::Journals),
+        ("why --erase", Target::Named),
+        ("why -- --since", Target::LatestCalls),
+        ("why --since 3h --json", Target::OneJournal),
+        ("status --data d", Target::Status),
+        ("status --json", Target::Named),
+        ("snapshot list", Target::Place),
+        ("cluster add", Target::Active),
+    ] {
+        let words: Vec<&str> = line.split(' ').collect();
+        assert_eq!(Target::of(&help::parse("fogfun", &words).unwrap().command).unwrap(), target, "{line}");
+    }
+}

@@ -1,0 +1,137 @@
+//! Promise: on later days, `deploy` loses no setting, tells a version that fails, and has a way back.
+//!
+//! The board of `board.sh` runs the real scripts and a real node. It has no network, and gets protobuf from the
+//! laptop. `tests/trials/deploy` has several boards with systemd or Docker.
+
+use std::process::Command;
+
+use crate::support::fetched::{is_there, python_sdk};
+use crate::support::skipped::skipped;
+use crate::support::{program, scratch};
+
+#[test]
+fn the_board_keeps_what_another_folder_lacks_until_it_is_unset() {
+    on_board(
+        r#"echo 'export UNIT="Wh #1" # since May' >deploy.env
+        printf Garden7 >cloud-token
+        deploy 0 attic --snapshots /run/share
+        counts '1 Wh #1 Garden7'
+
+        mkdir ../clone && cp app.py ../clone && cd ../clone
+        deploy 0 attic
+        said 'keep    UNIT' && said 'keep    cloud-token' && said 'keep    snapshots' && said already || exit 1
+        ! said Garden7 && ! said Wh || exit 1
+
+        echo 'assert os.getcwd().endswith("clone")' >>app.py
+        deploy 1 --snapshots /run/other --unset UNIT
+        ! grep -r /run/other deploy.conf /etc/default/fogfun /etc/systemd/system/fogfun.service.d || exit 1
+        counts '2 Wh #1 Garden7'
+
+        cp ../home/app.py .
+        deploy 0 --unset UNIT --unset cloud-token --unset snapshots
+        counts '3 none False'
+        ! grep -r /run/share /etc/default/fogfun /etc/systemd/system/fogfun.service.d"#,
+    );
+}
+
+#[test]
+fn a_version_whose_calls_fail_is_named_and_can_be_taken_back() {
+    on_board(
+        r#"echo UNIT=Wh >deploy.env
+        deploy 0 attic
+        deploy 1 --back
+        (set +x; while sleep 0.2; do call note || true; done) >/dev/null 2>&1 &
+        echo UNIT=kWh >deploy.env
+        sed -i 's/len("noted")/lenn("noted")/' app.py
+        deploy 4
+        said Traceback && said "name 'lenn' is not defined" && said 'fogfun deploy --back' || exit 1
+        until "$FOGFUN" dlq list --on attic | grep lenn; do sleep 1; done
+        kill $!
+
+        deploy 0 --back
+        said 'change  UNIT' && said 'fogfun dlq retry --type home/room --yes --on attic' || exit 1
+        counts '1 Wh False'
+        sed -i 's/total/count_of_calls/' app.py
+        deploy 0 --dry-run
+        grep '^warning: app.py.*total' ../said
+        deploy 1 --back
+        said 'no previous version'"#,
+    );
+}
+
+#[test]
+fn a_new_card_continues_from_a_snapshot_with_one_command() {
+    on_board(
+        r#"deploy 0 attic
+        counts '1 none'
+        "$FOGFUN" snapshot create - --on attic >backup
+        deploy 1 --restore backup
+        said 'has state'
+
+        new_card
+        head -c -9 backup >../damaged
+        deploy 1 --restore ../damaged
+        test ! -e /opt/fogfun
+        deploy 0 --restore backup
+        counts '2 none'
+        ! find /opt/fogfun -name backup | grep ."#,
+    );
+}
+
+#[test]
+fn a_share_may_belong_to_the_user_of_another_board() {
+    on_board(
+        r#"deploy 0 attic
+        counts '1 none'
+        install -d -o 4001 /run/share/home
+        "$FOGFUN" snapshot create /run/share/home --on attic
+        chown 4001 /run/share/home/*
+        echo 'FOGFUN_OPTIONS=--every 1s' >>/etc/default/fogfun
+        deploy 0 --snapshots /run/share
+        test "$(stat -c %u /run/share/home)" = 4001
+        until [ "$("$FOGFUN" snapshot list --on attic | grep -c '\.snapshot')" -gt 1 ]; do
+            ! grep 'no snapshot' /run/log || exit 1
+            sleep 1
+        done"#,
+    );
+}
+
+#[test]
+fn a_package_waits_for_the_lock_of_dpkg() {
+    on_board(
+        r#"mkdir -p ../package/DEBIAN ../release
+        printf '%s\n' 'Package: stand-in' 'Version: 1' 'Architecture: all' >../package/DEBIAN/control
+        dpkg-deb --build ../package "../release/fogfun_1+29990101_$(dpkg --print-architecture).deb"
+        holder='import fcntl, time
+with open("/var/lib/dpkg/lock-frontend", "w") as lock:
+    fcntl.lockf(lock, fcntl.LOCK_EX)
+    open("/run/locked", "w")
+    while "Waiting for another program" not in open("../said").read():
+        time.sleep(0.1)'
+        touch ../said
+        python3 -c "$holder" &
+        until [ -e /run/locked ]; do sleep 0.1; done
+        deploy 0 attic --release ../release
+        dpkg --status stand-in"#,
+    );
+}
+
+/// Runs a script in the folder of an application. All its processes end with it, or after ten minutes.
+fn on_board(script: &str) {
+    let Some(python) = is_there("the python SDK", python_sdk()) else { return };
+    let home = scratch("deployed");
+    let isolated = |script: &str| {
+        let mut command = Command::new("timeout");
+        command.args(["-sKILL", "600", "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child"]);
+        command.args(["--mount-proc", "bash", "-ec", script]).current_dir(home.path());
+        command.env("FOGFUN", env!("CARGO_BIN_EXE_fogfun")).env("LAPTOP_PYTHON", python.parent().unwrap());
+        command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python")).output().unwrap()
+    };
+    let needs = "/usr/bin/python3 -c 'import venv'; command -v dpkg adduser setpriv
+        mkdir upper work; mount -t overlay -o lowerdir=/etc,upperdir=upper,workdir=work board /etc";
+    if program("ip").is_none() || !isolated(needs).status.success() {
+        return skipped("a board needs root, overlays, iproute2, and Debian with its Python");
+    }
+    let output = isolated(&format!("exec 2>&1\n{}{script}", include_str!("board.sh")));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
