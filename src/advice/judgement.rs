@@ -46,6 +46,8 @@ use intake::of_intake;
 use programs::of_programs;
 use serde::Serialize;
 
+use crate::methods::only_skipping;
+
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
     /// The answer in one sentence, without a full stop.
@@ -238,6 +240,7 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     let away = || status.connectors().find(|connector| !connector.is_connected());
     let behind = || status.functions().find(|function| function.lag_seconds.saturating_mul(1000) >= GRACE_MS);
     let retried = || status.functions().find(|it| it.ids_failing > 0 && it.num_backlog > 0);
+    let skipping = || only_skipping(status).into_iter().next();
     let moving = status.flink().filter(|flink| !flink.is_here() && !flink.has_moved());
     let unheard = || status.flink().filter(|flink| flink.has_moved() && flink.round_trip_ms.is_none());
     moving
@@ -251,6 +254,9 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
         .or_else(|| unheard().map(|_| "an answer from Flink".to_owned()))
         .or_else(|| progress::awaited(status, clock))
         .or_else(|| board().map(|board| format!("a connection to the board {board}")))
+        .or_else(|| {
+            skipping().map(|it| format!("a record that `{}` of {} does not skip", it.name, it.function_type))
+        })
 }
 
 fn of_storage(node: &HostStatus) -> Vec<Need> {
@@ -467,6 +473,18 @@ mod tests {
         let control = NodeStatus { epoch_committed: 7, clock: "proven".into(), ..control };
         let node = json!({ "serving": true, "runtime_ms": 1_000_000, "control": control, "store": {} });
         judge(&json!({ "node": node, "workers": workers }).into(), WALL_MS)
+    }
+
+    #[test]
+    fn a_method_that_has_only_skipped_records_is_in_the_headline_but_no_need() {
+        let with = |has_taken_record: bool| {
+            let mut method = json!({ "function_type": "a/f", "name": "m", "skipped": 9 });
+            method["has_taken_record"] = has_taken_record.into();
+            let worker = serde_json::from_value(json!({ "endpoints": [{ "methods": [method] }] })).unwrap();
+            judged(NodeStatus::default(), vec![worker]).headline
+        };
+        assert_eq!(with(false), "Running, and waiting for a record that `m` of a/f does not skip");
+        assert_eq!(with(true), "All is well");
     }
 
     #[test]

@@ -59,7 +59,8 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         rows.insert(0, ("Data", format!("in RAM, so a reboot erases all state: {command}")));
     }
     lines.extend(
-        rows.iter().map(|(name, text)| format!("{}{text}", paint(&format!("{name:<11}"), FAINT, colour))),
+        rows.iter()
+            .map(|(name, text)| format!("{}{text}", paint(&format!("{name:<NAME_CHARS$}"), FAINT, colour))),
     );
     if !arguments.all {
         let command = with_data("fogfun status --all", &arguments.data);
@@ -165,7 +166,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         ("Memory", format!("{memory} of {}", bytes(status.sum(|worker| worker.memory_bytes_max)))),
         ("Storage", format!("{written} written since the start")),
     ];
-    rows.splice(2..2, skipped(status).into_iter().map(|words| ("Skipped", words)));
+    rows.splice(2..2, skipped(status).iter().flat_map(|words| wrapped_row("Skipped", words)));
     rows.extend(node.journal.as_ref().map(|journal| ("Journal", journal_words(journal))));
     rows.extend(catch_up(status).map(|words| ("Catch-up", words)));
     rows.extend(super::listener::rows(status));
@@ -192,10 +193,14 @@ fn skipped(status: &Status) -> Vec<String> {
             count => format!("all {} records", grouped(count)),
         };
         let reason = method.skip_reason.unwrap_or_default();
-        let words = format!("{records} for `{}` of {}, as on {reason}", method.name, method.function_type);
-        printable(&words, &[]).to_string()
+        format!("{records} for `{}` of {}, as on {reason}", method.name, method.function_type)
     };
     only_skipping(status).into_iter().map(describe).collect()
+}
+
+fn wrapped_row(name: &'static str, words: &str) -> Vec<(&'static str, String)> {
+    let names = std::iter::once(name).chain(std::iter::repeat(""));
+    names.zip(wrap(words, LINE_CHARS_MAX - NAME_CHARS)).collect()
 }
 
 fn journal_words(journal: &JournalStatus) -> String {
@@ -331,6 +336,8 @@ fn flatten(path: &str, value: &Value, rows: &mut Vec<Vec<String>>) {
 const NEEDS_MAX: usize = 2;
 /// Longer lines are hard to read.
 const LINE_CHARS_MAX: usize = 100;
+/// The width of the column with the names of the rows.
+const NAME_CHARS: usize = 11;
 const INDENT: &str = "  ";
 
 #[cfg(test)]

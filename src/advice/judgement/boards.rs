@@ -74,7 +74,7 @@ fn of_admission(cluster: &ClusterStatus) -> Option<Need> {
         let text =
             "This board is a spare: it replaces a board that has been unreachable for `--replace-after` (default: 10 minutes)"
                 .to_owned();
-        let advice = "If a board is lost, just wait. To replace it now, restart the remaining boards one by one with `--replace-after 10s`. To enlarge the cluster instead, start two new boards and run `fogfun cluster add` on the active board.";
+        let advice = "If a board is lost, just wait. To replace it now, run `fogfun cluster remove NAME` on the active board. To enlarge the cluster instead, start two new boards and run `fogfun cluster add` on the active board.";
         return Some(Need::new(AlarmKind::SpareBoard, text, advice));
     }
     if cluster.joins {

@@ -47,7 +47,11 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
             }
             None if failing.is_none() => {
                 let text = format!("{} has not answered a call yet (at {url})", address.unwrap_or("A function"));
-                let advice = "Its messages wait. If it is not meant to take this long, fix it, and restart its server; the node restarts a `program` by itself.";
+                let advice = if endpoint.program.is_some() {
+                    "Its messages wait. If it is not meant to take this long, look for a call without a timeout, or one that blocks in an `async` function. The node restarts a hung program by itself."
+                } else {
+                    "Its messages wait. If it is not meant to take this long, fix it, and restart its server."
+                };
                 Need::new(AlarmKind::EndpointSlow, text, advice)
             }
             None => {

@@ -1,7 +1,7 @@
 //! Shows what a Python application finds in itself at each reload, and keeps its declarations.
 //!
-//! An edit that endangers stored data does not replace the kept declarations before `dev` ends. So its warning
-//! returns at each save and in `check`, and goes away as soon as the edit is undone or has its remedy.
+//! An edit that endangers stored data does not replace the kept declarations before `dev` ends. So its
+//! warning returns at each save and in `check`, and goes away as soon as the edit has its remedy.
 
 use std::path::Path;
 

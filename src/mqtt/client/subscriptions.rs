@@ -20,8 +20,8 @@
 //! A record published while the subscription existed arrives without RETAIN, so such a change is never
 //! mistaken for a repeat.
 //!
-//! **Filters that overlap** each get a SUBSCRIBE with their [identifier](crate::routes). Those that the broker
-//! has already come first: a copy without an identifier must be the only copy of its record.
+//! **Filters that overlap** each get a SUBSCRIBE with their [identifier](crate::routes). Those that the
+//! broker has already come first: a copy without an identifier must be the only copy of its record.
 //!
 //! **An egress** subscribes only to Home Assistant's birth message, and works without it. So it reports a
 //! refusal as an event, not as an error, and rarely asks again: some brokers refuse by disconnecting.

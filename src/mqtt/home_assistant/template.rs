@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 
 use crate::config::{Entity, Format};
 
-/// Whether the announcement names `true` and `false` as payloads. A light or a fan keeps `ON` and `OFF`, which
-/// its commands may have to be.
+/// Whether the announcement names `true` and `false` as payloads. A light or a fan keeps `ON` and `OFF`,
+/// which its commands may have to be.
 pub(super) fn announces_bools(entity: &Entity) -> bool {
     matches!(entity.component.as_str(), "binary_sensor" | "switch")
 }

@@ -196,7 +196,9 @@ fn a_filter_that_overlaps_another_gets_retained_and_new_records_once_and_leaves_
     rig.live();
     assert_eq!(rig.ear.take(), ["status old"]);
 
-    rig.change_module(&MODULE.replace("number/{id}', format: number", "{id}/status', format: text"));
+    let overlapping = MODULE.replace("number/{id}', format: number", "{id}/status', format: text");
+    // The result `out/status` would match the new filter too.
+    rig.change_module(&overlapping.replace("out/{caller.id}", "out/{caller.id}/text"));
     rig.live();
     assert_eq!(rig.ear.take(), ["in old"]);
     rig.publish("in/status", "new", 0);
