@@ -105,7 +105,7 @@ class Reading(unittest.TestCase):
             harness.state("home/device", "x", "kept")
 
     def test_a_time_has_the_offset_of_the_applications_zone(self) -> None:
-        spellings = ["2026-07-01T21:00:00", 1782964800, "2026-07-02T04:00:00.000Z"]
+        spellings = ["2026-07-01T21:00:00", 1782964800, 1782964800000, "2026-07-02T04:00:00.000Z"]
         self.check("*, value: datetime", *(({"value": it}, "2026-07-01 21:00:00-07:00") for it in spellings))
         self.check("value: datetime", ("0001-01-01T00:00:00Z", "0001-01-01 00:00:00+00:00"))
 
@@ -119,6 +119,17 @@ class MisspeltKeys(unittest.TestCase):
     def test_a_skipped_record_names_the_nearest_key(self) -> None:
         effects = harness_with("*, power: bool").publish("in/x/y", {"Time": 1, "POWER": "ON"})
         self.assertRegex(effects.skipped[0], r'needs `power`, but the record has Time, POWER.*Key\("POWER"\)')
+
+    def test_a_key_that_is_nested_is_named(self) -> None:
+        for parameter in ["*, Power: float", "*, watts: Annotated[float, Key('ENERGY.Power')]"]:
+            effects = harness_with(parameter).publish("in/x/y", {"ENERGY": {"Power": 1}})
+            self.assertIn('`Power` is within "ENERGY"', effects.skipped[0])
+        with self.assertWarnsRegex(UserWarning, '`value` is within "ENERGY"'):
+            harness_with("*, value: float = 0").publish("in/x/y", {"ENERGY": {"value": 1}})
+
+    def test_a_text_that_takes_the_object_with_its_key_is_named(self) -> None:
+        with self.assertWarnsRegex(UserWarning, r"write `\*` before it"):
+            harness_with("value: str").publish("in/x/y", {"value": "ON"})
 
     def test_a_default_does_not_hide_a_key_that_nearly_matches(self) -> None:
         harness = harness_with("value: Params")

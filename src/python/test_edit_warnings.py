@@ -8,7 +8,7 @@ import unittest
 from test_lost_code import run_in
 
 METER = """from dataclasses import dataclass
-from datetime import date, datetime
+from datetime import date, datetime; from enum import Enum
 from typing import *
 from fogfun import *
 app = App("home")
@@ -30,6 +30,8 @@ class Meter(Function, app=app, id="main"):
     def remind(self, who: str, what: str, urgent: bool = False): pass
     @on_window(3600)
     def hours(self, hour): pass
+    level: Optional[Enum("Level", "LOW HIGH")] = None
+    kept: int = Field(0, expires=60)
 """
 COMPARE = """import json, pathlib
 from fogfun._schema import changes, declarations
@@ -78,6 +80,12 @@ class EditWarnings(unittest.TestCase):
             ("urgent: bool = False", "urgent: bool", "may lack `urgent`"),
             ("urgent", "loud", r'`urgent` is gone.*Key\("urgent"\)'),
             ("what: str", "what: int", r"Meter.remind\(what\) was `str`"),
+            ("LOW HIGH", "LOW MID HIGH", "the member `HIGH` of Meter.level has another value"),
+            ("Field(0, expires=60)", "0", "Meter.kept still expire 60 s"),
+            ("expires=60", "expires=60, publish='kept'", "reach `kept` only when they change"),
+            ("after(60)", "after(60, key='a')", "a `key` was added to the timers of Meter.remind"),
+            ("count: int = 0", "count: int = Field(0, name='old')", "Meter.count now reads the state `old`"),
+            ("what: str,", "*, what: str = '',", "2 arguments by position"),
             ("def hours", "def hourly", 'Meter.hours is gone.*name="hours"'),
             ("(3600)", "(3600, reduce=max, initial=0)", "`reduce` was added or removed"),
             (
@@ -110,6 +118,7 @@ class EditWarnings(unittest.TestCase):
             ("kwh: float = 0", "kwh: float = 0\n    volts: float = 0", []),
             (', "hot"]', ', "hot", "off"]', []),
             ("Optional[date] = None", "datetime = datetime.min", []),
+            ("LOW HIGH", "LOW HIGH TOP", []),
             ("helper", "assistant", []),
             ("watts: float", "*, power: int", []),
             ("who", "person", []),

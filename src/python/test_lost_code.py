@@ -23,6 +23,7 @@ PRINT = "import app; from fogfun._idle_code import unserved; print(*unserved(app
 def run_in(files: dict[str, str], code: str) -> str:
     with tempfile.TemporaryDirectory() as folder:
         for name, text in files.items():
+            Path(folder, name).parent.mkdir(exist_ok=True)
             Path(folder, name).write_text(text)
         result = python(folder, "-c", code)
     return result.stdout + result.stderr
@@ -33,7 +34,7 @@ class LostInputs(unittest.TestCase):
         importing = DOOR + "import cellar"
         for app, cellar, expected in [
             (
-                DOOR.replace("def still_open", "def moved"),
+                DOOR.replace("def still_open", "def moved(self): pass\n    def still_open"),
                 "",
                 "app.py:6: Door.moved .*line 13 has the same name",
             ),
@@ -56,6 +57,32 @@ class LostInputs(unittest.TestCase):
             with self.subTest(expected):
                 self.assertRegex(
                     run_in({"app.py": app, "cellar.py": cellar}, PRINT), f"^[^\n]*{expected}[^\n]*$"
+                )
+
+    def test_a_file_in_a_folder_is_found_too(self) -> None:
+        found = run_in({"app.py": DOOR, "rooms/cellar.py": CELLAR}, PRINT)
+        self.assertRegex(found, "^rooms/cellar.py:3: .*`import rooms.cellar`")
+
+    def test_a_statement_that_cannot_do_what_it_seems_to_is_named(self) -> None:
+        for old, new, expected in [
+            ("@on", "on", ":6: .*Write `@`"),
+            (
+                "    def still_open(self):",
+                "        @on('a')\n        def inner(self): pass\n    def still_open(self):",
+                ":14: .*Indent it less",
+            ),
+            (
+                "count: int = 0",
+                "alert = Output('other', str)\n    count: int = 0",
+                ":6: `alert` is declared twice",
+            ),
+            ("self.count += 1", "Door.count = 1", ":9: `Door.count` would replace the field"),
+            ("after(10).still_open", "after(10).stil_open", ":10: .*no class has a method `stil_open`"),
+            ("after(10)", "after(10, key=event)", ":12: .*cancels nothing"),
+        ]:
+            with self.subTest(new):
+                self.assertRegex(
+                    run_in({"app.py": DOOR.replace(old, new)}, PRINT), f"^app.py{expected}[^\n]*$"
                 )
 
     def test_what_is_served_or_overridden_is_not_named(self) -> None:

@@ -268,6 +268,15 @@ class UnusedAttributes(Meters):
         code = "self.days = [self.days[1], self.totals, Totals(0, 5)]"
         self.assertEqual(self.after_going_back(code, "days"), "[(2.0, 0), (9.0, 0), (0, 5)]")
 
+    def test_a_copy_in_another_place_inherits_them(self) -> None:
+        self.do("self.days[1].readings = 1")
+        code = "self.days = [replace(day) for day in reversed(self.days)]"
+        self.assertEqual(self.after_going_back(code, "days"), "[(2.0, 1), (1.0, 0)]")
+
+    def test_an_object_that_moves_to_another_field_leaves_none_behind(self) -> None:
+        code = "self.days.append(self.totals); self.totals = Totals()"
+        self.assertEqual(self.after_going_back(code, "totals"), "(0, 0)")
+
     def test_a_new_item_of_a_sliding_list_inherits_none(self) -> None:
         code = "self.days = [*self.days[1:], Totals(0, 5)]"
         self.assertEqual(self.after_going_back(code, "days"), "[(2.0, 0), (0, 5)]")

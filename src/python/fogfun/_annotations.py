@@ -142,7 +142,8 @@ class Codecs(ABC):
     def _of_class(self, cls: Any) -> Codec:
         if isinstance(cls, enum.EnumMeta):
             members: Any = cls
-            return self._of_choice({member.value: member for member in members})
+            meanings = ((member.name, member.value) for member in members)
+            return self._of_choice({it.value: it for it in members})._replace(shape=("enum", *meanings))
         if codec := self._of_scalar(cls):
             return codec
         if cls is type(None):
@@ -190,4 +191,4 @@ def _identity(named: Any, bound: Bound) -> tuple[Any, ...]:
 def _hashable(shape: Shape) -> Any:
     if shape[0] == "dataclass":
         return id(shape[2])
-    return shape if shape[0] == "choice" else (shape[0], *map(_hashable, shape[1:]))
+    return shape if shape[0] in ("choice", "enum") else (shape[0], *map(_hashable, shape[1:]))

@@ -7,6 +7,7 @@ thread is either read or reported.
 
 from __future__ import annotations
 
+from contextvars import ContextVar
 from datetime import timedelta
 from types import CodeType
 from typing import Any
@@ -16,6 +17,9 @@ from statefun.request_reply_v3 import UserFacingContext
 
 from ._errors import report_outside_call
 from ._zones import Zone
+
+RUNNING: ContextVar[Any] = ContextVar("fogfun.running")
+"""The object whose method is running."""
 
 _set_slot = object.__setattr__
 

@@ -8,7 +8,7 @@ import importlib
 import inspect
 import os
 import sys
-from datetime import timedelta
+from datetime import date, time, timedelta
 from types import CellType, FunctionType
 from typing import Any, ForwardRef, Union
 
@@ -47,6 +47,8 @@ def to_timedelta(duration: timedelta | float) -> timedelta:
         return duration
     if isinstance(duration, str):
         raise TypeError(f"{duration!r} is not a duration: give seconds or a timedelta")
+    if isinstance(duration, (date, time)):
+        raise TypeError(f"{duration!r} is not a duration: for a timer at a time, write `at`")
     return timedelta(seconds=float(duration))
 
 

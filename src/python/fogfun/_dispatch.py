@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any, Awaitable, Callable, Sequence
 
 from . import Windows, send, tick
+from ._context import RUNNING
 from ._errors import Reject, Skipped
 from ._headers import encode_headers, find_header, is_from_function
 from ._inputs import Kind
@@ -25,7 +26,6 @@ from ._json import read_json
 from ._members import Members
 from ._methods import CALL, Method
 from ._packing import unpack
-from ._records import RUNNING
 from ._topics import match_topic
 
 

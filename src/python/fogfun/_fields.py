@@ -144,7 +144,8 @@ class StoredField:
         unused = instance.__dict__.get(_UNUSED)
         if unused is None:
             return self.pack(value)
-        unused.follow(self._state, value)
+        names = instance._served.fields.keys() - {self._attribute}
+        unused.follow(self._state, value, map(instance.__dict__.get, names))
         outer = UNUSED.set(unused)
         try:
             return self.pack(value)

@@ -11,12 +11,12 @@ from statefun import Context
 
 from . import Record, now, record
 from ._app import App
+from ._context import RUNNING
 from ._declarations import Place
 from ._dispatch import Dispatcher
 from ._headers import is_from_function
 from ._members import Members
 from ._proxy import add_timer, cancel_timer, delay_until, milliseconds, own_cancellations, proxy_class
-from ._records import RUNNING
 
 Self = TypeVar("Self", bound="Function")
 

@@ -4,17 +4,12 @@ from __future__ import annotations
 
 import ast
 import warnings
-from typing import Iterator
 
 from ._app import App
 from ._function import SUBCLASSES
 from ._lost_inputs import lost_inputs
-from ._sent import NO_RESULT
+from ._mistakes import mistakes
 from ._sources import class_trees, is_delay
-
-# The expressions and statements that need the value of a call within them.
-_USES = (ast.Compare, ast.UnaryOp, ast.BinOp, ast.AugAssign, ast.FormattedValue, ast.Subscript)
-_BRANCHES = (ast.If, ast.IfExp, ast.While, ast.Assert)
 
 
 def refuse_idle_code(app: App) -> None:
@@ -33,12 +28,12 @@ def refuse_idle_code(app: App) -> None:
 
 def unserved(app: App) -> list[str]:
     """Returns the mistakes for which `check` fails, but a node only warns. Each begins with file and line."""
-    return [*lost_inputs(app), *_used_results(app)]
+    return [*lost_inputs(app), *mistakes(app)]
 
 
 def warn_of_unserved(app: App) -> None:
     """For the harness, whose process may have other applications. Their methods are not lost."""
-    for mistake in [*lost_inputs(app, among_others=True), *_used_results(app)]:
+    for mistake in [*lost_inputs(app, among_others=True), *mistakes(app)]:
         warnings.warn(mistake, stacklevel=4)
 
 
@@ -50,32 +45,3 @@ def _mistake(node: ast.Expr | ast.Call, callables: set[str]) -> str | None:
     if isinstance(value, ast.Call) and is_delay(value) and (is_discarded or len(value.args) > 1):
         return "sets no timer: call the method on the result, as in `self.after(5).turn_off()`"
     return None
-
-
-def _used_results(app: App) -> Iterator[str]:
-    """A `Sent` refuses each use when it runs, except for `is None`. This finds the plain cases earlier."""
-    addressing = {f"{members.cls.__name__}.of" for members in app._classes.values()}
-    for place, tree in class_trees(app):
-        for node in ast.walk(tree):
-            for used in _used_values(node):
-                call = used.value if isinstance(used, ast.Await) else used
-                if _is_message(call, addressing):
-                    yield f"{place.at_line(call.lineno)}: `{ast.unparse(call)}` {NO_RESULT}"
-
-
-def _used_values(node: ast.AST) -> list[ast.expr]:
-    if isinstance(node, _USES):
-        return [child for child in ast.iter_child_nodes(node) if isinstance(child, ast.expr)]
-    if isinstance(node, _BRANCHES):
-        return node.test.values if isinstance(node.test, ast.BoolOp) else [node.test]
-    # The manual has `_ = …` for type checkers, and a coroutine may be kept for a later `await`.
-    if isinstance(node, ast.Assign) and isinstance(node.targets[0], (ast.Attribute, ast.Subscript)):
-        return [node.value]
-    return []
-
-
-def _is_message(node: ast.expr, addressing: set[str]) -> bool:
-    if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute) or is_delay(node):
-        return False
-    target = node.func.value
-    return is_delay(target) or (isinstance(target, ast.Call) and ast.unparse(target.func) in addressing)

@@ -10,10 +10,12 @@ import json
 import re
 import warnings
 from functools import lru_cache
+from itertools import islice
 from typing import Any
 
-from ._annotations import Attribute, Attributes
+from ._annotations import Attributes
 from ._codecs import Mismatch, Missing, convert
+from ._context import RUNNING
 
 # How many keys of records a reader compares with its own. Devices may use their serial numbers as keys.
 _KEYS_COMPARED_MAX = 1000
@@ -60,29 +62,52 @@ class KeyReader:
         new = [key for key in plain if key not in self._compared][:_KEYS_COMPARED_MAX]
         self._compared.update(new)
         unknown = tuple(key for key in new if key not in self._attributes)
-        for attribute in self._attributes.values():
-            similar = None if attribute.key in plain else _nearest(attribute.key, unknown, _MISSPELT)
-            if similar and _digits(similar) == _digits(attribute.key):
-                self._warn(attribute, similar)
+        has_no_key = plain.keys().isdisjoint(self._attributes)
+        for name, key, _, _ in self._attributes.values():
+            similar = None if key in plain else _nearest(key, unknown, _MISSPELT)
+            remedy = _remedy(similar) if similar and _digits(similar) == _digits(key) else None
+            if has_no_key and new and not remedy:
+                remedy = _remedy_for_nested(key, plain)
+            if remedy:
+                warn(f"{self._owner}: `{name}` has its default, because a record lacks `{key}`. {remedy}")
 
-    def _warn(self, attribute: Attribute, similar: str) -> None:
-        text = f"{self._owner}: `{attribute.name}` has its default, because a record lacks `{attribute.key}`"
-        warnings.warn_explicit(f"{text}. {_remedy(similar)}", UserWarning, "fogfun", 0)
+
+def warn(text: str) -> None:
+    """Shows a warning at the class of the running method, in the node's log or in a test."""
+    place = RUNNING.get()._place
+    warnings.warn_explicit(text, UserWarning, place.file, place.line)
 
 
 def explain(missing: Missing) -> str:
     """Names the key that a record lacks, the keys that it has, and the nearest of them."""
-    keys = tuple(key for key, value in missing.value.items() if value is not None and key != missing.key)
-    return f"needs `{missing.path.lstrip('.')}`, but the record has {_alternatives(missing.key, keys[:100])}"
+    needs = f"needs `{missing.path.lstrip('.')}`"
+    if missing.key in missing.value:
+        return f"{needs}, but the record has no value for it"
+    keys = tuple(islice((key for key, value in missing.value.items() if value is not None), 100))
+    remedy = _remedy_for_nested(missing.key, missing.value) or _remedy_for_similar(missing.key, keys)
+    listed = f"{needs}, but the record has {', '.join(keys) or 'no field':.300}"
+    return f"{listed}. {remedy}" if remedy else listed
+
+
+def _remedy_for_nested(wanted: str, plain: dict[str, Any]) -> str | None:
+    """Also finds the last part of a key such as `ENERGY.Power`."""
+    last = wanted.rpartition(".")[2]
+    outer = next((key for key, value in plain.items() if _has_key(value, last, depth_max=3)), None)
+    if outer is None:
+        return None
+    return f"`{last}` is within {json.dumps(outer, ensure_ascii=False)}: take that key as a dataclass"
+
+
+def _has_key(value: Any, key: str, depth_max: int) -> bool:
+    if not isinstance(value, dict) or depth_max == 0:
+        return False
+    return key in value or any(_has_key(inner, key, depth_max - 1) for inner in value.values())
 
 
 @lru_cache(maxsize=64)
-def _alternatives(wanted: str, keys: tuple[str, ...]) -> str:
-    listed = f"{', '.join(keys) or 'no field':.300}"
+def _remedy_for_similar(wanted: str, keys: tuple[str, ...]) -> str | None:
     similar = _nearest(wanted, keys, _SIMILAR)
-    if similar is None:
-        return listed
-    return f"{listed}. {_remedy(similar)}"
+    return _remedy(similar) if similar else None
 
 
 def _nearest(wanted: str, keys: tuple[str, ...], similarity_min: float) -> str | None:

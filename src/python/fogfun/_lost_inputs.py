@@ -7,6 +7,7 @@ import inspect
 import os
 import sys
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import Any, Iterator
 
@@ -16,6 +17,10 @@ from ._errors import _PACKAGE_FOLDERS
 from ._function import SUBCLASSES
 from ._inputs import DECORATED, Mark, WindowMethod, marks_of
 from ._sources import file_tree
+
+# An application may lie in a home directory, which must not be searched whole.
+_FOLDERS_MAX = 200
+_FILES_MAX = 200
 
 
 def lost_inputs(app: App, *, among_others: bool = False) -> Iterator[str]:
@@ -82,20 +87,34 @@ def _class_of(function: Any, place: Place) -> Any:
 
 
 def _files_not_imported(app: App) -> Iterator[str]:
-    """Looks beside the application's files for one that imports its `App`, but that nothing has imported."""
+    """Looks in the application's folder for one that imports its `App`, but that nothing has imported."""
     modules = [vars(module) for module in list(sys.modules.values()) if inspect.ismodule(module)]
     own = [names for names in modules if names.get("__file__") and any(it is app for it in names.values())]
     own_names = {Path(names["__file__"]).stem for names in own}
     loaded = {os.path.abspath(names["__file__"]) for names in modules if names.get("__file__")}
-    for folder in sorted({Path(names["__file__"]).absolute().parent for names in own}):
-        for file in sorted(folder.glob("*.py")):
-            if str(file) not in loaded and file.stem.isidentifier() and "test" not in file.stem.split("_"):
+    folders = {Path(names["__file__"]).absolute().parent for names in own}
+    for folder in sorted(folder for folder in folders if folders.isdisjoint(folder.parents)):
+        for file in islice(_python_files(folder), _FILES_MAX):
+            if str(file) not in loaded and "test" not in file.stem.split("_"):
                 with suppress(SyntaxError, ValueError):
-                    yield from _classes_not_imported(file, own_names, app)
+                    yield from _classes_not_imported(
+                        file.relative_to(folder), file_tree(str(file)), own_names, app
+                    )
 
 
-def _classes_not_imported(file: Path, own_names: set[str], app: App) -> Iterator[str]:
-    nodes = list(ast.walk(file_tree(str(file))))
+def _python_files(top: Path) -> Iterator[Path]:
+    """Yields those that `import` can name, but none of a virtual environment or of another application."""
+    for folder, subfolders, names in islice(os.walk(top), _FOLDERS_MAX):
+        if folder != str(top) and not {"pyvenv.cfg", "app.py"}.isdisjoint(names):
+            subfolders.clear()
+            continue
+        subfolders[:] = sorted(name for name in subfolders if name.isidentifier() and name != "tests")
+        files = (Path(folder, name) for name in sorted(names))
+        yield from (file for file in files if file.suffix == ".py" and file.stem.isidentifier())
+
+
+def _classes_not_imported(file: Path, tree: ast.AST, own_names: set[str], app: App) -> Iterator[str]:
+    nodes = list(ast.walk(tree))
     imports = [node for node in nodes if isinstance(node, ast.ImportFrom) and node.module]
     from_own = [node for node in imports if str(node.module).rpartition(".")[2] in own_names]
     imported = {alias.asname or alias.name for node in from_own for alias in node.names}
@@ -105,5 +124,8 @@ def _classes_not_imported(file: Path, own_names: set[str], app: App) -> Iterator
         if not isinstance(node, ast.ClassDef) or node.name in served:
             continue
         if any(it.arg == "app" and ast.unparse(it.value) in imported for it in node.keywords):
-            cause = f"nothing imports this file. Add `import {file.stem}` to app.py"
-            yield f"{file.name}:{node.lineno}: {node.name} would never run: {cause}"
+            module = ".".join(file.with_suffix("").parts)
+            cause = f"nothing imports this file. Add `import {module}` to app.py"
+            if module in sys.modules:
+                cause = f"`import {module}` finds another module of that name. Rename this file"
+            yield f"{file}:{node.lineno}: {node.name} would never run: {cause}"

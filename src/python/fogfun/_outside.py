@@ -37,6 +37,7 @@ from ._plain import to_plain
 from ._stored import Constructor, StoredCodecs
 
 _PLAIN = {str, float, int, bool, type(None)}
+_UNIX_SECONDS_MAX = 253_402_300_799
 
 
 class OutsideCodecs(Codecs):
@@ -52,7 +53,7 @@ class OutsideCodecs(Codecs):
 
     def _of_scalar(self, cls: Any) -> Codec | None:
         if cls is datetime:
-            return spelled(cls, str, lambda plain: self._localise(read_datetime(plain)), datetime.isoformat)
+            return spelled(cls, str, lambda plain: self._localise(_read_moment(plain)), datetime.isoformat)
         if is_decimal(cls):
             return spelled(cls, str, lambda plain: _read_decimal(cls, plain), str)
         codec = SCALARS.get(cls)
@@ -131,8 +132,15 @@ class OutsideCodecs(Codecs):
 
 
 def _has_base64(shape: Shape) -> bool:
-    parts = () if shape[0] in ("choice", "dataclass") else shape[1:]
+    parts = () if shape[0] in ("choice", "enum", "dataclass") else shape[1:]
     return shape == BASE64.shape or any(map(_has_base64, parts))
+
+
+def _read_moment(plain: Any) -> datetime:
+    """A number that as seconds would lie beyond the year 9999 counts milliseconds."""
+    number = parse_text([float], plain) if isinstance(plain, str) else plain
+    is_milliseconds = type(number) in (int, float) and number > _UNIX_SECONDS_MAX
+    return read_datetime(number / 1000 if is_milliseconds else plain)
 
 
 def _read_decimal(cls: Any, plain: Any) -> Any:

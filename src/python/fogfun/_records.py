@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from contextvars import ContextVar
 from datetime import datetime
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
 
 from ._annotations import Attribute, Attributes, add_attribute
 from ._codecs import Codec, Mismatch, Missing, convert, from_text
+from ._context import RUNNING
 from ._errors import Reject, Skipped
 from ._headers import find_header
-from ._keys import KeyReader, explain
+from ._keys import KeyReader, explain, warn
 from ._outside import OutsideCodecs
 from ._packing import FORMATS, unpack
 from ._topics import placeholders
@@ -19,9 +19,6 @@ from ._zones import in_zone, with_fixed_offset
 
 if TYPE_CHECKING:
     from ._methods import Method
-
-RUNNING: ContextVar[Any] = ContextVar("fogfun.running")
-"""The object whose method is running."""
 
 
 class RecordReader:
@@ -38,7 +35,9 @@ class RecordReader:
         for parameter in method.parameters:
             self._add(parameter, codecs.of(annotation_of(parameter)), topics)
         is_simple = len(method.parameters) == 1 and not method.is_request
-        self.exact = self._payload.codec.exact if self._payload and is_simple else None
+        self._exact = self._payload.codec.exact if self._payload and is_simple else None
+        self._checks_text = self._payload is not None and self._payload.codec.exact is str
+        self.exact = None if self._checks_text else self._exact
         """A payload of this type is the method's only argument, as it is."""
         self.takes_int = self._payload is not None and self._payload.codec.plain is int
 
@@ -94,6 +93,8 @@ class RecordReader:
             if self._payload:
                 name, _, codec, _ = self._payload
                 arguments[name] = convert(codec.load, from_text(codec, payload), name)
+                if self._checks_text:
+                    self._check_first_text(name, arguments[name])
             for name, key, codec, _ in self._captures.values():
                 text = captures.get(key) if captures else find_header(message._headers, f"capture.{key}")
                 if text is not None:
@@ -103,6 +104,13 @@ class RecordReader:
         except Mismatch as mismatch:
             return self._refuse(message, payload, mismatch)
         return arguments
+
+    def _check_first_text(self, name: str, text: str | None) -> None:
+        """A `str` also takes JSON, so a forgotten `*` would raise no error."""
+        self._checks_text = False
+        self.exact = self._exact
+        if text and text.startswith("{") and f'"{name}"' in text:
+            warn(f"{self._method.title}: `{name}` is the whole payload. For that field, write `*` before it")
 
     def _refuse(self, message: Any, payload: Any, mismatch: Mismatch) -> Skipped:
         """Devices send an empty payload or `null` for "no reading"."""

@@ -5,9 +5,9 @@ happens if such data is stored.
 
     version, name
     classes        by type: name, id, fields, windows, methods
-      fields       by state: name, type
+      fields       by state: name, type, expires, topic
       windows      by state: whether they have `reduce`
-      methods      by stored name: name, is_input, is_sent, parameters
+      methods      by stored name: name, is_input, is_sent, timer_keys, parameters
     dataclasses    by name and key: name, type, is_required
 
 A type is the `Shape` of its codec, in which a dataclass is only named.
@@ -26,7 +26,7 @@ from ._fields import StoredField
 from ._members import Members
 from ._methods import Method
 from ._shapes import Comparison, Declared
-from ._sources import class_trees
+from ._sources import class_trees, timer_keys
 
 _VERSION = 1
 
@@ -51,6 +51,7 @@ class _Writer:
     def __init__(self, app: App) -> None:
         self.dataclasses: Declared = {}
         self._names: dict[int, str] = {}
+        self._timer_keys = timer_keys(app)
         # A method that is only ever called as `self.method()` has no stored calls.
         self._keywords: dict[str, set[str]] = {}
         for node in (node for _, tree in class_trees(app) for node in ast.walk(tree)):
@@ -79,13 +80,19 @@ class _Writer:
         """A `None` that is the default is never stored."""
         shape = field.codec.shape
         is_none_left_out = field.none_clears and shape[0] == "optional"
-        return {"name": attribute, "type": self._of_shape(shape[1] if is_none_left_out else shape)}
+        return {
+            "name": attribute,
+            "type": self._of_shape(shape[1] if is_none_left_out else shape),
+            "expires": field.spec.duration,
+            "topic": field.output._to if field.output else None,
+        }
 
     def _of_method(self, attribute: str, method: Method) -> Declared:
         declared: Declared = {
             "name": attribute,
             "is_input": method.is_input,
             "is_sent": False,
+            "timer_keys": sorted(self._timer_keys.get(attribute, ())),
             "parameters": [],
         }
         try:
@@ -111,7 +118,7 @@ class _Writer:
     def _of_shape(self, shape: Shape) -> Any:
         if shape[0] == "dataclass":
             return ["dataclass", self._of_dataclass(*shape[1:])]
-        if shape == ANY or shape[0] == "choice":
+        if shape == ANY or shape[0] in ("choice", "enum"):
             return shape
         return [shape[0], *map(self._of_shape, shape[1:])]
 
@@ -171,6 +178,12 @@ class _Edit:
     def _of_field(self, members: Members, state: str, before: Declared, now: Declared) -> Iterator[str]:
         field = before["fields"][state]
         present = now["fields"].get(self._states.get((members.typename, state), state))
+        if present is None and (moved := _stored_name_of(field["name"], now["fields"])):
+            yield (
+                f"{members.place_of(field['name'])}: {now['name']}.{field['name']} now reads the state"
+                f" `{moved}`. What it has stored as `{state}` stays there: see `fogfun state list`"
+            )
+            return
         if present is None:
             place = _place_of_heir(members, before["fields"], now["fields"])
             harm = "its stored values would not be read"
@@ -179,9 +192,9 @@ class _Edit:
             return
         remedy = "Keep the old field, add one with a new name, and move each value over"
         comparison = Comparison(self._before, self._now, remedy)
-        for problem in comparison.problems(
-            field["type"], present["type"], f"{now['name']}.{present['name']}"
-        ):
+        title = f"{now['name']}.{present['name']}"
+        problems = comparison.problems(field["type"], present["type"], title)
+        for problem in (*problems, *_of_options(title, field, present)):
             yield f"{members.place_of(present['name'])}: {problem}"
 
     def _of_windows(self, members: Members, state: str, before: Declared, now: Declared) -> Iterator[str]:
@@ -203,7 +216,19 @@ class _Edit:
             title = f"{now['name']}.{present['name']}"
             for problem in self._of_parameters(title, method["parameters"], present["parameters"]):
                 yield f"{members.place_of(present['name'])}: {problem}"
-        if present is None and (method["is_sent"] or method["is_input"]):
+        if present and {(True,), (False,)} == {tuple(method["timer_keys"]), tuple(present["timer_keys"])}:
+            yield (
+                f"{members.place_of(present['name'])}: a `key` was added to the timers of {now['name']}."
+                f"{present['name']} or removed, so those that wait could no longer be cancelled or replaced."
+                " Let the method check whether it is still due"
+            )
+        if present is None and (moved := _stored_name_of(method["name"], now["methods"])):
+            if method["is_sent"]:
+                yield (
+                    f"{members.place_of(method['name'])}: {now['name']}.{method['name']} now takes the calls"
+                    f" of `{moved}`. Those that wait for `{name}` would become dead letters"
+                )
+        elif present is None and (method["is_sent"] or method["is_input"]):
             place = _place_of_heir(members, before["methods"], now["methods"])
             waiting = "timers and messages" if method["is_sent"] else "records"
             harm = f"{waiting} that wait for it would become dead letters"
@@ -220,10 +245,13 @@ class _Edit:
         for position, old in enumerate(before):
             is_named = old["is_named"] or not old["is_positional"]
             new = by_key.get(old["key"]) if is_named else by_position.get(position)
-            if new is None:
+            if new is None and is_named:
                 remedy = f'If you have renamed it, write `Annotated[…, Key("{old["key"]}")]`'
-                yield f"{failing}, because `{old['name']}` is gone. {remedy if is_named else 'Keep it'}"
+                yield f"{failing}, because `{old['name']}` is gone. {remedy}"
                 continue
+            if new is None:
+                yield f"{failing}, because they have {position + 1} arguments by position. Keep them"
+                return
             taken.append(new)
             if new["key"] != old["key"] and old["key"] in by_key:
                 yield (
@@ -240,6 +268,22 @@ class _Edit:
 
 def _gone(place: Place, what: str, harm: str, remedy: str) -> str:
     return f"{place}: {what} is gone, so {harm}. If you have renamed it, {remedy}"
+
+
+def _of_options(title: str, before: Declared, now: Declared) -> Iterator[str]:
+    if before["expires"] != now["expires"]:
+        old = (
+            f"still expire {before['expires'] / 1000:g} s after their assignment"
+            if before["expires"]
+            else "never expire"
+        )
+        yield f"the stored values of {title} {old}. The new `expires` holds once a method has assigned them"
+    if now["topic"] and now["topic"] != before["topic"]:
+        yield f"the stored values of {title} reach `{now['topic']}` only when they change"
+
+
+def _stored_name_of(name: str, members: Declared) -> str | None:
+    return next((stored for stored, member in members.items() if member["name"] == name), None)
 
 
 def _place_of_heir(members: Members, before: Declared, now: Declared) -> Place:

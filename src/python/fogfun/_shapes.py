@@ -33,7 +33,12 @@ class Comparison:
         """`path` names the value."""
         if new == ["Any"]:
             return
-        if new[0] == "optional" and old[0] != "optional":
+        if old[0] == new[0] == "enum" and (changed := _changed_member(old, new)):
+            yield (
+                f"the member `{changed}` of {path} has another value, so stored values would change their"
+                " meaning. Give each member its old value"
+            )
+        elif new[0] == "optional" and old[0] != "optional":
             yield from self.problems(old, new[1], path)
         elif old[0] == new[0] and old[0] in ("optional", "list", "set"):
             yield from self.problems(old[1], new[1], path if old[0] == "optional" else f"{path}[…]")
@@ -50,7 +55,7 @@ class Comparison:
         elif new[0] == "list" and old[0] in ("set", "tuple"):
             for item in old[1:]:
                 yield from self.problems(item, new[1], f"{path}[…]")
-        elif not _is_wider(old, new):
+        elif not _is_wider(_as_choice(old), _as_choice(new)):
             yield self._unfit(old, new, path)
 
     def _of_union(self, old: _Type, new: _Type, path: str) -> Iterator[str]:
@@ -97,6 +102,16 @@ class Comparison:
         return f"{path} was `{_text(old)}` and is now `{_text(new)}`, so stored values {harm}. {self._remedy}"
 
 
+def _changed_member(old: _Type, new: _Type) -> str | None:
+    """A new member in the middle of an `auto()` renumbers the later ones."""
+    values = dict(new[1:])
+    return next((name for name, value in old[1:] if values.get(name, value) != value), None)
+
+
+def _as_choice(declared: _Type) -> _Type:
+    return ["choice", *(value for _, value in declared[1:])] if declared[0] == "enum" else declared
+
+
 def _is_wider(old: _Type, new: _Type) -> bool:
     if old[0] == "choice" and new[0] == "choice":
         return all(value in new[1:] for value in old[1:])
@@ -108,6 +123,7 @@ def _is_wider(old: _Type, new: _Type) -> bool:
 
 
 def _text(declared: _Type) -> str:
+    declared = _as_choice(declared)
     kind: str = declared[0]
     parts = declared[1:]
     if kind == "dataclass":

@@ -21,6 +21,23 @@ def class_trees(app: App) -> Iterator[tuple[Place, ast.ClassDef]]:
                 yield place, node
 
 
+def timer_keys(app: App) -> dict[str, set[bool]]:
+    """Returns for each method's name whether its timers have a `key`. Some may, and others not.
+
+    The result of `after` may also be kept in a variable, so any other call at an object counts as unknown.
+    """
+    found: dict[str, set[bool]] = {}
+    for node in (node for _, tree in class_trees(app) for node in ast.walk(tree)):
+        if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+            continue
+        target = node.func.value
+        if isinstance(target, ast.Call) and is_delay(target):
+            found.setdefault(node.func.attr, set()).add(any(it.arg == "key" for it in target.keywords))
+        elif isinstance(target, ast.Name) and target.id != "self":
+            found.setdefault(node.func.attr, set()).update((False, True))
+    return found
+
+
 def file_tree(file: str) -> ast.AST:
     return ast.parse("".join(linecache.getlines(file)))
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 from contextvars import ContextVar
-from typing import Any, Iterator, Tuple
+from typing import Any, Iterable, Iterator, Tuple
 
 _Path = Tuple[Any, ...]
 
@@ -30,16 +30,34 @@ class UnusedAttributes:
     def of(self, value: Any) -> dict[str, Any]:
         return self._by_id[id(value)][1] if id(value) in self._by_id else {}
 
-    def follow(self, state: str, value: Any) -> None:
-        """Takes the new value of a state. An object that replaces another there inherits its attributes."""
+    def follow(self, state: str, value: Any, others: Iterable[Any] = ()) -> None:
+        """Takes the new value of a state. `others` are those of the object's other fields.
+
+        An object that has left all fields passes its attributes to an equal new one, or else to the new one
+        in its place.
+        """
         before = self._objects.get(state, {})
         after = self._objects[state] = dict(_objects(value, ()))
-        earlier = set(map(id, before.values()))
-        present = set(map(id, after.values()))
-        for path, new in after.items():
-            old = before.get(path)
-            if type(old) is type(new) and id(old) not in present and id(new) not in earlier:
-                self._by_id.setdefault(id(new), (new, self.of(old)))
+        earlier = {id(it) for it in before.values()} | self._by_id.keys()
+        present = {id(it) for other in (value, *others) for _, it in _objects(other, ())}
+        gone = {path: it for path, it in before.items() if id(it) not in present}
+        new = {path: it for path, it in after.items() if id(it) not in earlier}
+        for find in (_equal_in_place, _equal, _in_place):
+            for path, heir in list(new.items()):
+                if (source := find(gone, path, heir)) is not None:
+                    self._by_id[id(new.pop(path))] = (heir, self.of(gone.pop(source)))
+
+
+def _equal_in_place(gone: dict[_Path, Any], path: _Path, heir: Any) -> _Path | None:
+    return path if gone.get(path) == heir else None
+
+
+def _equal(gone: dict[_Path, Any], _path: _Path, heir: Any) -> _Path | None:
+    return next((path for path, it in gone.items() if it == heir), None)
+
+
+def _in_place(gone: dict[_Path, Any], path: _Path, heir: Any) -> _Path | None:
+    return path if type(gone.get(path)) is type(heir) else None
 
 
 UNUSED: ContextVar[UnusedAttributes] = ContextVar("fogfun.unused")
