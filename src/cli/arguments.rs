@@ -343,7 +343,8 @@ pub(super) struct SnapshotCreate {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "list", example = "{command_name} /mnt/backup")]
 pub(super) struct SnapshotList {
-    /// a directory, or s3://BUCKET/PREFIX (default: the current directory; with --on, that board's --snapshots)
+    /// a directory, or s3://BUCKET/PREFIX (default: the current directory; with --on, that board's
+    /// --snapshots)
     #[argh(positional)]
     pub(super) place: Option<String>,
 }

@@ -5,7 +5,6 @@
 use std::fs;
 use std::path::Path;
 
-use fogfun_core::admin::wording::quoted;
 use fogfun_host::programs::interpreter;
 
 use super::arguments::New;
@@ -99,12 +98,7 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
         "\nRun it:\n    cd {shown}\n{prepare}    {} dev\nTest it:\n    {test}",
         program.display()
     ));
-    print(&format!("Bring it to a board:\n    {} deploy USER@BOARD", program.display()));
-    if !arguments.rust {
-        // The `PATH` of sudo has neither a virtual environment nor Cargo's directory.
-        let own = std::env::current_exe().unwrap_or(program);
-        print(&format!("Keep it running:\n    sudo {} install .", quoted(&own.to_string_lossy())));
-    }
+    print(&format!("Keep it running on a board:\n    {} deploy USER@BOARD", program.display()));
     Ok(Exit::Done)
 }
 

@@ -127,7 +127,7 @@ fn list(place: &Destination) -> Result<(), Failure> {
 }
 
 /// Reads and verifies the whole snapshot.
-fn inspect(input: &mut dyn Read, file: &str) -> Result<Exit, Failure> {
+pub(super) fn inspect(input: &mut dyn Read, file: &str) -> Result<Exit, Failure> {
     let incoming = Incoming::open(input).map_err(|error| format!("{file}: {error}"))?;
     let when = made(incoming.head.made_ms);
     let identity = incoming.head.identity;

@@ -118,8 +118,7 @@ fn logs_shows_the_service_or_the_container_and_follows_on_request() {
     let script = r#"program journalctl 'echo "journal $*"'
         "$FOGFUN" logs --on attic
         "$FOGFUN" logs --on attic -n 7 --follow
-        program systemctl 'exit 1'
-        program docker 'case $* in logs*) echo "docker $*" >&2 ;; *--latest*) echo c1 ;; esac'
+        program docker 'case $* in logs*) echo "docker $*" >&2 ;; ps*) echo c1 ;; esac'
         "$FOGFUN" logs --on attic 2>/dev/null"#;
     let output = on_laptop(script).unwrap();
     for part in ["--lines=50 SYSLOG", "--lines=7 --follow SYSLOG", "docker logs --tail 50 c1\n"] {

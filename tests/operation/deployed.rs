@@ -1,7 +1,7 @@
 //! Promise: on later days, `deploy` loses no setting, tells a version that fails, and has a way back.
 //!
-//! The board of `board.sh` runs the real scripts and a real node. It has no network, and gets protobuf from the
-//! laptop. `tests/trials/deploy` has several boards with systemd or Docker.
+//! The board of `board.sh` runs the real scripts and a real node. It has no network, and gets protobuf from
+//! the laptop. `tests/trials/deploy` has several boards with systemd or Docker.
 
 use std::process::Command;
 
@@ -75,6 +75,30 @@ fn a_new_card_continues_from_a_snapshot_with_one_command() {
         deploy 0 --restore backup
         counts '2 none'
         ! find /opt/fogfun -name backup | grep ."#,
+    );
+}
+
+#[test]
+fn a_new_card_does_not_begin_empty_beside_its_backup() {
+    on_board(
+        r#"deploy 0 attic --snapshots /run/share
+        counts '1 none'
+        "$FOGFUN" snapshot create /run/share/home --on attic
+        new_card
+        deploy 1
+        said '--restore /run/share/home'
+
+        # Only the board has the share, and only after it is mounted.
+        mv /run/share /run/stick
+        deploy 0 --dry-run
+        said 'begins empty'
+        deploy 1 --restore /run/share
+        said 'Is its disk mounted?'
+        mkdir /run/share
+        sed -i 's|exec env|exec unshare --mount sh -c '\''mount --bind /run/stick /run/share; "$@"'\'' - env|' "$(command -v ssh)"
+        deploy 0 --restore /run/share
+        said 'home/room: 1 id'
+        counts '2 none'"#,
     );
 }
 

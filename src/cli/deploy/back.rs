@@ -52,13 +52,13 @@ impl Previous {
         }
     }
 
-    /// Returns the previous application, and those of the `remembered` values that stay.
+    /// Returns the previous application, with those of the `remembered` values that stay.
     pub(super) fn application(
         &self,
         settings: &Settings,
         remembered: &Values,
         boards: &[Facts],
-    ) -> Result<(Application, Values), Failure> {
+    ) -> Result<Application, Failure> {
         let has_mosquitto = self.path("logins").exists();
         let old = Values::of_variables(&self.text("variables"), settings.mode, has_mosquitto, boards)?;
         let of_boards = newest(boards).and_then(|board| board.names.first());
@@ -73,7 +73,6 @@ impl Previous {
             peers: placement::peers(settings, remembered.peers.as_deref(), boards),
             ..Application::default()
         };
-        let mut kept = Values::default();
         if settings.mode == Mode::Swarm {
             application.secrets = self.return_secrets()?;
             application.ports = stack::ports_in(&self.text("stack.yaml"));
@@ -85,10 +84,12 @@ impl Previous {
             let logins = self.text("logins");
             application.logins =
                 logins.lines().filter(|it| !it.starts_with("devices:")).map(str::to_owned).collect();
-            kept.files.extend(remembered.files.clone().remove_entry(DEVICES_PASSWORD));
+            if let Some(password) = remembered.files.get(DEVICES_PASSWORD) {
+                fs::write(application.folder.join(DEVICES_PASSWORD), password)?;
+            }
         }
         application.share_variables(&self.text("app/module.yaml"), settings.mode, boards);
-        Ok((application, kept))
+        Ok(application)
     }
 
     /// Moves the secrets of a stack into the folder, and returns their paths there.

@@ -12,8 +12,8 @@
 //! stack.yaml    for a Swarm, beside the secrets and configs that it names
 //! mounts        where the container sees each secret
 //! ```
-//! Keys and passwords that a board has are used again, so no run replaces one. The options of a service are no
-//! part of its version, so a new place for snapshots does not push out the version for `--back`.
+//! Keys and passwords that a board has are used again, so no run replaces one. The options of a service are
+//! no part of its version, so a new place for snapshots does not push out the version for `--back`.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -28,9 +28,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::application::Application;
 use super::env_file::VARIABLES_FILE;
 use super::facts::Facts;
-use super::release::{Files, files_in};
+use super::release::Files;
 use super::settings::{Mode, SETTINGS_FILE, Settings};
 use super::stack::{self, Stack};
+use super::tree::files_in;
 use super::values::{self, ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
 use crate::cli::Failure;
 use crate::cli::install::copy;
@@ -111,7 +112,8 @@ impl Bundle {
         }
     }
 
-    /// Copies the folder, and adds the files that it lacks. Returns the password for devices, if there is one.
+    /// Copies the folder, and adds the files that it lacks. Returns the password for devices, if there is
+    /// one.
     fn add_folder(&self, application: &Application, kept: &Values) -> Result<Option<String>, Failure> {
         copy::application(&application.folder, &self.path(""), None)?;
         let app = self.path("app");

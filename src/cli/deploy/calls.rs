@@ -1,7 +1,8 @@
 //! The requests that a board understands, and the script that carries out each.
 //!
-//! A board's own FogFun does all that it has a command for: it reports its status, installs a folder, restores
-//! a snapshot and replaces a member. The scripts do the rest, because a board may have no FogFun or an old one.
+//! A board's own FogFun does all that it has a command for: it reports its status, installs a folder,
+//! restores a snapshot and replaces a member. The scripts do the rest, because a board may have no FogFun or
+//! an old one.
 
 use fogfun_core::admin::wording::quoted;
 
@@ -26,6 +27,10 @@ pub(super) enum Call<'c> {
     PrintStack,
     /// Prints an archive of a version that the board keeps.
     Pack(Slot),
+    /// Prints each of the paths that is a file, and the newest snapshot of each that is a directory.
+    NewestSnapshot {
+        paths: &'c [String],
+    },
     /// Prints the end of the log, after a failure.
     LastWords,
     /// Runs a command of the board's FogFun, whose advice then names the board as `login`.
@@ -55,8 +60,8 @@ pub(super) enum Change<'c> {
     },
     /// Takes FogFun's package or image as its input.
     Upgrade,
-    /// Takes the bundle as its input, and prepares the place for snapshots. Only a new place must be writable,
-    /// so that a share which is out of reach does not hold up a fix.
+    /// Takes the bundle as its input, and prepares the place for snapshots. Only a new place must be
+    /// writable, so that a share which is out of reach does not hold up a fix.
     Stage {
         snapshots: Option<&'c str>,
         is_new_place: bool,
@@ -91,6 +96,7 @@ impl Call<'_> {
             Self::Token => line_of(&["token"]),
             Self::PrintStack => line_of(&["print_stack"]),
             Self::Pack(slot) => line_of(&["pack", slot.directory()]),
+            Self::NewestSnapshot { paths } => line_with(&["newest_snapshot"], paths),
             Self::LastWords => line_of(&["last_words"]),
             Self::Change(change) => format!("step {}", change.line()),
             Self::Fogfun { runner, login, words } => {

@@ -147,13 +147,9 @@ impl Checks<'_> {
             let text = "runs a stack that was deployed by hand. Remove it first; its state and its key stay:";
             self.add(board, text, &format!("sudo docker stack rm {name}"));
         }
-        match self.settings.mode {
-            _ if !board.has_other_mode => {}
-            Mode::Service => self.add(board, "runs FogFun in a Swarm. Add --swarm.", ""),
-            Mode::Swarm => {
-                let text = "has the state of a service, which a Swarm would not use. Leave out --swarm, or set it aside:";
-                self.add(board, text, SET_ASIDE);
-            }
+        if self.settings.mode == Mode::Swarm && board.has_other_mode {
+            let text = "has the state of a service, which a Swarm would not use. Leave out --swarm, or set it aside:";
+            self.add(board, text, SET_ASIDE);
         }
         if board.is_ancient {
             let text = "has a FogFun from before the build 0b7a19d. Upgrade it by hand, one board at a time:\n    \
@@ -326,20 +322,33 @@ impl Checks<'_> {
     /// The state of an unfinished restore of the same snapshot is no obstacle.
     fn restore(&mut self) {
         let snapshot = &self.settings.restore;
-        if snapshot.is_none() || self.boards.iter().any(|board| board.restored == *snapshot) {
+        let name = &self.application.name;
+        if snapshot.is_none()
+            || self.boards.iter().any(|board| board.restored == *snapshot && board.has_state(name))
+        {
             return;
         }
-        let name = &self.application.name;
-        let remove = format!(
-            "sudo docker stack rm {name}; sleep 120; sudo docker container prune -f \
-             --filter label=com.docker.stack.namespace={name}; sudo docker volume rm {name}_data"
-        );
-        for board in self.boards.iter().filter(|board| board.has_state(name) || board.swarm.stack.is_some()) {
-            let text = "has state, and a restore never replaces that.";
-            match self.settings.mode {
-                Mode::Service => self.add(board, &format!("{text} To set it aside:"), SET_ASIDE),
-                Mode::Swarm => self.add(board, &format!("{text} To delete it for good:"), &remove),
+        let has_state = |board: &&Facts| board.has_state(name) || board.swarm.stack.is_some();
+        let with_state: Vec<&Facts> = self.boards.iter().filter(has_state).collect();
+        let text = "has state, and a restore never replaces that.";
+        if self.settings.mode == Mode::Service {
+            for board in with_state {
+                self.add(board, &format!("{text} To set it aside:"), SET_ASIDE);
             }
+        } else if let Some(first) = with_state.first() {
+            let containers = format!("sudo docker ps -aq --filter volume={name}_data");
+            let remove =
+                format!("{containers} | xargs -r sudo docker rm -f; sudo docker volume rm {name}_data");
+            let mut commands = vec![
+                format!("fogfun snapshot create - --on {} > before.snapshot", quoted(&first.login)),
+                pasteable(&first.login, &format!("sudo docker stack rm {name}")),
+            ];
+            commands.extend(with_state.iter().map(|board| pasteable(&board.login, &remove)));
+            self.add(
+                first,
+                &format!("{text} To save it, and delete it:\n    {}", commands.join("\n    ")),
+                "",
+            );
         }
     }
 

@@ -92,7 +92,8 @@ pub(super) struct Kept {
     pub(super) slot: Slot,
     pub(super) version: String,
     pub(super) serial: u64,
-    /// Whether it is another program in Rust than the one that runs, or only one of the two is such a program.
+    /// Whether it is another program in Rust than the one that runs, or only one of the two is such a
+    /// program.
     pub(super) has_other_binary: bool,
 }
 

@@ -31,6 +31,7 @@ mod ssh;
 mod stack;
 #[cfg(test)]
 mod tests;
+mod tree;
 mod values;
 mod watch;
 
@@ -47,9 +48,8 @@ use self::calls::Call;
 use self::facts::Facts;
 use self::plan::{Goal, Step};
 use self::release::Files;
-use self::restore::Snapshot;
 use self::rollout::{Halt, Rollout};
-use self::settings::Settings;
+use self::settings::{Mode, Settings};
 use self::ssh::{Ssh, SshError};
 use self::values::Values;
 use super::arguments::Deploy;
@@ -63,8 +63,13 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
         print(&ssh.ask(login, &Call::PrintStack)?);
         return Ok(Exit::Done);
     }
-    let snapshot = settings.restore.as_deref().map(Snapshot::find).transpose()?;
     let (boards, mut problems) = survey(&ssh, &settings)?;
+    // All further advice would be that for services.
+    if settings.mode == Mode::Service
+        && let Some(board) = boards.iter().find(|board| board.has_other_mode)
+    {
+        return Err(refusal(&[format!("{} runs FogFun in a Swarm. Add --swarm.", board.login)]));
+    }
     if arguments.back && !problems.is_empty() {
         return Err(refusal(&problems));
     }
@@ -82,11 +87,14 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
     if !problems.is_empty() {
         return Err(refusal(&problems));
     }
+    let snapshot = restore::find(&ssh, &settings, application, &boards).map_err(|it| refusal(&[it.1]))?;
 
     let bundle = Bundle::pack(&settings, application, &source.kept, &files, &boards)?;
     let goal = Goal::new(bundle.version.clone(), bundle.stack.clone(), &settings, application, &boards);
     let steps = plan::steps(&settings, &goal, &files, &boards);
-    let announcements = report::announcements(&settings, &source.remembered, &bundle.values, &source.kept);
+    let mut announcements =
+        report::announcements(&settings, &source.remembered, &bundle.values, &source.kept);
+    announcements.extend(report::empty_start(&written, &settings, &boards));
     if !announcements.is_empty() || !application.warnings.is_empty() {
         print("");
         announcements.iter().chain(&application.warnings).for_each(|text| print(text));
@@ -140,8 +148,8 @@ impl Source {
             return Ok(Self { application, remembered, kept, _previous: None });
         }
         let previous = Previous::fetch(ssh, boards)?;
-        let (application, kept) = previous.application(settings, &remembered, boards)?;
-        Ok(Self { application, remembered, kept, _previous: Some(previous) })
+        let application = previous.application(settings, &remembered, boards)?;
+        Ok(Self { application, remembered, kept: Values::default(), _previous: Some(previous) })
     }
 }
 

@@ -20,11 +20,12 @@ in_container() {
     docker exec --interactive $terminal --env "FOGFUN_ON=$2" "$1" /fogfun "${@:3}"
 }
 
+container() { docker ps --quiet --filter 'name=_fogfun\.' --filter volume=/var/lib/fogfun 2>/dev/null | sed -n 1p; }
 latest_container() { docker ps --latest --quiet --filter 'name=_fogfun\.' 2>/dev/null; }
 
 # logs LINES FOLLOW: FOLLOW is --follow, or empty.
 logs() {
-    if [ "$(latest_container)" ] && ! systemctl --quiet is-active fogfun 2>/dev/null; then
+    if [ "$(container)" ] || { [ "$(latest_container)" ] && ! systemctl --quiet is-active fogfun 2>/dev/null; }; then
         container_log "$@"
     elif systemctl cat fogfun >/dev/null 2>&1; then
         service_log "$@"
@@ -45,13 +46,14 @@ service_log() {
 
 # An update replaces the container. Its successor gets five minutes to appear.
 container_log() {
-    shown=$(latest_container)
+    shown=$(container)
+    [ "$shown" ] || shown=$(latest_container)
     docker logs --tail "$1" ${2:+"$2"} "$shown" 2>&1 || return
     [ "$2" ] || return 0
     for _ in {1..300}; do
         sleep 1
-        latest=$(latest_container)
-        if [ "$latest" ] && [ "$latest" != "$shown" ] && [ "$(docker ps --quiet --filter "id=$latest" --filter status=created)" = '' ]; then
+        running=$(container)
+        if [ "$running" ] && [ "$running" != "$shown" ]; then
             container_log all "$2"
             return
         fi

@@ -132,7 +132,8 @@ pub(super) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
     let is_behind = |(at, board)| !is_new(at) && (goal.needs_switch(board) || lacks_broker(at, board));
     let has_work = !has_stack || boards.iter().enumerate().any(is_behind);
     if has_work {
-        let restores = settings.restore.is_some() && boards.iter().all(|board| board.restored.is_none());
+        let restores =
+            settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
         plan.add(Action::Stage, |at, _| !is_new(at));
         plan.add(Action::Restore, |at, _| restores && at == 0);
         plan.add(Action::Broker, |at, board| has_stack && !is_new(at) && lacks_broker(at, board));

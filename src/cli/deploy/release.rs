@@ -1,6 +1,5 @@
 //! Finds the files that were built for the boards: FogFun's packages or image, and a program in Rust.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
@@ -10,6 +9,7 @@ use serde_json::Value;
 use super::application::Application;
 use super::facts::Facts;
 use super::settings::{Mode, Settings};
+use super::tree::entries;
 
 pub(super) struct Architecture {
     pub(super) debian: &'static str,
@@ -133,21 +133,5 @@ fn changed(path: &Path) -> Option<SystemTime> {
         entries(path).iter().filter_map(|entry| changed(entry)).max()
     } else {
         found.modified().ok()
-    }
-}
-
-pub(super) fn entries(folder: &Path) -> Vec<PathBuf> {
-    let mut entries: Vec<_> =
-        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    entries.sort();
-    entries
-}
-
-/// Returns the file at `path`, or the files below it.
-pub(super) fn files_in(path: &Path) -> Vec<PathBuf> {
-    if path.is_file() {
-        vec![path.to_owned()]
-    } else {
-        entries(path).iter().flat_map(|entry| files_in(entry)).collect()
     }
 }

@@ -35,7 +35,11 @@ pub(super) fn announcements(
         texts.push("`--unset NAME` removes a setting from the boards.".to_owned());
     }
     for name in settings.unset.iter().filter(|name| !before.has(name)) {
-        texts.push(format!("--unset: `deploy` has not set {name} on these boards."));
+        let names: Vec<&str> =
+            before.variables.keys().chain(before.files.keys()).map(String::as_str).collect();
+        let known =
+            if names.is_empty() { String::new() } else { format!(" They have {}.", names.join(", ")) };
+        texts.push(format!("--unset: `deploy` has not set {name} on these boards.{known}"));
     }
     if let Some((old, new)) = before.broker.as_ref().zip(after.broker.as_ref())
         && old != new
@@ -48,6 +52,15 @@ pub(super) fn announcements(
         texts.push(of_absent_boards(settings));
     }
     texts
+}
+
+/// Says so if boards that this folder was deployed to before have no state any more.
+pub(super) fn empty_start(written: &Settings, settings: &Settings, boards: &[Facts]) -> Option<String> {
+    let is_empty = settings.restore.is_none() && !boards.iter().any(|board| board.has_state(&settings.name));
+    (is_empty && !written.name.is_empty()).then(|| {
+        "No board has state, so the application begins empty. --restore FILE continues from a snapshot."
+            .to_owned()
+    })
 }
 
 fn of_absent_boards(settings: &Settings) -> String {
@@ -69,7 +82,7 @@ pub(super) fn warning(place: Option<&str>, board: &Facts) -> Option<String> {
     let is_mounted = board.mounts.iter().any(|mount| Path::new(place).starts_with(mount));
     (!is_mounted).then(|| {
         format!(
-            "warning: {} has nothing mounted at {place}, so its snapshots would be lost with its disk. Mount a share there.",
+            "warning: {} has nothing mounted at or above {place}, so its snapshots would be lost with its disk.",
             board.login
         )
     })

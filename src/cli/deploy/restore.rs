@@ -1,39 +1,88 @@
-//! Finds the snapshot of `deploy --restore`, and verifies one on this computer before any board changes.
+//! Finds the snapshot of `deploy --restore` before any board changes, and keeps a plain `deploy` from
+//! starting empty beside a backup.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use fogfun_host::node::snapshot::Incoming;
 use fogfun_host::snapshots::place::Destination;
 
+use super::application::Application;
+use super::calls::Call;
+use super::facts::Facts;
+use super::settings::Settings;
+use super::ssh::Ssh;
+use crate::cli::snapshot::inspect;
 use crate::cli::{Failure, print};
 
 pub(super) enum Snapshot {
     Here(PathBuf),
-    /// A path on the first board, or a file in a bucket. That board verifies the snapshot as it restores it.
+    /// A file on the first board, or in a bucket. That board verifies it.
     There(String),
 }
 
-impl Snapshot {
-    /// A directory stands for its newest snapshot.
-    pub(super) fn find(name: &str) -> Result<Self, Failure> {
-        let mut path = PathBuf::from(name);
-        if !path.exists() && (path.is_absolute() || name.starts_with("s3://")) {
-            return Ok(Self::There(name.to_owned()));
-        }
-        if path.is_dir() {
-            let newest = Destination::Directory(path.clone()).list()?.pop();
-            path.push(newest.ok_or_else(|| format!("--restore: {name} has no snapshot"))?.0);
-            print(&format!("The newest snapshot is {}.", path.display()));
-        }
-        verify(&path).map_err(|Failure(_, why)| format!("--restore: {}: {why}", path.display()))?;
-        Ok(Self::Here(path))
+/// Returns the snapshot that this run restores.
+pub(super) fn find(
+    ssh: &Ssh,
+    settings: &Settings,
+    application: &Application,
+    boards: &[Facts],
+) -> Result<Option<Snapshot>, Failure> {
+    match (&settings.restore, boards.first()) {
+        _ if boards.iter().any(|board| board.has_state(&settings.name)) => Ok(None),
+        (Some(path), Some(first)) => locate(ssh, path, &settings.name, first).map(Some),
+        _ => require_no_backup(ssh, application, boards).map(|()| None),
     }
 }
 
-fn verify(path: &Path) -> Result<(), Failure> {
-    if let Some(lacks) = Incoming::open(&mut File::open(path)?)?.read(&mut |_, _| Ok(()))? {
-        print(&format!("warning: the snapshot is not whole: {lacks}"));
+/// A directory stands for its newest snapshot, or for that of the application `name` below it.
+fn locate(ssh: &Ssh, path: &str, name: &str, first: &Facts) -> Result<Snapshot, Failure> {
+    if path.starts_with("s3://") {
+        return Ok(Snapshot::There(path.to_owned()));
+    }
+    let paths = [format!("{}/{name}", path.trim_end_matches('/')), path.to_owned()];
+    if let Some(file) = paths.iter().find_map(|path| newest_here(Path::new(path))) {
+        let shown = file.display().to_string();
+        print(&format!("\nThe snapshot is {shown}:"));
+        inspect(&mut File::open(&file).map_err(|error| format!("{shown}: {error}"))?, &shown)?;
+        return Ok(Snapshot::Here(file));
+    }
+    if !path.starts_with('/') {
+        return Err(format!("--restore: there is no snapshot at {path}.").into());
+    }
+    let login = &first.login;
+    let file = newest_there(ssh, first, &paths)?.ok_or_else(|| {
+        format!("--restore: neither this computer nor {login} has a snapshot at {path}. Is its disk mounted?")
+    })?;
+    print(&format!("\nThe snapshot is {file} on {login}."));
+    Ok(Snapshot::There(file))
+}
+
+/// An empty application would publish wrong results, and its first snapshot would be the newest there.
+fn require_no_backup(ssh: &Ssh, application: &Application, boards: &[Facts]) -> Result<(), Failure> {
+    let Some(place) = application.snapshots.as_ref().filter(|place| place.starts_with('/')) else {
+        return Ok(());
+    };
+    for board in boards {
+        if let Some(file) = newest_there(ssh, board, std::slice::from_ref(place))? {
+            return Err(format!(
+                "No board has state, but {} has the snapshot {file}.\n\
+                 To continue from there, add --restore {place}. To begin empty, move that directory away.",
+                board.login
+            )
+            .into());
+        }
     }
     Ok(())
+}
+
+fn newest_here(path: &Path) -> Option<PathBuf> {
+    if path.is_file() {
+        return Some(path.to_owned());
+    }
+    let (name, _) = Destination::Directory(path.to_owned()).list().ok()?.pop()?;
+    Some(path.join(name))
+}
+
+fn newest_there(ssh: &Ssh, board: &Facts, paths: &[String]) -> Result<Option<String>, Failure> {
+    Ok(ssh.ask(&board.login, &Call::NewestSnapshot { paths })?.lines().next().map(str::to_owned))
 }

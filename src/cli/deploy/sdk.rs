@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use fogfun_host::programs::interpreter::virtual_environment;
 
-use super::release::files_in;
+use super::tree::files_in;
 
 const PACKAGES: [&str; 2] = ["google/protobuf", "statefun"];
 const PRINT_PATHS: &str =

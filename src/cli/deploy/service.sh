@@ -71,10 +71,10 @@ stage() {
     keep previous
 }
 
-# restore_from FILE
-restore_from() {
+# with_snapshot WORD...: runs the command `snapshot`.
+with_snapshot() {
     export_bucket_keys $settings $home/new/variables
-    "$(program_of new)" snapshot restore "$1" --data $data
+    "$(program_of new)" snapshot "$@"
 }
 
 # write_options OPTIONS

@@ -32,7 +32,8 @@ const AS_ROOT: &str = r#"until [ "$line" = "$0" ]; do read -r line || exit; done
 const SUDO_WITH_PASSWORD: &str = r#"sudo -S -k -p """#;
 /// Runs the script `$1`, which is in Base64, on a terminal. `$2` may name a pipe with the password.
 const ON_TERMINAL: &str = r#"[ "$(id -u)" = 0 ] && exec bash -c "$0" "$1"; [ -z "$2" ] || sudo -S -p "" -v <"$2"; exec sudo bash -c "$0" "$1""#;
-const DECODE: &str = r#"eval "$(echo "$0" | base64 -d)""#;
+/// Without the trap, ssh would report Ctrl-C as a failure of its own.
+const DECODE: &str = r#"trap "exit 130" INT; eval "$(echo "$0" | base64 -d)""#;
 /// Passes standard input through the named pipe `$0`, which holds no byte on a disk.
 const THROUGH_PIPE: &str =
     r#"mkfifo -m 600 "$0" || exit; echo "$0"; timeout 60 dd of="$0" conv=nocreat 2>/dev/null; rm -f "$0""#;

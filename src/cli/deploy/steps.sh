@@ -95,20 +95,22 @@ prepare_place() {
     [ "$3" = known ]
 }
 
+# read_snapshot FILE: on a share where root has no rights, only its owner can read a snapshot.
+read_snapshot() {
+    if head -c 1 "$1" >/dev/null 2>&1; then cat "$1"; else as_user "$(stat -c %u "$1")" "$(stat -c %g "$1")" cat "$1"; fi
+}
+
 # restore LABEL PATH: without a path, the snapshot is standard input.
 restore() {
     echo "$1" | write $home/restoring
-    file=$2
-    if [ -d "$file" ]; then
-        file=$(find "$file/" -maxdepth 1 -name '*.snapshot' | sort | tail -n 1)
-        [ "$file" ] || { echo "$2 has no snapshot."; return 1; }
-        echo "$file"
-    fi
-    case $file in
-        '') restore_from - ;;
-        s3://*) restore_from "$file" ;;
-        *) [ -e "$file" ] || { echo "$file is neither on this computer nor on this board."; return 1; }
-           restore_from - <"$file" ;;
+    case $2 in
+        '') with_snapshot restore - --data $data ;;
+        s3://*) with_snapshot restore "$2" --data $data ;;
+        *)
+            # Exit code 4 is for a snapshot that is not whole, which is better than none.
+            read_snapshot "$2" | with_snapshot inspect - || [ $? = 4 ]
+            read_snapshot "$2" | with_snapshot restore - --data $data
+            ;;
     esac | sed '/start the node$/d'
     mv $home/restoring $home/restored
     sync $home

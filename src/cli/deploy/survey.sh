@@ -17,7 +17,6 @@ service_word() {
 installed() { service_word 3 | grep -oE '^/opt/fogfun/[0-9]+' || true; }
 service_options() { content $settings | sed -n 's/^FOGFUN_OPTIONS=//p' | tail -n 1 | tr -d "\"'"; }
 service_option() { service_options | sed -nE "s/.*--$1 +([^ ]+).*/\1/p"; }
-container() { docker ps --quiet --filter 'name=_fogfun\.' --filter volume=$data 2>/dev/null | sed -n 1p; }
 label() { docker inspect --format "{{index .Config.Labels \"$2\"}}" "$1" 2>/dev/null; }
 # setting_of BUNDLE NAME
 setting_of() { content "$home/$1/settings" | tr ' ' '\n' | sed -n "s/^$2=//p"; }
@@ -177,4 +176,12 @@ survey_current() {
     while read -r file target; do file_fact "$target" "$1/$file"; done <"$1/mounts"
     file_fact access.acl "$1/mosquitto/access.acl"
     survey_kept "$1"
+}
+
+# newest_snapshot PATH...
+newest_snapshot() {
+    for path; do
+        [ ! -f "$path" ] || echo "$path"
+        [ ! -d "$path" ] || find "${path%/}/" -maxdepth 1 -name '*.snapshot' | LC_ALL=C sort | tail -n 1
+    done
 }

@@ -98,11 +98,11 @@ stage() {
     docker image inspect "$wanted" >/dev/null 2>&1 || docker tag "$(cat image)" "$wanted"
 }
 
-# restore_from FILE
-restore_from() {
+# with_snapshot WORD...: runs the command `snapshot`.
+with_snapshot() {
     . $home/new/settings
     docker run --rm --interactive --no-healthcheck --log-driver none --env-file $home/new/variables \
-        --volume "${name}_data:$data" "$(cat $home/new/image)" snapshot restore "$1" --data $data
+        --volume "${name}_data:$data" "$(cat $home/new/image)" snapshot "$@"
 }
 
 has_secret() { docker secret inspect "$1" >/dev/null 2>&1; }

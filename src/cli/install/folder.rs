@@ -35,7 +35,8 @@ pub(super) const DROP_IN_PATH: &str = "etc/systemd/system/fogfun.service.d/insta
 const TRIAL_PATH: &str = "run/systemd/system/fogfun.service.d/installed.trial.conf";
 /// The `PATH` that systemd gives a service. A Python or Node.js of the user's own would be out of its sight.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Names an environment with StateFun's SDK and protobuf, which `deploy` brings for a board without a network.
+/// Names an environment with StateFun's SDK and protobuf, which `deploy` brings for a board without a
+/// network.
 const SDK_VARIABLE: &str = "FOGFUN_SDK";
 
 const PACKAGES: &str = include_str!("packages.sh");

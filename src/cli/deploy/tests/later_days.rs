@@ -202,6 +202,7 @@ fn a_restore_comes_before_any_start_and_refuses_state() {
     assert!(restore(Mode::Service, &["", "data yes", ""]).1);
     assert!(restore(Mode::Swarm, &["", "", "volume home_data"]).1);
     assert!(restore(Mode::Service, &["data yes;restored other"]).1);
+    assert!(restore(Mode::Service, &["restored file"]).0.contains("restore a"), "the state was set aside");
     let (steps, is_refused) = restore(Mode::Service, &["data yes;restored file"]);
     assert!(!is_refused && !steps.contains("restore"), "{steps}");
 }
