@@ -82,8 +82,8 @@ impl View<'_> {
         Ok(voters)
     }
 
-    /// Returns a waiting board, if `left` lacks one voter and that one is unreachable. The operator knows that
-    /// it is lost, so the cluster need not wait for `--replace-after`.
+    /// Returns a waiting board, if `left` lacks one voter and that one is unreachable. The operator knows
+    /// that it is lost, so the cluster need not wait for `--replace-after`.
     fn spare_for(&self, left: &BTreeSet<BoardId>) -> Option<BoardId> {
         let membership = self.member.membership();
         let voters = &self.member.members_to_change().ok()?.voters;
