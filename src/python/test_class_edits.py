@@ -164,6 +164,12 @@ class Declarations(unittest.TestCase):
 
         self.assertEqual(wiring_at("__import__('datetime').time(7)"), wiring_at("'07:00'"))
 
+    def test_a_light_keeps_the_commands_that_its_method_expects(self) -> None:
+        light = "{'component': 'light', 'discovery': {'command_topic': 'door/{id}'}}"
+        field = ("count: int = 0", f"lit: bool = Field(False, publish='lit', home_assistant={light})")
+        self.assertNotIn("payload_on", wiring(load(DOOR, field), "app.py"))
+        self.assertIn("payload_on", wiring(load(DOOR, field, ("event: str", "event: bool")), "app.py"))
+
     def test_a_constant_may_be_a_list(self) -> None:
         for constant in ["ROOMS = []", "rooms: ClassVar[list] = []"]:
             load(DOOR, ("count: int = 0", constant))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Mapping
+from typing import Any, Collection, Mapping
 
 # The node itself announces `true` and `false` for a switch and a binary sensor.
 _ON_OFF_COMPONENTS = ("fan", "humidifier", "light", "siren")
@@ -14,11 +14,17 @@ _OWN_KEYS = {
 }
 
 
-def with_bool_payloads(entity: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Has the state and the commands of a bool's entity spelt `true` and `false`, as those of a switch."""
+def with_bool_payloads(entity: Mapping[str, Any], bool_topics: Collection[str]) -> Mapping[str, Any]:
+    """Has the state and the commands of a bool's entity spelt `true` and `false`, as those of a switch.
+
+    That needs a command topic whose methods take a bool. Any other reader keeps its `ON` and `OFF`, and the
+    node's template translates the state.
+    """
     discovery = entity.get("discovery", {})
     if entity.get("component") not in _ON_OFF_COMPONENTS or "valueTemplate" in entity:
         return entity
     if not isinstance(discovery, Mapping) or not _OWN_KEYS.isdisjoint(discovery):
+        return entity
+    if discovery.get("command_topic") not in bool_topics:
         return entity
     return {**entity, "discovery": {**discovery, "payload_on": "true", "payload_off": "false"}}

@@ -114,7 +114,7 @@ class Output(Generic[T]):
             )
         return self._to.format(id=id, **levels)
 
-    def _document(self) -> tuple[str, dict[str, Any]]:
+    def _document(self, bool_topics: set[str]) -> tuple[str, dict[str, Any]]:
         """Returns the kind and the spec of the egress."""
         spec: dict[str, Any] = {"id": self._id, **self._keys}
         if not self._levels:
@@ -122,14 +122,14 @@ class Output(Generic[T]):
             spec["format"] = spec["format"] or FORMATS.get(self._codec.plain, "json")
         if self._entities is not None:
             entities = [self._entities] if isinstance(self._entities, Mapping) else self._entities
-            spec["homeAssistant"] = [self._with_defaults(entity) for entity in entities]
+            spec["homeAssistant"] = [self._with_defaults(entity, bool_topics) for entity in entities]
         return f"fogfun.{'http' if self._is_http else 'mqtt'}.v1/egress", _with_caller(spec)
 
-    def _with_defaults(self, entity: Mapping[str, Any]) -> dict[str, Any]:
+    def _with_defaults(self, entity: Mapping[str, Any], bool_topics: set[str]) -> dict[str, Any]:
         component = "binary_sensor" if self._codec.plain is bool else "sensor"
         name = entity.get("suffix", self._attribute.replace("_", " "))
         if self._codec.plain is bool:
-            entity = with_bool_payloads(entity)
+            entity = with_bool_payloads(entity, bool_topics)
         return {"component": component, "name": name, **entity}
 
 

@@ -57,16 +57,24 @@ def _ingresses(app: App, has_exact_numbers: bool) -> Iterator[str]:
 def _egresses(app: App) -> Iterator[str]:
     """Equal outputs share an egress."""
     written: dict[str, Any] = {}
+    bool_topics = _bool_topics(app)
     for output in (output for members in app._classes.values() for output in members.outputs if output._to):
         first = written.setdefault(output._id, output)
         if first is output:
-            kind, spec = output._document()
+            kind, spec = output._document(bool_topics)
             yield _document(kind, spec, output._place)
-        elif first._document() != output._document():
+        elif first._document(bool_topics) != output._document(bool_topics):
             raise output._place.error(
                 f"this output differs from that of {first._place}, but both would be the egress"
                 f' {output._id}: make them equal, or give one `Output` a `name="…"`'
             )
+
+
+def _bool_topics(app: App) -> set[str]:
+    """Returns the MQTT topics whose methods all take the payload as a bool."""
+    methods = (method for members in app._classes.values() for method in members.methods.values())
+    readers = [(mark.keys["topic"], it.reader) for it in methods for mark in it.marked("topic")]
+    return {topic for topic, _ in readers} - {topic for topic, reader in readers if not reader.takes_bool}
 
 
 def _entries(app: App, kind: Kind, entry: Callable[[Members, Method, Mark], Any]) -> _Entries:
