@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use fogfun_core::admin::{AdminReply, AdminRequest};
+use fogfun_core::admin::{AdminReply, AdminRequest, Status};
 use fogfun_host::commands::repair;
 use fogfun_host::node::start;
 use fogfun_host::operator::admin;
@@ -12,7 +12,7 @@ use fogfun_host::process::platform::platform;
 use fogfun_host::storage::base::under_way;
 use fogfun_module::BoardProfile;
 
-use super::{Exit, Failure};
+use super::{Exit, Failure, print_error};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Source {
@@ -50,7 +50,22 @@ pub(super) fn running(data: &Path, question: &AdminRequest) -> Result<Option<Str
         Err(error) if question.only_reads() && ENDED.contains(&error.kind()) => admin::ask(data, question),
         answer => answer,
     });
-    Ok(answer.map_err(|error| format!("{}: {}", admin::socket_path(data).display(), describe(&error)))?)
+    answer.map_err(|error| {
+        let is_late = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
+        match (is_late && *question != AdminRequest::Status).then(|| commit_failure(data)).flatten() {
+            Some(why) => format!(
+                "commits fail ({why}); the command takes effect if the node can write again before it stops: \
+                 see `fogfun status`"
+            )
+            .into(),
+            None => format!("{}: {}", admin::socket_path(data).display(), describe(&error)).into(),
+        }
+    })
+}
+
+fn commit_failure(data: &Path) -> Option<String> {
+    let line = admin::ask(data, &AdminRequest::Status).ok()??;
+    Status::decode(&line).ok()?.node.control?.write_blocked
 }
 
 fn describe(error: &std::io::Error) -> String {
@@ -100,12 +115,37 @@ pub(super) fn shown(
 /// Like [`reply`], but returns what damage has spared. The caller shows it, and then calls [`whole`].
 pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Failure> {
     let (line, source) = line_and_source(data, question)?;
+    if lacks.groups.commit_failure.is_none() {
+        lacks.groups.commit_failure = admin::commit_failure(&line);
+        if let Some(warning) = lacks.groups.commit_warning() {
+            print_error(&format!("warning: {warning}"));
+        }
+    }
     lacks.is_degraded |= source == Source::AtRest { is_degraded: true };
     match AdminReply::decode(line.as_bytes()).map(|reply| lacks.groups.take(reply)) {
-        Ok(Some(AdminReply::Error { text })) => Err(Failure(Exit::Failed, text)),
+        Ok(Some(AdminReply::Error { text })) => Err(refusal(question, text)),
         Ok(Some(reply)) => Ok(reply),
         Ok(None) => Err(Failure(Exit::Degraded, lacks.groups.text().unwrap_or_default())),
         Err(error) => Err(Failure(Exit::Failed, format!("cannot read the node's reply: {error}"))),
+    }
+}
+
+/// Explains a node's error. A node from before the journal takes its requests for invalid ones.
+fn refusal(question: &AdminRequest, text: String) -> Failure {
+    if question.is_of_journal() && text.starts_with("invalid request") {
+        return "the running node is of an earlier version, which has no journal: update and restart it"
+            .to_owned()
+            .into();
+    }
+    Failure(Exit::Failed, text)
+}
+
+/// Sends a request about the journal's files. Returns whether an active node has carried it out.
+pub(super) fn journal_job(data: &Path, question: &AdminRequest) -> Result<bool, Failure> {
+    let line = running(data, question)?.unwrap_or_default();
+    match AdminReply::decode(line.as_bytes()) {
+        Ok(AdminReply::Error { text }) if text.starts_with("invalid request") => Err(refusal(question, text)),
+        reply => Ok(matches!(reply, Ok(AdminReply::Done { .. }))),
     }
 }
 

@@ -1,10 +1,18 @@
 //! Displays values: StateFun's built-in types, JSON and text as text, anything else by size and first bytes.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::AdminValue;
+use fogfun_core::admin::{AdminValue, windows};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::value::Value;
+
+use super::span;
+
+/// Like [`show`], but tells windows in words.
+pub(super) fn tell(value: &AdminValue) -> String {
+    let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
+    windows::text(&value.typename, &bytes, &span::time).unwrap_or_else(|| show(value))
+}
 
 pub(super) fn show(value: &AdminValue) -> String {
     let Ok(bytes) = BASE64_STANDARD.decode(&value.bytes) else {

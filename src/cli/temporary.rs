@@ -10,37 +10,36 @@ use std::process::{Child, Command, Stdio};
 pub(super) struct TemporaryDirectory {
     pub(super) path: PathBuf,
     /// Removes the directory when its standard input closes.
-    guard: Option<Child>,
+    guard: Child,
 }
 
 impl TemporaryDirectory {
-    pub(super) fn create() -> Result<Self, String> {
+    /// Creates a directory that is also removed if a signal ends this process.
+    pub(super) fn guarded() -> Result<Self, String> {
         let name = format!("fogfun-dev-{}-{:08x}", std::process::id(), fastrand::u32(..));
         let path = std::env::temp_dir().join(name);
         DirBuilder::new()
             .mode(0o700)
             .create(&path)
             .map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(Self { path, guard: None })
-    }
-
-    /// Creates a directory that is also removed if a signal ends this process.
-    pub(super) fn guarded() -> Result<Self, String> {
-        let mut directory = Self::create()?;
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", r#"read -r _; rm -rf -- "$0""#]).arg(&directory.path);
-        // Ctrl-C does not reach another process group.
-        shell.process_group(0).stdin(Stdio::piped());
-        directory.guard = Some(shell.spawn().map_err(|error| format!("cannot run /bin/sh: {error}"))?);
-        Ok(directory)
+        shell.args(["-c", GUARD]).arg(&path);
+        // Neither Ctrl-C nor a terminal's hang-up reaches another process group.
+        shell.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let guard = shell.spawn().map_err(|error| {
+            let _left_behind = fs::remove_dir(&path);
+            format!("cannot run /bin/sh: {error}")
+        })?;
+        Ok(Self { path, guard })
     }
 }
 
 impl Drop for TemporaryDirectory {
     fn drop(&mut self) {
         let _left_behind = fs::remove_dir_all(&self.path);
-        if let Some(guard) = &mut self.guard {
-            let _closes_its_input = guard.wait();
-        }
+        let _closes_its_input = self.guard.wait();
     }
 }
+
+/// A node that is still stopping may add a file during the removal, which then fails.
+const GUARD: &str = r#"read -r _; for _ in 1 2 3 4 5 6 7 8 9 10; do rm -rf -- "$0" && break; sleep 1; done"#;

@@ -18,6 +18,9 @@ pub const SEGMENT_MS: u64 = 15 * 60 * 1000;
 /// How many of a call's changes have their earlier value, which may cost a read of the base.
 pub const EARLIER_VALUES_MAX: usize = 32;
 
+/// The end of the year 9999. No entry has a later time, by either clock.
+pub const TIME_MS_MAX: u64 = 253_402_300_799_999;
+
 #[derive(Encode, Decode, Clone)]
 pub struct Entry {
     /// Orders the entries of all workers.
@@ -59,6 +62,27 @@ pub struct Call {
     pub attempt: u32,
     #[n(6)]
     pub outcome: Outcome,
+    /// Why a Python class has called no method for the only message.
+    #[n(7)]
+    pub skipped: Option<String>,
+    /// Set if the ingress has kept the record from the address. The outcome is then a failure with the
+    /// reason, the message is undecoded unless it is a repeat, and no baseline precedes the entry.
+    #[n(8)]
+    pub refusal: Option<Refusal>,
+}
+
+#[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
+#[cbor(index_only)]
+pub enum Refusal {
+    /// The record does not fit the ingress's settings, and is a dead letter.
+    #[n(0)]
+    Undecodable,
+    /// The record is a dead letter for another reason, such as the failure of a router.
+    #[n(1)]
+    Unrouted,
+    /// The settings leave the record out.
+    #[n(2)]
+    Ignored,
 }
 
 #[derive(Encode, Decode, Clone)]
@@ -147,18 +171,27 @@ pub struct StoredState {
 }
 
 /// Calls may be missing from the time of the entry on.
-#[derive(Encode, Decode, Clone, Copy, Debug)]
+#[derive(Encode, Decode, Clone, Debug)]
 pub struct Gap {
     #[n(0)]
     pub until_unix_ms: u64,
     #[n(1)]
     pub cause: GapCause,
+    /// Set if the gap concerns only one address, which has given way to the others.
+    #[n(2)]
+    pub busy: Option<Busy>,
+}
+
+#[derive(Encode, Decode, Clone, Debug)]
+pub struct Busy {
+    #[cbor(n(0), with = "cbor::address")]
+    pub address: Address,
 }
 
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
 pub enum GapCause {
-    /// Only one worker has left calls out, and it renews its baselines.
+    /// Only the calls of one worker or one address are left out, and new baselines follow.
     #[n(0)]
     Overload,
     #[n(1)]
@@ -180,7 +213,15 @@ impl GapCause {
 impl Entry {
     /// A gap that no worker has recorded, and that therefore has no runtime time.
     pub fn gap(unix_ms: u64, until_unix_ms: u64, cause: GapCause) -> Self {
-        Self { runtime_us: 0, unix_ms, event: Event::Gap(Gap { until_unix_ms, cause }) }
+        Self { runtime_us: 0, unix_ms, event: Event::Gap(Gap { until_unix_ms, cause, busy: None }) }
+    }
+
+    /// The address that the entry concerns. `None` for a gap that concerns all.
+    pub fn address(&self) -> Option<&Address> {
+        match &self.event {
+            Event::Call(Call { address, .. }) | Event::Baseline(Baseline { address, .. }) => Some(address),
+            Event::Gap(gap) => gap.busy.as_ref().map(|busy| &busy.address),
+        }
     }
 
     pub fn append_to(&self, bytes: &mut Vec<u8>) {
@@ -192,9 +233,15 @@ impl Entry {
         let mut decoder = minicbor::Decoder::new(bytes);
         let mut entries = Vec::new();
         while decoder.position() < bytes.len() {
-            entries.push(decoder.decode().ok()?);
+            entries.push(decoder.decode().ok().filter(Self::is_plausible)?);
         }
         Some(entries)
+    }
+
+    /// Readers may count with the times, and rely on a call's first message.
+    fn is_plausible(&self) -> bool {
+        self.runtime_ms().max(self.unix_ms) <= TIME_MS_MAX
+            && !matches!(&self.event, Event::Call(call) if call.messages.is_empty())
     }
 
     /// Inserts the entry by its time. Each worker passes on a whole epoch at once, so the journal of several
@@ -210,6 +257,21 @@ impl Entry {
 }
 
 impl Call {
+    /// A record that no function has got.
+    pub fn refused(address: Address, record: Envelope, unix_us: u64, refusal: Refusal, reason: &str) -> Self {
+        Self {
+            address,
+            messages: vec![record],
+            is_timer: false,
+            unix_us: vec![unix_us],
+            took_us: None,
+            attempt: 1,
+            outcome: Outcome::Failed(reason.to_owned()),
+            skipped: None,
+            refusal: Some(refusal),
+        }
+    }
+
     pub fn effects(&self) -> &[Effect] {
         match &self.outcome {
             Outcome::Applied(effects) => effects,

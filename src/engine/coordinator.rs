@@ -239,6 +239,11 @@ impl EpochCoordinator {
         }
     }
 
+    /// Why the store cannot write, if it cannot.
+    pub fn write_blocked(&self) -> Option<&str> {
+        self.status.write_blocked.as_deref()
+    }
+
     pub fn status(&self) -> NodeStatus {
         let committing_since = if matches!(self.phase, Phase::None) { None } else { self.last_cut };
         NodeStatus {

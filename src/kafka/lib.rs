@@ -40,7 +40,8 @@ use embassy_time::Instant;
 use fogfun_core::admin::WorkerStatus;
 use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, Opening};
 use fogfun_core::remote::config::Served;
-use fogfun_core::value::TypeName;
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::{Address, TypeName};
 pub use probe::{PrepareError, Probe, Unusable, Usable};
 pub use producer::{RecordError, producer_record, shown_record};
 pub use topics::{NewTopic, PreparedTopic, TopicRefusal};
@@ -97,6 +98,15 @@ impl ConnectorConfig for KafkaConfig {
 
     fn pattern_of(&self, topic: &str) -> Option<&str> {
         self.topics().into_iter().find(|name| *name == topic)
+    }
+
+    fn addressees(&self, undecoded: &Envelope) -> Vec<Address> {
+        let topic = self.topics_read().iter().rfind(|topic| undecoded.topic() == Some(&topic.name));
+        let Some(id) = undecoded.headers.as_ref().and_then(|headers| headers.text("key")) else {
+            return Vec::new();
+        };
+        let targets = topic.into_iter().flat_map(|topic| &topic.targets);
+        targets.filter_map(|target| Address::new(target.clone(), id).ok()).collect()
     }
 
     fn home_id(&self) -> &str {

@@ -13,7 +13,7 @@ use fogfun_core::connector::{
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::value::TypeName;
+use fogfun_core::value::{Address, TypeName};
 
 use super::client::session::{RecoveredSession, Session, SessionOutput};
 use super::config::{Qos, Role, SessionConfig};
@@ -24,6 +24,7 @@ use super::listener::record::{POSTED_TYPES, Record};
 mod announced;
 mod former;
 mod local;
+pub mod recorded;
 pub mod records;
 mod review;
 mod round;
@@ -81,6 +82,10 @@ impl ConnectorConfig for SessionConfig {
 
     fn pattern_of(&self, topic: &str) -> Option<&str> {
         crate::routes::matching(self.subscriptions(), topic).next().map(|first| first.pattern.text.as_str())
+    }
+
+    fn addressees(&self, undecoded: &Envelope) -> Vec<Address> {
+        recorded::addressees(self, undecoded)
     }
 }
 

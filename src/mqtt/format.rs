@@ -12,6 +12,7 @@ mod inbound;
 mod outbound;
 
 pub use fogfun_core::connector::addressed::KAFKA_PRODUCER_RECORD;
+pub(super) use inbound::id_of;
 pub use inbound::record_of;
 pub(super) use outbound::outbox;
 pub use outbound::{EncodeError, outbox_of};

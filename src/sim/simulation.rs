@@ -153,8 +153,8 @@ pub struct Simulation {
     pub counts: Counts,
     /// The events that the boards have logged, by kind.
     pub logged: BTreeMap<&'static str, Vec<String>>,
-    /// If this is set before the first start, it collects what the workers record, and a gap for each start.
-    pub journal: Option<Vec<u8>>,
+    /// If this is set before the first start, it collects what each board records, and a gap for each start.
+    pub journals: Option<Vec<Vec<u8>>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -280,7 +280,7 @@ impl Simulation {
             memory_percent_max: 0,
             counts: Counts::default(),
             logged: BTreeMap::new(),
-            journal: None,
+            journals: None,
             plan,
         };
         for client in clients {

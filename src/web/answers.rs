@@ -142,16 +142,27 @@ fn id_entry(entry: &IdEntry, clock: Clock) -> Value {
 }
 
 fn why(calls: &IdCalls, clock: Clock) -> Value {
-    let gaps = calls
-        .gaps
-        .iter()
-        .map(|gap| json!({ "from_ms": gap.from_unix_ms, "until_ms": gap.until_unix_ms, "cause": gap.cause }));
+    let gaps = calls.gaps.iter().map(|gap| {
+        json!({
+            "from_ms": gap.from_unix_ms,
+            "to_ms": gap.until_unix_ms,
+            "until_ms": gap.until_unix_ms,
+            "cause": gap.cause,
+            "newer_calls": gap.newer_calls,
+            "is_clock_step": gap.is_clock_step,
+        })
+    });
+    let expired = calls.expired.iter().map(|it| {
+        let key = if it.subkey.is_empty() { Value::Null } else { key(&it.subkey) };
+        json!({ "at_ms": it.unix_ms, "order": it.at_ms, "name": it.name, "key": key, "was": shown(&it.value) })
+    });
     json!({
         "last_ms": calls.last_at_ms.map(|at| clock.wall(at)),
         "since_ms": calls.since_unix_ms,
         "calls": calls.calls.iter().map(call).collect::<Vec<_>>(),
         "has_more": calls.has_more,
         "gaps": gaps.collect::<Vec<_>>(),
+        "expired": expired.collect::<Vec<_>>(),
         "series": calls.series.iter().map(series).collect::<Vec<_>>(),
     })
 }
@@ -183,10 +194,14 @@ fn call(call: &CallEntry) -> Value {
         "type": call.function_type,
         "id": call.id,
         "at_ms": call.unix_ms,
+        "order": call.at_ms,
         "first_ms": call.unix_ms,
         "times": call.times,
         "batch_size": call.batch_size,
-        "from": from(call.caller.as_deref(), call.topic.as_deref(), call.is_timer),
+        "from": match &call.schedule {
+            Some(schedule) => json!({ "schedule": schedule }),
+            None => from(call.caller.as_deref(), call.topic.as_deref(), call.is_timer),
+        },
         "method": call.method,
         "message": shown(&call.value),
         "changes": changes.collect::<Vec<_>>(),
@@ -196,6 +211,8 @@ fn call(call: &CallEntry) -> Value {
         "took_us": call.took_us,
         "attempt": call.attempt,
         "failed": call.failed,
+        "refused": call.refused,
+        "skipped": call.skipped,
         "causes": call.causes.iter().map(self::call).collect::<Vec<_>>(),
     })
 }

@@ -213,6 +213,7 @@ impl Query {
         Ok(CallQuery {
             since_unix_ms: self.number("since")?,
             until_unix_ms: self.number("until")?,
+            until_runtime_ms: self.number("until_order")?,
             text: self.text("find"),
             calls_max: self.max()?,
             is_whole: self.number::<u32>("full")? == Some(1),

@@ -39,17 +39,17 @@ export class Search {
     }
 
     /**
-     * Loads the page at `cursor`. Calls may share a millisecond, so `skip` counts those at `until` that are on
+     * Loads the page at `cursor`. Calls may share their `order`, so `skip` counts those of that order that are on
      * newer pages. `newer` is the cursor of the page before.
      */
-    async load(cursor = { until: this.query.until, skip: 0, newer: null }) {
+    async load(cursor = { order: null, skip: 0, newer: null }) {
         this.cancel();
         this.#running = new AbortController();
         const { signal } = this.#running;
-        const { until, skip, newer } = cursor;
+        const { order, skip, newer } = cursor;
         // With `since`, the series of the first page cover all pages.
         const kept = newer && this.query.since != null ? this.shown.series : null;
-        const query = { ...this.query, until, max: skip + PAGE_CALLS, series: this.address && !kept ? 1 : null };
+        const query = { ...this.query, until_order: order, max: skip + PAGE_CALLS, series: this.address && !kept ? 1 : null };
         const beginMs = Date.now();
         this.isBusy = true;
         this.failure = null;
@@ -84,16 +84,16 @@ export class Search {
 
     loadEarlier() {
         const { calls, cursor: newer } = this.shown;
-        const until = calls.at(-1).at_ms;
+        const { order, at_ms: at } = calls.at(-1);
         const skip = this.#rankOf(calls.at(-1)) + 1;
-        if (skip + PAGE_CALLS > ANSWER_CALLS_MAX) return this.load({ until: until - 1, skip: 0, newer, omitsCalls: true });
-        return this.load({ until, skip, newer });
+        if (skip + PAGE_CALLS > ANSWER_CALLS_MAX) return this.load({ order: order - 1, at, skip: 0, newer, omitsCalls: true });
+        return this.load({ order, skip, newer });
     }
 
     /** Replaces the shortened values of a call on screen, or sets its `note` to say why that failed. */
     async loadWhole(call) {
         const rank = this.#rankOf(call);
-        const query = { ...this.query, since: call.at_ms, until: call.at_ms, max: rank + 1, full: 1 };
+        const query = { ...this.query, since: call.at_ms - 1000, until: call.at_ms + 1000, until_order: call.order, max: rank + 1, full: 1 };
         try {
             const whole = (await get(this.path, query, null, SEARCH_MS_MAX)).calls[rank];
             Object.assign(call, whole, { note: whole ? null : "This call is no longer recorded." });
@@ -103,11 +103,11 @@ export class Search {
         this.draw();
     }
 
-    /** How many matching calls of the same millisecond are newer than `call`. */
+    /** How many matching calls of the same order are newer than `call`. */
     #rankOf(call) {
         const { calls, cursor } = this.shown;
-        const onThisPage = calls.filter(({ at_ms: at }) => at === call.at_ms).indexOf(call);
-        return onThisPage + (call.at_ms === cursor.until ? cursor.skip : 0);
+        const onThisPage = calls.filter(({ order }) => order === call.order).indexOf(call);
+        return onThisPage + (call.order === cursor.order ? cursor.skip : 0);
     }
 
     /** Asks whether there is a new call. This reads only the end of the journal. */

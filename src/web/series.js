@@ -12,7 +12,7 @@ export function charts({ series, gaps }) {
     const begin = Math.min(...drawn.map(({ points }) => points[0][0]));
     const end = Math.max(...drawn.map(({ points }) => points.at(-1)[0]));
     if (end <= begin) return null;
-    const shaded = gaps.filter((gap) => gap.from_ms < end && gap.to_ms > begin);
+    const shaded = gaps.filter((gap) => !gap.is_clock_step && gap.from_ms < end && gap.to_ms > begin);
     return h("div.series", { key: "series" }, drawn.map((state) => chart(state, shaded, begin, end)));
 }
 

@@ -1,9 +1,10 @@
 //! Formats values for the HTTP API: as text where possible, and also as JSON if they parse.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::AdminValue;
+use fogfun_core::admin::{AdminValue, windows};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
+use fogfun_core::state::epoch::utc;
 use fogfun_core::value::{Builtin, Value as _};
 use serde_json::{Value, json};
 
@@ -21,6 +22,9 @@ pub fn shown(value: &AdminValue) -> Value {
     }
     if value.typename == CALL_TYPENAME {
         shown["call"] = call_text(&bytes).into();
+    }
+    if let Some(words) = windows::text(&value.typename, &bytes, &utc) {
+        shown["call"] = words.into();
     }
     if value.is_cut {
         shown["is_cut"] = true.into();

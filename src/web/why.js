@@ -81,11 +81,12 @@ function form(page) {
 
 function list(page) {
     const { shown, generation, hasNewer, isBusy } = search;
-    const { calls, gaps, cursor, has_more: hasMore } = shown;
-    const isOnPage = (gap) => gap.from_ms <= (cursor.until ?? Infinity) && !(hasMore && gap.to_ms < calls.at(-1)?.at_ms);
+    const { calls, gaps, expired, cursor, has_more: hasMore } = shown;
+    // The clock may have gone back, so the rows keep the order of the calls. The others lie between those.
     const rows = [
-        ...calls.map((call, i) => [call.at_ms, row(call, `${generation}.${i}`, page, i === 0 && call.failed != null && page.id != null)]),
-        ...gaps.filter(isOnPage).map((gap) => [gap.to_ms, gapRow(gap)]),
+        ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && call.failed != null && page.id != null)]),
+        ...gaps.filter((gap) => gap.newer_calls >= cursor.skip).map((gap) => [gap.newer_calls - cursor.skip - 0.5, gapRow(gap)]),
+        ...expired.map((state) => [calls.filter((call) => call.order >= state.order).length - 0.5, expiryRow(state)]),
     ];
     const earlier = async () => {
         await search.loadEarlier();
@@ -94,15 +95,18 @@ function list(page) {
     return h("div.calls", { key: "calls", "aria-busy": isBusy && "true" },
         hasNewer && h("button.plain.small.fresh", { key: "newer", onclick: () => search.loadNewer() }, "Show newer"),
         h("div.cols", { "aria-hidden": "true" }, ["Time", "Message", "State changes", "Sent"].map((column) => h("span", column))),
-        cursor.omitsCalls && h("p.gap", `More calls at ${exactly(cursor.until + 1)} may be missing here. Search for a text to see them.`),
-        rows.sort(([a], [b]) => b - a).map(([, element]) => element),
+        cursor.omitsCalls && h("p.gap", `More calls at ${exactly(cursor.at)} may be missing here. Search for a text to see them.`),
+        rows.sort(([a], [b]) => a - b).map(([, element]) => element),
         h("p.small.soft.end", { key: "end" }, hasMore && calls.length > 0
             ? h("button.plain", { onclick: earlier }, "Show earlier")
             : shown.since_ms != null && forgotten(shown)));
 }
 
-const gapRow = ({ from_ms: from, to_ms: to, cause }) =>
-    h("p.gap", h("strong", `Gap from ${exactly(from)} to ${exactly(to)}: `), saySentence(cause));
+const gapRow = ({ from_ms: from, to_ms: to, cause, is_clock_step: isClockStep }) => (isClockStep
+    ? h("p.gap", `The clock was set from ${exactly(from)} to ${exactly(to)}.`)
+    : h("p.gap", h("strong", `Gap from ${exactly(from)} to ${exactly(to)}: `), saySentence(cause)));
+
+const expiryRow = (state) => h("p.gap", `${exactly(state.at_ms)}: `, h("strong", placeOf(state)), " has expired. It was ", inWords(state.was), ".");
 
 /** Summarises whether the id works, with links to the next steps. */
 function answer(page, calls) {
@@ -115,6 +119,9 @@ function answer(page, calls) {
             h("p", h("strong.need", "The last call failed: ", saySentence(newest.failed)), " ",
                 "Fix its state or the function, then send its messages again."),
             h("div.row", state, letters));
+    }
+    if (newest.refused ?? newest.skipped) {
+        return h("div.answer", h("p", h("strong", "The last record was not handled: "), saySentence(newest.refused ?? newest.skipped)), state);
     }
     if (failed && page.now.dead_letters_count) {
         const rest = ` Messages that failed up to ${clock(failed.at_ms)} may still be dead letters.`;
@@ -137,9 +144,11 @@ function row(call, key, page, isOpen) {
             h("div", first(told, change, "nothing changed")),
             failed != null
                 ? h("div.need", "Failed: ", say(failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))
-                : h("div", first(sent.map(published), out, "nothing sent"))),
+                : h("div", first(sent.map(published), out, whyUnhandled(call) ?? "nothing sent"))),
         full(call, page));
 }
+
+const whyUnhandled = ({ refused, skipped }) => (refused && `Refused: ${refused}`) ?? (skipped && `Skipped: ${skipped}`);
 
 /** Shows the first items of a list, and counts the rest. */
 const first = (list, show, nothing) => [

@@ -91,6 +91,7 @@ export const nameOf = ({ type, id }) => [h("bdi", id), " ", typeName(type)];
 /** Describes a sender: `{ topic }`, `{ type, id }` with an optional `timer`, or `{}` for all else. */
 export const senderOf = (from) => {
     if (from.topic != null) return ["from ", h("bdi", from.topic)];
+    if (from.schedule != null) return ["a tick of ", h("bdi", from.schedule)];
     if (from.type == null) return "from outside";
     return [from.timer ? "a timer of " : "from ", h("a", { href: way("why", from.type, from.id) }, nameOf(from))];
 };

@@ -47,6 +47,8 @@ pub enum WorkerInput {
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
     Admin { request: u64, question: AdminRequest },
+    /// Commits fail, so the answer to this request must not wait for one.
+    AnswerNow { request: u64 },
 }
 
 /// A notification for all workers, from the node or from one of them.
@@ -142,12 +144,19 @@ pub enum ShellRequest {
         reply: AdminReply,
     },
     /// Committed [entries](fogfun_core::journal) to add to the journal.
-    Journal(Vec<u8>),
+    Journal(JournalEntries),
     /// An event to count under `kind`, a short kebab-case name, and possibly to log.
     Event {
         kind: AlarmKind,
         text: EventText,
     },
+}
+
+#[derive(Default, Debug)]
+pub struct JournalEntries {
+    pub bytes: Vec<u8>,
+    /// Whether one of the entries is a failed call.
+    pub has_failure: bool,
 }
 
 /// Sessions to end at their peers. The shell returns this value when it has ended them.

@@ -10,12 +10,13 @@ use std::collections::{HashMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;
-use fogfun_core::journal::{Entry, Event, Gap, GapCause, SEGMENT_MS};
+use fogfun_core::journal::{Call, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS};
 use fogfun_core::limits::Limit;
+use fogfun_core::remote::extension::Skip;
 use fogfun_core::value::key_group::KeyGroup;
 use foldhash::fast::FixedState;
 
-use super::io::ShellRequest;
+use super::io::{JournalEntries, ShellRequest};
 use super::outputs::Outputs;
 
 /// About 500 small calls (chosen: the journal may take 3 % of a busy node's rate).
@@ -30,8 +31,8 @@ const ADDRESSES_MAX: Limit<usize> = Limit { real: 7_000, tiny: 100 };
 const FIRED_MAX: usize = 64;
 
 pub(crate) struct Journal {
-    working: Vec<u8>,
-    in_flight: Vec<u8>,
+    working: JournalEntries,
+    in_flight: JournalEntries,
     workers: u64,
     /// The time until which the budget is spent.
     spent_until: Instant,
@@ -64,13 +65,15 @@ pub(crate) struct NextCall {
     pub(crate) took_us: Option<u64>,
     /// The effects of each message of a batch, if its reply keeps them apart.
     pub(crate) each_message: Vec<Effects>,
+    /// Why the function has skipped each message of a batch. Empty if it has skipped none.
+    pub(crate) skips: Vec<Option<Skip>>,
 }
 
 impl Journal {
     pub(crate) fn new(workers: usize) -> Self {
         Self {
-            working: Vec::new(),
-            in_flight: Vec::new(),
+            working: JournalEntries::default(),
+            in_flight: JournalEntries::default(),
             workers: workers as u64,
             spent_until: Instant::MIN,
             paused_until: Instant::MAX,
@@ -113,9 +116,11 @@ impl Journal {
     }
 
     pub(crate) fn write(&mut self, now: Instant, unix_ms: u64, event: Event) {
-        let before = self.working.len();
-        Entry { runtime_us: now.as_micros(), unix_ms, event }.append_to(&mut self.working);
-        self.spend(now, self.working.len() - before);
+        let before = self.working.bytes.len();
+        self.working.has_failure |=
+            matches!(event, Event::Call(Call { outcome: Outcome::Failed(_), refusal: None, .. }));
+        Entry { runtime_us: now.as_micros(), unix_ms, event }.append_to(&mut self.working.bytes);
+        self.spend(now, self.working.bytes.len() - before);
     }
 
     /// Takes bytes from the budget, or work that costs as much.
@@ -131,7 +136,7 @@ impl Journal {
     /// Marks the rest of the pause as a gap.
     pub(crate) fn begin_gap(&mut self, now: Instant, unix_ms: u64) {
         let until_unix_ms = unix_ms + (self.paused_until - now).as_millis();
-        self.write(now, unix_ms, Event::Gap(Gap { until_unix_ms, cause: GapCause::Overload }));
+        self.write(now, unix_ms, Event::Gap(Gap { until_unix_ms, cause: GapCause::Overload, busy: None }));
         self.owes_gap = false;
         self.outdate_baselines();
     }
@@ -186,7 +191,7 @@ impl Journal {
 
     /// Whether so many entries wait for a stalled commit that failed attempts must be left out.
     pub(crate) fn is_full(&self) -> bool {
-        self.working.len() as u64 * self.workers > BURST.as_secs() * BYTES_PER_SECOND
+        self.working.bytes.len() as u64 * self.workers > BURST.as_secs() * BYTES_PER_SECOND
     }
 }
 
@@ -198,8 +203,8 @@ impl NextCall {
     }
 }
 
-fn pass_on(entries: &mut Vec<u8>, outputs: &mut Outputs) {
-    if !entries.is_empty() {
+fn pass_on(entries: &mut JournalEntries, outputs: &mut Outputs) {
+    if !entries.bytes.is_empty() {
         outputs.request(ShellRequest::Journal(std::mem::take(entries)));
     }
 }

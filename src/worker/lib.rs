@@ -412,6 +412,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.operations.begin(&mut self.outputs);
             }
             WorkerInput::Admin { request, question } => self.handle_admin(now, request, question),
+            WorkerInput::AnswerNow { request } => self.outputs.release_answer(request),
         }
         self.settle(now);
     }

@@ -30,7 +30,7 @@ mod plan;
 mod renames;
 mod sweep;
 mod tokens;
-mod windows;
+pub(crate) mod windows;
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,7 +1,8 @@
 //! What a worker has to tell its shell, and the counters of its events.
 //!
 //! Invariant: a promised request leaves only when the epoch whose data it reveals is committed. Admin
-//! answers, replies and the parcels of connectors are promised.
+//! answers, replies and the parcels of connectors are promised. Only the shell can ask for an answer
+//! earlier, and it then marks that as uncommitted.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -42,6 +43,17 @@ impl Outputs {
     pub(super) fn committed(&mut self, epoch: Epoch) {
         while let Some((_, request)) = self.promised.pop_front_if(|(awaited, _)| *awaited <= epoch) {
             self.request(request);
+        }
+    }
+
+    /// Emits the answer to an admin request now, if it is still waiting.
+    pub(super) fn release_answer(&mut self, wanted: u64) {
+        let is_it =
+            |it: &ShellRequest| matches!(it, ShellRequest::Admin { request, .. } if *request == wanted);
+        if let Some(position) = self.promised.iter().position(|(_, request)| is_it(request))
+            && let Some((_, answer)) = self.promised.remove(position)
+        {
+            self.request(answer);
         }
     }
 

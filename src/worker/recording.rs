@@ -1,18 +1,25 @@
-//! Makes the journal's entries of an address: its calls, and its baseline where one is due.
+//! Makes the journal's entries of an address: its calls, its baseline where one is due, and the records
+//! that an ingress has kept from it.
 
 use std::ops::Range;
 
+use embassy_time::Instant;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
-use fogfun_core::journal::{Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Sent};
+use fogfun_core::journal::{
+    Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, Sent,
+};
 use fogfun_core::limits::Limit;
+use fogfun_core::state::value::Envelope;
 use fogfun_core::store::BaseRead;
+use fogfun_core::value::Address;
 use fogfun_core::value::message::{EgressRecord, Message};
 
 use super::admin::Search;
 use super::call_context::CallContext;
 use super::instances::Instance;
 use super::journal::NextCall;
+use super::{Notes, Worker};
 
 /// The most bytes of states in a baseline (chosen: an address that has them costs 12 MB a day).
 const BASELINE_BYTES_MAX: Limit<usize> = Limit { real: 128 * 1024, tiny: 4 * 1024 };
@@ -95,6 +102,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         let Instance { address, mailbox, failures, group, .. } = self.instances.at(self.index);
         let mut waiting = mailbox.in_memory().skip(positions.start).take(positions.len()).peekable();
         let Some(first) = waiting.peek() else { return };
+        let skipped = next.skips.get(positions.start).filter(|_| positions.len() == 1);
         let call = Call {
             address: address.clone(),
             is_timer: positions.len() == 1 && self.journal.is_timer(*group, first.arrival),
@@ -103,6 +111,8 @@ impl<B: BaseRead> CallContext<'_, B> {
             took_us: next.took_us,
             attempt: *failures + 1,
             outcome,
+            skipped: skipped.and_then(|skip| Some(skip.as_ref()?.reason.to_string())),
+            refusal: None,
         };
         log::debug!("{}", log_line(&call));
         self.journal.write(self.now, unix_ms, Event::Call(call));
@@ -161,6 +171,29 @@ impl<B: BaseRead> CallContext<'_, B> {
     }
 }
 
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Records that an ingress has kept a record from these addresses.
+    #[inline(never)]
+    pub(super) fn record_refusal(
+        &mut self,
+        now: Instant,
+        addressees: Vec<Address>,
+        record: &Envelope,
+        refusal: Refusal,
+        reason: &str,
+    ) {
+        let unix_ms = self.notes.wall_ms_of_call(now);
+        for address in addressees {
+            if self.journal.is_recording(now) {
+                let call = Call::refused(address, record.clone(), unix_ms * 1000, refusal, reason);
+                self.journal.write(now, unix_ms, Event::Call(call));
+            } else if self.journal.needs_entry(now) {
+                self.journal.begin_gap(now, unix_ms);
+            }
+        }
+    }
+}
+
 fn sent(message: &Message, delay_us: Option<u64>, token: Option<&str>) -> Effect {
     let value = message.argument.clone();
     if *message.target.function_type() == REPLY_TYPE && delay_us.is_none() {
@@ -186,10 +219,13 @@ fn log_line(call: &Call) -> String {
         _ if call.is_timer => "a timer".to_owned(),
         (Some(topic), _) => topic.to_owned(),
         (None, Some(caller)) => caller.to_string(),
-        (None, None) => "outside".to_owned(),
+        (None, None) => {
+            message.schedule().map_or("outside".to_owned(), |name| format!("the schedule {name}"))
+        }
     };
     let mut line = format!("{from} → {}", call.address);
     match &call.outcome {
+        Outcome::Applied(_) if call.skipped.is_some() => line += " · is skipped",
         Outcome::Applied(_) => {}
         Outcome::Failed(reason) => line += &format!(" · fails: {reason}"),
         Outcome::GivenUp(_) => line += " · becomes a dead letter",

@@ -4,7 +4,7 @@
 //!
 //! | a recorded message | what the worker gets at that time |
 //! |---|---|
-//! | that no replayed call has sent, such as a record | the same message |
+//! | that no replayed call has sent, such as a record | the same message, as the new code's ingress reads it |
 //! | from a function | the new code's next message from that sender, if there is one |
 //! | from a timer | the new code's *twin*: its timer with that target, token and due time |
 //!
@@ -12,20 +12,23 @@
 //! So unchanged code gets the recorded messages in the recorded order, however they had raced.
 //!
 //! An address is *loaded* with its recorded states and timers at its first use. After that, a baseline only
-//! changes what no recorded call explains, such as an operator's edit. A gap starts a new worker.
+//! changes what no recorded call explains, such as an operator's edit. A gap starts a new worker, or only
+//! unloads the address that it concerns.
+//!
+//! The wall clock may go back and forth within a journal. It only decides at which call the replay begins.
 //!
 //! docs/internals/decisions/0026-journal-and-replay.md has the reasons.
 
 mod past;
+mod renames;
 mod report;
 mod routes;
 mod sandbox;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::ops::RangeInclusive;
 
-use fogfun_core::function::effects::StateValue;
-use fogfun_core::journal::{Baseline, Call, Entry, Event, Gap, GapCause, Outcome};
+use fogfun_core::admin::{Rename, windows};
+use fogfun_core::journal::{Baseline, Call, Entry, Event, Gap, GapCause, Outcome, Refusal};
 use fogfun_core::limits::Limit;
 use fogfun_core::remote::call::{self, CallOutcome};
 use fogfun_core::state::value::Envelope;
@@ -33,6 +36,7 @@ use fogfun_core::store::BaseRead;
 use fogfun_core::value::Address;
 
 use self::past::{Past, States, Timer};
+use self::report::is_same_state;
 pub use self::report::{DifferentResult, DifferentState, Listed, Report, Side};
 use self::routes::{Routes, Turn};
 use self::sandbox::Sandbox;
@@ -51,6 +55,16 @@ pub trait ReplayShell {
 
     /// Takes the next entry of the journal that the new code would have written.
     fn record(&mut self, entry: &Entry);
+
+    /// Returns what the new code's ingress makes of a recorded record for `target`, or why it refuses that.
+    /// `None` leaves the record as it is.
+    fn convert(
+        &mut self,
+        _target: &Address,
+        _record: &Envelope,
+    ) -> Option<Result<Envelope, (Refusal, String)>> {
+        None
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -63,10 +77,11 @@ pub enum ReplayError {
     Loop { address: String },
 }
 
-/// Takes a journal's entries with [`push`](Self::push). Those before `span` only supply states and timers.
+/// Takes a journal's entries with [`push`](Self::push). Those before the start only supply states and
+/// timers.
 pub struct Replay<'a, B, N> {
-    /// In Unix milliseconds.
-    span: RangeInclusive<u64>,
+    start_unix_ms: u64,
+    renames: Vec<Rename>,
     /// Returns the only worker of a node, with an empty base, and not started.
     new_worker: &'a dyn Fn() -> Box<Worker<B, N>>,
     shell: &'a mut dyn ReplayShell,
@@ -78,35 +93,38 @@ pub struct Replay<'a, B, N> {
     /// The Unix time minus the runtime time of the last entry, in milliseconds.
     offset_ms: i64,
     calls_at_once: u32,
-    is_past_span: bool,
+    has_begun: bool,
     report: Report,
 }
 
 impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     pub fn new(
-        span: RangeInclusive<u64>,
+        start_unix_ms: u64,
         new_worker: &'a dyn Fn() -> Box<Worker<B, N>>,
         shell: &'a mut dyn ReplayShell,
     ) -> Self {
+        let sandbox = Sandbox::new(new_worker());
         Self {
-            span,
+            start_unix_ms,
+            renames: sandbox.renames(),
             new_worker,
             shell,
             waiting: VecDeque::new(),
             past: Past::default(),
-            sandbox: Sandbox::new(new_worker()),
+            sandbox,
             loaded: BTreeSet::new(),
             routes: Routes::default(),
             offset_ms: 0,
             calls_at_once: 0,
-            is_past_span: false,
+            has_begun: false,
             report: Report::default(),
         }
     }
 
-    pub fn push(&mut self, entry: Entry) -> Result<(), ReplayError> {
+    pub fn push(&mut self, mut entry: Entry) -> Result<(), ReplayError> {
+        renames::apply(&self.renames, &mut entry);
         // A gap between the pieces of a journal has no runtime time.
-        if matches!(entry.event, Event::Gap(gap) if gap.cause != GapCause::Overload) {
+        if matches!(&entry.event, Event::Gap(gap) if gap.cause != GapCause::Overload) {
             self.handle_before(u64::MAX)?;
             return self.handle(entry);
         }
@@ -115,9 +133,10 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         Ok(())
     }
 
-    pub fn finish(mut self) -> Result<Report, ReplayError> {
+    /// The new code's timers fire until `end_unix_ms`, by the wall clock of the last entry.
+    pub fn finish(mut self, end_unix_ms: u64) -> Result<Report, ReplayError> {
         self.handle_before(u64::MAX)?;
-        self.fire_new_timers(self.span.end().saturating_sub_signed(self.offset_ms))?;
+        self.fire_new_timers(end_unix_ms.saturating_sub_signed(self.offset_ms))?;
         self.compare_states();
         Ok(self.report)
     }
@@ -130,40 +149,68 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     }
 
     fn handle(&mut self, entry: Entry) -> Result<(), ReplayError> {
-        self.is_past_span |= entry.unix_ms > *self.span.end();
-        if self.is_past_span {
-            return Ok(());
-        }
-        if let Event::Gap(gap) = entry.event {
+        if let Event::Gap(gap) = &entry.event {
             self.on_gap(&entry, gap);
             return Ok(());
         }
         let now_ms = entry.runtime_ms();
         self.offset_ms = entry.unix_ms.wrapping_sub(now_ms).cast_signed();
         self.fire_new_timers(now_ms)?;
-        // Once the replay has begun, it goes on even if the wall clock is set back.
-        let is_in_span = entry.unix_ms >= *self.span.start() || self.report.calls > 0;
+        self.has_begun |= entry.unix_ms >= self.start_unix_ms;
         match entry.event {
             Event::Baseline(baseline) => self.on_baseline(now_ms, baseline),
+            Event::Call(ref call) if self.has_begun && call.refusal == Some(Refusal::Undecodable) => {
+                self.on_refused(&entry, call)?;
+            }
             Event::Call(Call { outcome: Outcome::Failed(_), .. }) | Event::Gap(_) => {}
-            Event::Call(call) if is_in_span => self.on_call(now_ms, &call)?,
+            Event::Call(call) if self.has_begun => self.on_call(now_ms, &call)?,
             Event::Call(call) => self.pass_over(now_ms, &call),
         }
         Ok(())
     }
 
-    fn on_gap(&mut self, entry: &Entry, gap: Gap) {
-        if gap.until_unix_ms > *self.span.start() {
-            self.report.gaps.push((entry.unix_ms, gap));
+    fn on_gap(&mut self, entry: &Entry, gap: &Gap) {
+        if self.has_begun || gap.until_unix_ms > self.start_unix_ms {
+            match entry.address() {
+                Some(address) => self.report.busy.push_once(address),
+                None => self.report.gaps.push((entry.unix_ms, gap.clone())),
+            }
             self.shell.record(entry);
+        }
+        if let Some(address) = entry.address() {
+            return self.unload(address);
         }
         self.compare_states();
         self.sandbox = Sandbox::new((self.new_worker)());
-        self.loaded.clear();
         self.routes = Routes::default();
         if gap.cause != GapCause::Overload {
             self.past = Past::default();
         }
+    }
+
+    fn unload(&mut self, address: &Address) {
+        if self.loaded.remove(address) {
+            self.compare_states_of(address);
+            self.sandbox.forget(address);
+        }
+        self.past.forget(address);
+    }
+
+    /// Delivers a record that the recorded ingress has refused, if the new one takes it.
+    fn on_refused(&mut self, entry: &Entry, call: &Call) -> Result<(), ReplayError> {
+        let converted = call.messages.first().and_then(|record| self.shell.convert(&call.address, record));
+        let Some(Ok(message)) = converted else {
+            self.shell.record(entry);
+            return Ok(());
+        };
+        self.report.calls += 1;
+        self.report.inputs += 1;
+        self.calls_at_once = 0;
+        self.load(&call.address);
+        self.sandbox.set_time(entry.runtime_ms(), entry.unix_ms * 1000);
+        self.sandbox.deliver(&call.address, message);
+        self.run_out_of_turn(None, &call.address)?;
+        self.settle()
     }
 
     fn on_baseline(&mut self, now_ms: u64, Baseline { address, states, timers }: Baseline) {
@@ -216,7 +263,15 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         let mut new = Vec::new();
         for (message, unix_us) in call.messages.iter().zip(&call.unix_us) {
             self.sandbox.set_time(now_ms, *unix_us);
-            self.deliver_in_turn(now_ms, call, message);
+            let converted = self.shell.convert(&call.address, message);
+            match converted.unwrap_or_else(|| Ok(message.clone())) {
+                Ok(message) => self.deliver_in_turn(now_ms, call, message),
+                Err((refusal, reason)) => {
+                    let refused =
+                        Call::refused(call.address.clone(), message.clone(), *unix_us, refusal, &reason);
+                    new.push(self.refuse(refused, *unix_us / 1000, reason));
+                }
+            }
             new.extend(self.run(&call.address)?);
         }
         self.past.apply(now_ms, call);
@@ -225,8 +280,19 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         self.settle()
     }
 
+    /// Records that the new code's ingress refuses a record. Returns the dead letter, or else a skipped call.
+    fn refuse(&mut self, call: Call, unix_ms: u64, reason: String) -> Call {
+        self.report.inputs += 1;
+        let event = Event::Call(call.clone());
+        self.shell.record(&Entry { runtime_us: self.sandbox.now_ms() * 1000, unix_ms, event });
+        match call.refusal {
+            Some(Refusal::Ignored) => Call { skipped: Some(reason), ..call },
+            _ => Call { outcome: Outcome::GivenUp(reason), ..call },
+        }
+    }
+
     /// Gives the worker what the new code has in place of a recorded message.
-    fn deliver_in_turn(&mut self, now_ms: u64, call: &Call, message: &Envelope) {
+    fn deliver_in_turn(&mut self, now_ms: u64, call: &Call, message: Envelope) {
         if let Some(sender) = &message.caller {
             if !call.is_timer
                 && let Some(turn) = self.routes.take_turn(sender, &call.address, &message.value)
@@ -244,7 +310,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
             }
         }
         self.report.inputs += 1;
-        self.sandbox.deliver(&call.address, message.clone());
+        self.sandbox.deliver(&call.address, message);
     }
 
     fn fire_twin(&mut self, timer: &Timer) {
@@ -329,10 +395,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
             return;
         }
         let Some(states) = self.past.states.get(address) else {
-            if !self.report.unknown.first.contains(address) {
-                self.report.unknown.push(address.clone());
-            }
-            return;
+            return self.report.unknown.push_once(address);
         };
         for ((name, subkey), value) in states {
             self.sandbox.set_state(address, name, subkey, Some(value));
@@ -342,34 +405,38 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
     }
 
+    /// Compares the states of all loaded addresses, which then count as unloaded.
     fn compare_states(&mut self) {
-        let none = States::new();
-        for address in &self.loaded {
-            let recorded = self.past.states.get(address).unwrap_or(&none);
-            let new = self.sandbox.states(address);
-            past::compare(self.sandbox.now_ms(), [recorded, &new], |name, subkey, [recorded, new]| {
-                if recorded.map(content) != new.map(content) {
-                    self.report.states.push(DifferentState {
-                        unix_ms: self.sandbox.now_ms().saturating_add_signed(self.offset_ms),
-                        address: address.clone(),
-                        name: name.to_owned(),
-                        subkey: subkey.to_vec(),
-                        recorded: recorded.cloned(),
-                        new: new.cloned(),
-                    });
-                }
-            });
+        for address in &std::mem::take(&mut self.loaded) {
+            self.compare_states_of(address);
         }
+    }
+
+    fn compare_states_of(&mut self, address: &Address) {
+        let none = States::new();
+        let recorded = self.past.states.get(address).unwrap_or(&none);
+        let new = self.sandbox.states(address);
+        past::compare(self.sandbox.now_ms(), [recorded, &new], |name, subkey, [recorded, new]| {
+            if !is_same_state(recorded, new) {
+                self.report.states.push(DifferentState {
+                    unix_ms: self.sandbox.now_ms().saturating_add_signed(self.offset_ms),
+                    address: address.clone(),
+                    name: name.to_owned(),
+                    subkey: subkey.to_vec(),
+                    recorded: recorded.cloned(),
+                    new: new.cloned(),
+                });
+            }
+        });
     }
 }
 
 fn is_twin(recorded: &Timer, key: &TimerKey, new: &Delayed) -> bool {
+    // The token of windows contains names that a rename may have changed.
+    let is_of_windows =
+        new.envelope.value.typename == windows::MESSAGE_TYPENAME && new.envelope.value == recorded.sent.value;
     key.due_ms() == recorded.due_ms
         && new.target == recorded.sent.target
-        && new.token.as_deref() == recorded.sent.token.as_deref()
+        && (is_of_windows || new.token.as_deref() == recorded.sent.token.as_deref())
         && new.envelope.caller.as_ref() == Some(&recorded.sender)
-}
-
-fn content(state: &StateValue) -> (&str, &[u8]) {
-    (&state.typename, &state.value)
 }

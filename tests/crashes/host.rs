@@ -236,10 +236,15 @@ fn a_full_disk_is_a_state_that_ends_by_itself() {
     let received = rig.subscriber.count();
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(rig.subscriber.count(), received, "what is not durable is not told");
+    for reading in [&["why"][..], &["why", "--since", "1h"], &["dlq", "list"], &["state", "list"]] {
+        let said = String::from_utf8(rig.node.command(reading).stderr).unwrap();
+        assert!(said.contains("space") && said.contains("may not be committed"), "{reading:?}: {said}");
+    }
     std::fs::remove_file(&filler).unwrap();
     joined(publishing);
     rig.assert_right(&expected);
     assert!(write_blocked(&rig).is_null(), "{}", write_blocked(&rig));
+    assert_eq!(rig.node.command(&["dlq", "list"]).stderr, b"");
     rig.node.stop();
 }
 

@@ -83,6 +83,11 @@ fn a_snapshot_may_hold_anything() {
 }
 
 #[test]
+fn a_journal_or_a_replay_file_may_hold_anything() {
+    attack("journal");
+}
+
+#[test]
 fn a_reader_that_holds_too_much_or_panics_is_found() {
     let hoarder = Target {
         name: "admin",

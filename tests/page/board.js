@@ -234,15 +234,18 @@ class Board {
 
     why(type, id, query) {
         this.searches.push(query);
-        const { since = 0, until = Infinity, find = "", max = 100 } = query;
+        const { since = 0, until = Infinity, until_order: order = Infinity, find = "", max = 100 } = query;
         const holdsText = ({ from, message, failed }) => [from.topic, message.text, failed].some((text) => text?.toLowerCase().includes(find.toLowerCase()));
-        const matches = this.calls(type, id).filter((call) => call.at_ms >= since && call.at_ms <= until && holdsText(call));
+        const matches = this.calls(type, id).filter((call) => call.at_ms >= since && call.at_ms <= until && call.order <= order && holdsText(call));
         const calls = matches.slice(0, Math.min(500, max));
         const cut = (value) => (query.full || value.text.length <= 1024 ? value : { type: value.type, text: value.text.slice(0, 1024), is_cut: true });
         return {
             calls: calls.map((call) => ({ ...call, message: cut(call.message) })),
             has_more: matches.length > calls.length,
-            gaps: this.gaps.filter((gap) => gap.to_ms >= since && gap.from_ms <= until),
+            gaps: this.gaps.filter((gap) => gap.to_ms >= since && gap.from_ms <= until)
+                .map((gap) => ({ ...gap, newer_calls: matches.filter((call) => call.at_ms > gap.to_ms).length }))
+                .filter((gap) => gap.newer_calls <= calls.length),
+            expired: [],
             series: query.series ? seriesOf(since ? matches : calls) : [],
             since_ms: this.day === "first" ? null : this.started,
         };
@@ -251,7 +254,7 @@ class Board {
     calls(type, id) {
         if (this.day === "first") return [];
         const now = Date.now();
-        const call = (fields) => ({ times: 1, first_ms: fields.at_ms, from: { topic: `home/${fields.id}/temperature` }, causes: [], changes: [], sent: [], took_us: 310, attempt: 1, failed: null, ...fields });
+        const call = (fields) => ({ times: 1, first_ms: fields.at_ms, order: fields.at_ms, from: { topic: `home/${fields.id}/temperature` }, causes: [], changes: [], sent: [], took_us: 310, attempt: 1, failed: null, ...fields });
         if (this.journal) return this.journal.map(call);
         const reading = (one, at) => {
             const state = one.states.get("statistics") ?? one.states.get("hour") ?? of({ watts: 1284 });

@@ -17,7 +17,7 @@ pub(super) struct TemporaryBroker {
 
 impl TemporaryBroker {
     pub(super) fn start(address: SocketAddr) -> Result<Self, String> {
-        let directory = TemporaryDirectory::create()?;
+        let directory = TemporaryDirectory::guarded()?;
         let port = address.port();
         let file = directory.path.join("module.yaml");
         let failed = |error| format!("{}: {error}", file.display());

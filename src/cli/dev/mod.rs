@@ -153,9 +153,10 @@ impl Runner<'_> {
         }
         if self.mode == Mode::DryRun {
             self.node.make_dry()?;
-            let command = with_data("fogfun state list", self.node.data());
+            let [states, calls] =
+                ["fogfun state list", "fogfun why"].map(|it| with_data(it, self.node.data()));
             print(&format!(
-                "Dry run: results are printed, and not sent. The state is temporary:\n    {command}"
+                "Dry run: results are printed, and not sent. The state is temporary:\n    {states}\n    {calls}"
             ));
         }
         if self.mode == Mode::Undecided {

@@ -48,7 +48,7 @@ impl<'a> NodeProcess<'a> {
     /// Makes all further starts dry runs.
     pub(super) fn make_dry(&mut self) -> Result<(), String> {
         if self.dry_data.is_none() {
-            self.dry_data = Some(TemporaryDirectory::create()?);
+            self.dry_data = Some(TemporaryDirectory::guarded()?);
         }
         Ok(())
     }

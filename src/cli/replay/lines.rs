@@ -29,10 +29,20 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
         lines.push("These states end differently (recorded → new):".to_owned());
     }
     list(&mut lines, &report.states, state);
+    if report.has_differences()
+        && let Some(reason) = report.skipped.first.first()
+    {
+        let records = count(report.skipped.count, "record");
+        lines.push(fit(&format!("The new code skips {records}. The first: {reason}"), usize::MAX));
+    }
     list(&mut lines, &report.gaps, |(from_unix_ms, gap)| {
         span::gap(*from_unix_ms, gap.until_unix_ms, gap.cause.text())
     });
-    if report.gaps.count > 0 {
+    if let Some(first) = report.busy.first.first() {
+        let others = if report.busy.count > 1 { " and other busy ids" } else { ", which was very busy" };
+        lines.push(fit(&format!("Gap: the journal lacks some calls of {first}{others}."), usize::MAX));
+    }
+    if report.gaps.count + report.busy.count > 0 {
         lines.push("After a gap, the replay goes on from the recorded states.".to_owned());
     }
     if report.calls_left_out > 0 {
@@ -65,7 +75,10 @@ fn result(different: &DifferentResult, all: &[DifferentResult]) -> String {
         (Some(topic), _) => topic.to_owned(),
         (None, Some(caller)) if *is_timer => format!("a timer of {caller}:"),
         (None, Some(caller)) => format!("a message of {caller}:"),
-        (None, None) => format!("a message to {address}:"),
+        (None, None) => match message.schedule() {
+            Some(schedule) => format!("a tick of {schedule}:"),
+            None => format!("a message to {address}:"),
+        },
     };
     let value = fit(&typed(&message.value), MESSAGE_CHARS_MAX);
     let race = if *is_race { "   (a race)" } else { "" };
@@ -110,7 +123,7 @@ fn typed(value: &TypedValue) -> String {
 }
 
 fn shown(typename: &str, bytes: &[u8]) -> String {
-    decode::show(&AdminValue::new(typename, bytes))
+    decode::tell(&AdminValue::new(typename, bytes))
 }
 
 #[cfg(test)]

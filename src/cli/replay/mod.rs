@@ -2,9 +2,9 @@
 
 mod lines;
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,15 +12,17 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::journal::GapCause;
 use fogfun_host::commands;
-use fogfun_host::journal::stretch::Stretch;
+use fogfun_host::journal::excerpt::Excerpt;
+use fogfun_host::journal::stretch::{Checker, Stretch};
 use fogfun_host::node::start::require_data;
 use fogfun_host::process::clock::wall_ms;
-use fogfun_host::storage::files::read_small;
+use fogfun_host::storage::files::{read_small, replace_file_with};
 use fogfun_module::{Application, Specification};
 use fogfun_worker::replay::Side;
 
 use super::arguments::Replay;
 use super::temporary::TemporaryDirectory;
+use super::terminal::fit;
 use super::{Exit, Failure, ask, deploy, load, print, print_error, span, words};
 use crate::Module;
 
@@ -40,25 +42,23 @@ pub(super) fn replay(module: Module, arguments: &Replay) -> Result<Exit, Failure
     if path != STANDARD_OUTPUT && path.exists() {
         return Err(format!("{} exists already: delete it, or choose another name", path.display()).into());
     }
-    let stretch = stretch(arguments)?;
-    let covered = covered(&stretch);
-    let bytes = stretch.encode();
     if path == STANDARD_OUTPUT {
-        io::stdout().write_all(&bytes)?;
-    } else {
-        write(path, &bytes)?;
-        print(&format!(
-            "Saved the calls {covered} in {} ({}).",
-            path.display(),
-            words::bytes(bytes.len() as u64)
-        ));
+        copy(arguments, &mut io::stdout().lock())?;
+        return Ok(Exit::Done);
     }
+    let mut said = String::new();
+    write(path, &mut |file| {
+        let (span, bytes) = copy(arguments, file)?;
+        said = format!("Saved the calls {} in {} ({}).", covered(&span), path.display(), words::bytes(bytes));
+        Ok(())
+    })?;
+    print(&said);
     Ok(Exit::Done)
 }
 
 fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     let stretch = stretch(arguments)?;
-    print_error(&format!("Replaying the calls {}. Nothing is published.", covered(&stretch)));
+    print_error(&format!("Replaying the calls {}. Nothing is published.", covered(&stretch.span)));
     print_error("A function that calls a service or switches a pin by itself will do so again.");
     let application = Arc::new(link(module, arguments)?);
     let mut new = arguments.accept.then(|| Stretch::new(stretch.span.clone()));
@@ -70,14 +70,15 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
         }
     };
     let scratch = TemporaryDirectory::guarded()?;
-    let report =
+    let (report, notes) =
         commands::replay::replay(&application, &stretch, new.as_mut(), &scratch.path, &mut progress)?;
     print(&lines::of_report(&report).join("\n"));
+    notes.iter().for_each(|note| print(&fit(note, usize::MAX)));
     if report.calls == 0 {
-        return Err(nothing_recorded(&covered(&stretch)));
+        return Err(nothing_recorded(&covered(&stretch.span)));
     }
-    if let (Some(new), Some(path)) = (new, &arguments.file) {
-        write(path, &new.encode())?;
+    if let (Some(new), Some(path)) = (&mut new, &arguments.file) {
+        write(path, &mut |file| Ok(new.save(file)?))?;
         let has_failures = report.results.first.iter().any(|it| it.side == Side::New && it.result.is_err());
         let warning = if has_failures { ", INCLUDING THE DEAD LETTERS above" } else { "" };
         print(&format!("{} now expects the new results{warning}.", path.display()));
@@ -105,39 +106,54 @@ fn stretch(arguments: &Replay) -> Result<Stretch, Failure> {
         let bytes = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
         return Ok(Stretch::decode(&bytes).map_err(|error| format!("{}: {error}", path.display()))?);
     }
+    let Some(board) = &arguments.on else { return Ok(excerpt(arguments)?.read()) };
+    let mut bytes = Vec::new();
+    fetch(board, arguments, &mut bytes)?;
+    Ok(Stretch::decode(&bytes).map_err(|error| format!("{board}: {error}"))?)
+}
+
+/// Passes the stretch on as it is read. Returns its span and its size.
+fn copy(arguments: &Replay, to: &mut dyn Write) -> Result<(RangeInclusive<u64>, u64), Failure> {
+    let mut checker = Checker::new(to);
+    match &arguments.on {
+        Some(board) => fetch(board, arguments, &mut checker)?,
+        None => excerpt(arguments)?.save(&mut checker)?,
+    }
+    let source = arguments.on.as_deref().unwrap_or("the journal");
+    Ok((checker.span().map_err(|error| format!("{source}: {error}"))?, checker.bytes))
+}
+
+/// Says where the journal covers less than was asked for.
+fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
     let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
-    if let Some(board) = &arguments.on {
-        return fetch(board, [("--since", since), ("--until", until)]);
-    }
     require_data(&arguments.data)?;
-    let wanted_end = until.unwrap_or(u64::MAX).min(wall_ms());
-    // If the node cannot write its newest calls, the stretch ends early.
-    ask::running(&arguments.data, &AdminRequest::JournalFlush)?;
-    let stretch = Stretch::of_journal(&arguments.data, since.unwrap_or(0)..=until.unwrap_or(u64::MAX))?;
-    if stretch.span.is_empty() {
-        return Err(nothing_recorded(&span::words(since, until)));
+    let is_flushed = ask::journal_job(&arguments.data, &AdminRequest::JournalFlush)?;
+    let excerpt = Excerpt::find(&arguments.data, since, until)?;
+    let excerpt = excerpt.ok_or_else(|| nothing_recorded(&span::words(since, until)))?;
+    if excerpt.is_at_beginning && since.is_some() {
+        print_error(&format!("This board's journal begins at {}.", span::time(*excerpt.span.start())));
     }
-    if *stretch.span.end() < wanted_end && !stretch.ends_with_stop() {
-        print_error(&span::gap(*stretch.span.end(), wanted_end, GapCause::Interrupted.text()));
+    if excerpt.is_open_ended && !is_flushed {
+        let wanted_end = until.unwrap_or(u64::MAX).min(wall_ms());
+        print_error(&span::gap(*excerpt.span.end(), wanted_end, GapCause::Interrupted.text()));
     }
-    Ok(stretch)
+    Ok(excerpt)
 }
 
 /// Passes the times as Unix seconds, because the board may have another time zone.
-fn fetch(board: &str, times: [(&str, Option<u64>); 2]) -> Result<Stretch, Failure> {
+fn fetch(board: &str, arguments: &Replay, to: &mut dyn Write) -> Result<(), Failure> {
+    let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
     let mut line = format!("replay --save {STANDARD_OUTPUT}");
-    for (option, unix_ms) in times {
+    for (option, unix_ms) in [("--since", since), ("--until", until)] {
         if let Some(unix_ms) = unix_ms {
             line += &format!(" {option} {:010}.{:03}", unix_ms / 1000, unix_ms % 1000);
         }
     }
-    let mut bytes = Vec::new();
-    deploy::on::output(board, &line.split(' ').collect::<Vec<_>>(), &mut bytes)?;
-    Ok(Stretch::decode(&bytes).map_err(|error| format!("{board}: {error}"))?)
+    deploy::on::output(board, &line.split(' ').collect::<Vec<_>>(), to)
 }
 
-fn covered(stretch: &Stretch) -> String {
-    span::words(Some(*stretch.span.start()), Some(*stretch.span.end()))
+fn covered(span: &RangeInclusive<u64>) -> String {
+    span::words(Some(*span.start()), Some(*span.end()))
 }
 
 fn nothing_recorded(span: &str) -> Failure {
@@ -147,9 +163,11 @@ fn nothing_recorded(span: &str) -> Failure {
 }
 
 /// Replaces a file whole or not at all. It says what people did at home, so only its owner may read it.
-fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
-    let partial = path.with_added_extension("partial");
-    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial);
-    let written = opened.and_then(|mut file| file.write_all(bytes)).and_then(|()| fs::rename(&partial, path));
-    written.map_err(|error| format!("{}: {error}", path.display()))
+fn write(path: &Path, content: &mut dyn FnMut(&mut dyn Write) -> Result<(), Failure>) -> Result<(), Failure> {
+    let mut failure = None;
+    let written = replace_file_with(path, &mut |file| {
+        failure = content(file).err();
+        if failure.is_some() { Err(io::ErrorKind::Other.into()) } else { Ok(()) }
+    });
+    written.map_err(|error| failure.unwrap_or_else(|| format!("{}: {error}", path.display()).into()))
 }

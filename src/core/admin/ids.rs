@@ -54,6 +54,9 @@ pub struct IdState {
 pub struct CallQuery {
     pub since_unix_ms: Option<u64>,
     pub until_unix_ms: Option<u64>,
+    /// The latest runtime time. Unlike the wall clock it follows the journal's order, so it suits paging.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_runtime_ms: Option<u64>,
     /// Text to find in a topic, a value or an error, ignoring case.
     pub text: Option<String>,
     pub calls_max: Option<u32>,
@@ -88,6 +91,12 @@ pub struct IdCalls {
     pub has_more: bool,
     /// The gaps among the calls, the newest first.
     pub gaps: Vec<GapEntry>,
+    /// The states of the id that have expired among the calls or after them, the newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<ExpiryEntry>,
+    /// If no call matches, the latest times in which this board was active, the newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub active: Vec<Period>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub series: Vec<Series>,
     /// The next messages in the id's mailbox, in order.
@@ -99,12 +108,33 @@ pub struct IdCalls {
     pub is_calling: bool,
 }
 
-/// A time for which the journal may lack calls.
+/// A time for which the journal may lack calls, or over which the clock has jumped.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct GapEntry {
     pub from_unix_ms: u64,
     pub until_unix_ms: u64,
     pub cause: String,
+    /// How many of the reply's calls are newer. `None` from a node of an earlier version.
+    pub newer_calls: Option<u64>,
+    /// Whether the clock was set from one time to the other, which may be earlier. No call is missing then.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_clock_step: bool,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct ExpiryEntry {
+    pub at_ms: u64,
+    pub unix_ms: u64,
+    pub name: String,
+    /// As in [`StateEntry`](super::StateEntry).
+    pub subkey: String,
+    pub value: AdminValue,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Period {
+    pub from_unix_ms: u64,
+    pub until_unix_ms: u64,
 }
 
 /// A numeric state over time.
@@ -140,6 +170,9 @@ pub struct CallEntry {
     /// The method that the ingress has named for the record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
+    /// The schedule whose tick the message is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
     /// Whether the message was delayed.
     pub is_timer: bool,
     pub value: AdminValue,
@@ -160,6 +193,12 @@ pub struct CallEntry {
     pub attempt: u32,
     /// Why the call failed, if it did. A failed call changes nothing and sends nothing.
     pub failed: Option<String>,
+    /// Why the ingress has kept the record from the function, if it did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+    /// Why a Python class has called no method for the record, if it did not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<String>,
     /// The call that has sent the message, then the call that has caused that one, and so on. They have no
     /// effects here.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -173,6 +212,18 @@ pub struct ChangeEntry {
     pub subkey: String,
     pub before: Option<AdminValue>,
     pub after: Option<AdminValue>,
+    /// The first fields that differ, if both values are JSON structures.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldChange>,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct FieldChange {
+    /// The way from the state to the field, such as `.rooms[2].name`.
+    pub path: String,
+    /// The beginning of the field's JSON.
+    pub before: Option<String>,
+    pub after: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

@@ -12,8 +12,8 @@ pub use fault_kind::FaultKind;
 pub use flink::FlinkStatus;
 pub use histogram::{BUCKET_BOUNDS_US, Histogram};
 pub use ids::{
-    CallEntry, CallQuery, ChangeEntry, DeadLetterGroup, GapEntry, IdCalls, IdEntry, IdState, Point,
-    SentEntry, Series, StateFilter, TimerEntry, WaitingEntry,
+    CallEntry, CallQuery, ChangeEntry, DeadLetterGroup, ExpiryEntry, FieldChange, GapEntry, IdCalls, IdEntry,
+    IdState, Period, Point, SentEntry, Series, StateFilter, TimerEntry, WaitingEntry,
 };
 pub use listener::{ClientStatus, ListenerStatus, ListenerTrouble};
 pub use methods::{MethodStatus, UnusedAttribute};
@@ -57,6 +57,7 @@ mod states;
 pub mod status;
 mod usage;
 mod value;
+pub mod windows;
 pub mod wording;
 mod workers;
 
@@ -146,6 +147,13 @@ impl AdminRequest {
         matches!(self, Self::Why { .. } | Self::JournalFlush | Self::JournalErase)
     }
 
+    /// Whether the answer need not wait while commits fail. The end of a migration must be committed.
+    pub fn may_show_uncommitted(&self) -> bool {
+        let is_of_migration =
+            matches!(self, Self::Migrate { .. } | Self::MigrationProgress | Self::StoredStates { .. });
+        self.is_of_journal() || self.only_reads() && !is_of_migration
+    }
+
     pub fn only_reads(&self) -> bool {
         match self {
             Self::Status | Self::StateList { .. } | Self::StateGet { .. } => true,
@@ -190,6 +198,8 @@ impl DeadLetterFilter {
 pub enum AdminAnswer {
     Status(Box<Status>),
     Reply(AdminReply),
+    /// A reply that has not waited for its commit, because commits fail for this reason.
+    Uncommitted(AdminReply, String),
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]

@@ -89,6 +89,7 @@ mod tests {
                 subkey: text("AA=="),
                 before: None,
                 after: Some(value()),
+                fields: Vec::new(),
             }],
             sent: vec![SentEntry {
                 to: text("a/b/2"),

@@ -74,31 +74,41 @@ fn merge(answers: Vec<AdminReply>, entries_max: usize) -> AdminReply {
         (merged @ Some(AdminReply::Done { count: 1.. }), _) | (merged, None) => merged,
         (_, Some(text)) => Some(AdminReply::Error { text }),
     };
-    if lacks.0.is_empty() {
+    if lacks.groups.is_empty() {
         return rest.unwrap_or_else(|| AdminReply::Error { text: "no worker answered".into() });
     }
-    AdminReply::Damaged { groups: lacks.0.into_iter().collect(), rest: rest.map(Box::new) }
+    AdminReply::Damaged { groups: lacks.groups.into_iter().collect(), rest: rest.map(Box::new) }
 }
 
-/// The damaged key groups that one or more replies leave out.
+/// What one or more replies lack: damaged key groups, or their commit.
 #[derive(Default, Debug)]
-pub struct Lacks(BTreeSet<u16>);
+pub struct Lacks {
+    groups: BTreeSet<u16>,
+    /// Why a reply has not waited for its commit.
+    pub commit_failure: Option<String>,
+}
 
 impl Lacks {
     /// Notes what a reply leaves out, and returns the rest of it.
     pub fn take(&mut self, reply: AdminReply) -> Option<AdminReply> {
         let AdminReply::Damaged { groups, rest } = reply else { return Some(reply) };
-        self.0.extend(groups);
+        self.groups.extend(groups);
         rest.map(|rest| *rest)
     }
 
     /// The warning for the operator; `None` if nothing is left out.
     pub fn text(&self) -> Option<String> {
-        let groups = named(&self.0.iter().copied().collect::<Vec<_>>());
+        let groups = named(&self.groups.iter().copied().collect::<Vec<_>>());
         let text = format!(
             "storage is damaged: the data in {groups} cannot be read, and is left out; run `fogfun doctor`"
         );
-        (!self.0.is_empty()).then_some(text)
+        (!self.groups.is_empty()).then_some(text)
+    }
+
+    /// The warning for the operator; `None` if the replies are committed.
+    pub fn commit_warning(&self) -> Option<String> {
+        let why = self.commit_failure.as_ref()?;
+        Some(format!("commits fail ({why}), so what is shown may not be committed; see `fogfun status`"))
     }
 }
 

@@ -112,6 +112,11 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         None
     }
 
+    /// The addresses for which an undecoded record was meant, as far as it shows them.
+    fn addressees(&self, _undecoded: &Envelope) -> Vec<Address> {
+        Vec::new()
+    }
+
     /// Whether the connector gets this entry of its home id. Another connector with that id may get the rest.
     fn uses(&self, _key: &[u8], _value: &[u8]) -> bool {
         true

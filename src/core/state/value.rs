@@ -74,6 +74,11 @@ impl Envelope {
     pub fn topic(&self) -> Option<&str> {
         self.headers.as_ref()?.text("topic")
     }
+
+    /// The name of the schedule, if the message is a tick.
+    pub fn schedule(&self) -> Option<&str> {
+        self.headers.as_ref()?.text("schedule")
+    }
 }
 
 /// Marks a message in a mailbox as a timer that its address has set for itself under a token.

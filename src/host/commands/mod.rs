@@ -3,6 +3,7 @@
 //! `cli` reads the arguments of these commands and prints their results.
 
 pub mod console;
+mod conversion;
 pub mod examine;
 pub mod flink;
 pub mod launch;

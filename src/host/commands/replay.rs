@@ -7,16 +7,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fogfun_core::compute::Mode;
-use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::journal::{Entry, Event};
+use fogfun_core::journal::{Entry, Refusal};
 use fogfun_core::remote::call::{Call, CallOutcome};
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_module::{Application, BoardProfile};
 use fogfun_worker::replay::{Replay, ReplayShell, Report};
 use fogfun_worker::{Worker, WorkerConfig};
 use smol::LocalExecutor;
 
-use super::trial::with_programs;
+use super::conversion::Conversion;
+use super::trial::with_programs_in;
 use crate::http::client::HttpClient;
 use crate::journal::stretch::Stretch;
 use crate::programs::Programs;
@@ -28,14 +30,14 @@ const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
 const EMPTY_BASE_BYTES: usize = 16 * 1024 * 1024;
 
 /// Runs `application` over `stretch`, and adds its own calls to `new`. `scratch` is an empty directory.
-/// `progress` gets the share that is done, in percent.
+/// `progress` gets the share that is done, in percent. Also returns what the replay could not do, in sentences.
 pub fn replay(
     application: &Arc<Application>,
     stretch: &Stretch,
     new: Option<&mut Stretch>,
     scratch: &Path,
     progress: &mut dyn FnMut(usize),
-) -> Result<Report, Box<dyn Error>> {
+) -> Result<(Report, Vec<String>), Box<dyn Error>> {
     // With the node's types of base and notes, the binary needs the worker only once.
     let (_base, reader) = LmdbBase::open(&scratch.join("base"), EMPTY_BASE_BYTES)?;
     let notes = NotesFile::at_rest();
@@ -50,37 +52,21 @@ pub fn replay(
         renames: Vec::new(),
     };
     let new_worker = || Box::new(Worker::new(config.clone(), reader.clone(), notes.of(config.index)));
-    with_programs(application, &Arc::default(), |executor, programs, client| {
+    with_programs_in(&scratch.join("sockets"), application, &Arc::default(), |executor, programs, client| {
         smol::block_on(executor.run(programs.all_serve()))?;
-        let mut shell = Shell { executor, programs, client, new };
-        let mut replay = Replay::new(stretch.span.clone(), &new_worker, &mut shell);
+        let conversion = Conversion::new(application, stretch);
+        let mut shell = Shell { executor, programs, client, new, conversion };
+        let span = stretch.span_of_entries();
+        let mut replay = Replay::new(*span.start(), &new_worker, &mut shell);
         let pieces = stretch.entries();
         let count = pieces.len();
-        let mut has_warned = false;
         for (done, entries) in pieces.enumerate() {
-            if !has_warned
-                && let Some(topic) = entries.iter().find_map(|entry| unheard_topic(application, entry))
-            {
-                log::warn!(
-                    "this application no longer subscribes to `{topic}`; only the replay still gives it those records"
-                );
-                has_warned = true;
-            }
             entries.into_iter().try_for_each(|entry| replay.push(entry))?;
             progress(100 * done / count);
         }
-        Ok(replay.finish()?)
+        let report = replay.finish(*span.end())?;
+        Ok((report, shell.conversion.notes))
     })
-}
-
-/// Returns the topic of a recorded MQTT record that no ingress of the application would take.
-fn unheard_topic<'e>(application: &Application, entry: &'e Entry) -> Option<&'e str> {
-    let Event::Call(call) = &entry.event else { return None };
-    let record = call.messages.first()?;
-    let is_mqtt = record.headers.as_ref()?.bytes("qos").is_some();
-    let topic = record.topic()?;
-    let mut sessions = application.at_brokers.iter().chain(&application.at_listener);
-    (is_mqtt && sessions.all(|session| session.pattern_of(topic).is_none())).then_some(topic)
 }
 
 struct Shell<'a, 'n> {
@@ -88,6 +74,7 @@ struct Shell<'a, 'n> {
     programs: &'a Programs,
     client: HttpClient,
     new: Option<&'n mut Stretch>,
+    conversion: Conversion<'a>,
 }
 
 impl ReplayShell for Shell<'_, '_> {
@@ -100,5 +87,13 @@ impl ReplayShell for Shell<'_, '_> {
         if let Some(new) = &mut self.new {
             new.push(entry);
         }
+    }
+
+    fn convert(
+        &mut self,
+        target: &Address,
+        record: &Envelope,
+    ) -> Option<Result<Envelope, (Refusal, String)>> {
+        self.conversion.convert(target, record)
     }
 }

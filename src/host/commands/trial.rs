@@ -1,6 +1,7 @@
 //! Starts the programs of a module once, without a node, to see whether they serve the module's targets.
 
 use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,10 +49,20 @@ pub(crate) fn with_programs<T, E: From<PathError>>(
     work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Programs, HttpClient) -> Result<T, E>,
 ) -> Result<T, E> {
     let sockets = std::env::temp_dir().join(format!("fogfun-{:08x}", fastrand::u32(..)));
-    let created = fs::DirBuilder::new().mode(0o700).create(&sockets);
-    created.map_err(PathError::at(&sockets))?;
+    with_programs_in(&sockets, application, inbox, work)
+}
+
+/// Like [`with_programs`], in a directory that this creates and removes.
+pub(crate) fn with_programs_in<T, E: From<PathError>>(
+    sockets: &Path,
+    application: &Application,
+    inbox: &Arc<Inbox<Event>>,
+    work: impl FnOnce(&Rc<LocalExecutor<'static>>, &Programs, HttpClient) -> Result<T, E>,
+) -> Result<T, E> {
+    let created = fs::DirBuilder::new().mode(0o700).create(sockets);
+    created.map_err(PathError::at(sockets))?;
     let executor = Rc::new(LocalExecutor::new());
-    let programs = Programs::start(application, &sockets, &executor, inbox);
+    let programs = Programs::start(application, sockets, &executor, inbox);
     let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
     let client =
         HttpClient::new(endpoints, &executor, Arc::default()).with_module(application, programs.clone());
@@ -59,7 +70,7 @@ pub(crate) fn with_programs<T, E: From<PathError>>(
     // `work` drops the client, because a program may wait for its open connections before it ends.
     let outcome = work(&executor, &programs, client);
     programs.end(&executor);
-    for directory in [runtime::directory(&sockets), sockets] {
+    for directory in [&runtime::directory(sockets), sockets] {
         let _left_behind = fs::remove_dir_all(directory);
     }
     outcome

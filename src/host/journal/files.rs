@@ -21,10 +21,10 @@ pub(super) struct Files {
 }
 
 pub(super) struct File {
-    number: u64,
+    pub(super) number: u64,
     path: PathBuf,
-    bytes: u64,
-    written_unix_ms: u64,
+    pub(super) bytes: u64,
+    pub(super) written_unix_ms: u64,
 }
 
 /// Why a piece is not stored.
@@ -34,8 +34,8 @@ pub(super) enum NotStored {
     Off,
     #[error("the disk is nearly full")]
     DiskFull,
-    #[error("today's calls have taken half of `journal_bytes`")]
-    DayFull,
+    #[error("very many ids have used up the budget that `journal_bytes` gives")]
+    OverBudget,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -62,41 +62,50 @@ impl Files {
         Ok(files)
     }
 
-    pub(super) fn append(&self, piece: &Piece, bytes_max: u64, now_ms: u64) -> Result<(), NotStored> {
+    pub(super) fn check_room(&self, bytes_max: u64) -> Result<(), NotStored> {
         if bytes_max == 0 {
             return Err(NotStored::Off);
         }
-        if self.is_disk_full() {
-            return Err(NotStored::DiskFull);
-        }
-        let files = self.list()?;
-        let is_of_today = |file: &&File| file.written_unix_ms / DAY_MS == now_ms / DAY_MS;
-        if files.iter().filter(is_of_today).map(|file| file.bytes).sum::<u64>() >= bytes_max / 2 {
-            return Err(NotStored::DayFull);
-        }
-        let number = match files.last() {
-            Some(last) if is_of_today(&last) && last.bytes < FILE_BYTES.min(bytes_max / 16) => last.number,
-            Some(last) => last.number.saturating_add(1),
-            None => 1,
+        if self.is_disk_full() { Err(NotStored::DiskFull) } else { Ok(()) }
+    }
+
+    /// Appends encoded pieces, and keeps the list of `files` up to date.
+    pub(super) fn append(
+        &self,
+        files: &mut Vec<File>,
+        bytes: &[u8],
+        bytes_max: u64,
+        now_ms: u64,
+    ) -> io::Result<()> {
+        let takes_more = |file: &mut File| {
+            file.written_unix_ms / DAY_MS == now_ms / DAY_MS && file.bytes < FILE_BYTES.min(bytes_max / 16)
         };
-        let mut bytes = Vec::new();
-        piece.packed().append_to(&mut bytes);
+        let number = files.last().map_or(1, |last| last.number.saturating_add(1));
+        let path = self.directory().join(format!("{number:08}"));
+        let mut file =
+            files.pop_if(takes_more).unwrap_or(File { number, path, bytes: 0, written_unix_ms: now_ms });
         if !self.directory().is_dir() {
             DirBuilder::new().mode(0o700).create(self.directory())?;
         }
-        let path = self.directory().join(format!("{number:08}"));
-        Ok(private().append(true).create(true).open(path)?.write_all(&bytes)?)
+        let written =
+            private().append(true).create(true).open(&file.path).and_then(|mut it| it.write_all(bytes));
+        file.bytes += bytes.len() as u64;
+        files.push(file);
+        written
     }
 
-    /// Deletes the oldest files while a bound is exceeded. Returns the bytes that are left.
-    pub(super) fn prune(&self, bytes_max: u64, now_ms: u64) -> io::Result<u64> {
-        let files = self.list()?;
+    /// Deletes the oldest files while a bound is exceeded. Returns the bytes that are left. Age counts only
+    /// with a time that can be trusted.
+    pub(super) fn prune(
+        &self,
+        files: &[File],
+        bytes_max: u64,
+        settled_unix_ms: Option<u64>,
+    ) -> io::Result<u64> {
+        let expired = settled_unix_ms.map_or(0, |now_ms| count_expired(files, now_ms));
         let mut bytes = files.iter().map(|file| file.bytes).sum();
-        for file in files {
-            if bytes > bytes_max
-                || now_ms.saturating_sub(file.written_unix_ms) > AGE_MS_MAX
-                || self.is_disk_full()
-            {
+        for (position, file) in files.iter().enumerate() {
+            if bytes > bytes_max || position < expired || self.is_disk_full() {
                 unless_missing(fs::remove_file(&file.path))?;
                 bytes -= file.bytes;
             }
@@ -104,10 +113,28 @@ impl Files {
         Ok(bytes)
     }
 
+    pub(super) fn erase(&self) -> io::Result<()> {
+        self.list()?.iter().try_for_each(|file| unless_missing(fs::remove_file(&file.path)))
+    }
+
     fn is_disk_full(&self) -> bool {
         rustix::fs::statvfs(&self.data)
             .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < RESERVE_BYTES)
     }
+}
+
+/// Files expire in their order. So a file with a date in the past stays behind a young one, and one with a
+/// date in the future goes with the next.
+fn count_expired(files: &[File], now_ms: u64) -> usize {
+    let mut count = 0;
+    for (position, file) in files.iter().enumerate() {
+        match now_ms.checked_sub(file.written_unix_ms) {
+            Some(age_ms) if age_ms > AGE_MS_MAX => count = position + 1,
+            Some(_) => break,
+            None => {}
+        }
+    }
+    count
 }
 
 impl File {
@@ -120,16 +147,19 @@ impl File {
 
     /// Reads no more than the first piece needs, as a rule.
     pub(super) fn first_head(&self) -> Option<Head> {
-        let mut bytes = Vec::new();
-        fs::File::open(&self.path).ok()?.take(PIECE_BYTES as u64).read_to_end(&mut bytes).ok()?;
-        let first = Piece::take(&mut &bytes[..]).or_else(|| self.pieces().into_iter().next())?;
-        Some(first.head)
+        let first = |bytes_max| Some(self.pieces_within(bytes_max).first()?.head);
+        first(PIECE_BYTES as u64).or_else(|| first(self.bytes))
     }
 
-    /// Returns the pieces that can be read. The numbers of their neighbours reveal the others.
+    /// Returns the pieces that the file had when it was listed, as far as they can be read.
     pub(super) fn pieces(&self) -> Vec<Piece> {
-        let bytes = fs::read(&self.path).unwrap_or_default();
-        let mut rest = &bytes[..];
-        std::iter::from_fn(|| Piece::take(&mut rest)).collect()
+        self.pieces_within(self.bytes)
+    }
+
+    fn pieces_within(&self, bytes_max: u64) -> Vec<Piece> {
+        let mut bytes = Vec::new();
+        let _shows_as_gap =
+            fs::File::open(&self.path).and_then(|it| it.take(bytes_max).read_to_end(&mut bytes));
+        Piece::all_in(&bytes)
     }
 }

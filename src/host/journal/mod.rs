@@ -8,28 +8,40 @@
 //! - Thread 0 only copies bytes. Other threads compress, write and search, so no disk delays a record.
 //! - The node needs nothing of the journal, and no error here reaches it.
 //! - Pieces are numbered, so a reader finds each gap without having been told of it.
+//! - The order of the pieces is the journal's order. No reader relies on the clock having run forward.
 
+mod budget;
+mod clock;
+pub mod excerpt;
+mod expiries;
+mod fields;
 mod files;
+mod gaps;
 mod piece;
 mod search;
 mod series;
 mod shown;
 pub mod stretch;
+mod timeline;
 mod writer;
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::status::JournalStatus;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
+use fogfun_worker::io::JournalEntries;
 use smol::channel::Sender;
 
+use self::clock::Now;
 use self::files::Files;
+use self::piece::Piece;
 use self::search::Search;
-use self::writer::{Job, Writer};
-use crate::operator::admin::replier;
+use self::timeline::Timeline;
+use self::writer::{Job, Reply, Writer};
+use crate::operator::admin::{BUSY, CLIENTS_MAX};
 use crate::process::clock::wall_ms;
 use crate::process::inbox::Inbox;
 use crate::process::{NoThread, detach, spawn_thread};
@@ -37,103 +49,163 @@ use crate::storage::files::PathError;
 
 /// How long a node that stops waits for its last piece: as long as for its programs.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
+/// How long a board that steps down waits for its last piece. Its clients wait meanwhile, and a sound disk
+/// needs milliseconds.
+const STEP_DOWN_TIME_MAX: Duration = Duration::from_millis(500);
+/// The searches that may run or wait. Other commands need places at the admin socket too.
+const SEARCHES_MAX: usize = CLIENTS_MAX / 2;
 
+/// Clones share the journal. Until [`keep`](Self::keep) or [`start`](Self::start), it can only be searched.
 #[derive(Clone)]
-pub struct Journal {
+pub struct Journal(Arc<Shared>);
+
+struct Shared {
     data: PathBuf,
-    bytes_max: u64,
-    /// `None` unless the board is active.
-    writer: Option<Arc<Writer>>,
+    writer: Writer,
+    has_thread: OnceLock<bool>,
     /// Searches take turns, because each needs a core and a few megabytes.
-    turn: Arc<Mutex<()>>,
+    timeline: Mutex<Timeline>,
+    /// Each search that runs or waits holds a clone.
+    searches: Arc<()>,
 }
 
 impl Journal {
-    /// Until its start, the journal can only be searched.
     pub(crate) fn new(data: &Path, bytes_max: u64) -> Self {
-        Self { data: data.to_owned(), bytes_max, writer: None, turn: Arc::default() }
+        Self(Arc::new(Shared {
+            data: data.to_owned(),
+            writer: Writer::new(Files::of(data), bytes_max, Now::read),
+            has_thread: OnceLock::new(),
+            timeline: Mutex::default(),
+            searches: Arc::default(),
+        }))
     }
 
-    /// Starts the thread that writes. `run` identifies this start of the node.
-    pub(crate) fn start(&mut self, run: u64) {
-        let writer = Arc::new(Writer::new(Files::of(&self.data), self.bytes_max, run));
-        let of_thread = Arc::clone(&writer);
-        match spawn_thread("journal", move || of_thread.run()) {
-            Ok(_) => self.writer = Some(writer),
-            Err(error) => log::warn!("there is no journal: {}", NoThread(error)),
+    /// Starts the thread that writes and deletes files, unless it runs. Returns whether it does.
+    pub(crate) fn keep(&self) -> bool {
+        *self.0.has_thread.get_or_init(|| {
+            let shared = Arc::clone(&self.0);
+            let spawned = spawn_thread("journal", move || shared.writer.run());
+            spawned.map_err(|error| log::warn!("there is no journal: {}", NoThread(error))).is_ok()
+        })
+    }
+
+    /// Begins to record. `run` identifies this start of the node.
+    pub(crate) fn start(&self, run: u64) {
+        if self.keep() {
+            self.0.writer.begin(run);
         }
     }
 
-    pub(crate) fn append(&self, entries: &[u8]) {
-        if let Some(writer) = &self.writer {
-            writer.append(entries);
-        }
+    pub(crate) fn append(&self, entries: &JournalEntries) {
+        self.0.writer.append(entries);
     }
 
-    /// Deletes the files that are too old, or whose space the store needs.
+    /// Deletes the files whose space the store needs.
     pub(crate) fn prune(&self) {
-        if let Some(writer) = &self.writer {
-            return writer.jobs.wake_up();
+        if self.has_thread() {
+            self.0.writer.jobs.push((Job::Flush, Box::new(drop)));
         }
-        let files = Files::of(&self.data);
-        let bytes_max = self.bytes_max;
-        detach(move || drop(files.prune(bytes_max, wall_ms())));
     }
 
+    /// `None` unless the board is active.
     pub(crate) fn status(&self) -> Option<JournalStatus> {
-        self.writer.as_ref().map(|writer| writer.status())
+        self.0.writer.status()
     }
 
     /// Completes the workers' reply on another thread, if the request concerns the journal, and sends it.
-    pub(crate) fn complete(&self, request: AdminRequest, reply: AdminReply, answer: Sender<AdminAnswer>) {
-        match (request, reply, &self.writer) {
-            (AdminRequest::JournalFlush, _, Some(writer)) => writer.jobs.push((Job::Flush, replier(answer))),
-            (AdminRequest::JournalErase, _, Some(writer)) => writer.jobs.push((Job::Erase, replier(answer))),
-            (AdminRequest::Why { function_type, id, query }, AdminReply::Why(calls), _)
+    /// `failure` says why the reply has not waited for its commit.
+    pub(crate) fn complete(
+        &self,
+        request: AdminRequest,
+        reply: AdminReply,
+        failure: Option<String>,
+        answer: Sender<AdminAnswer>,
+    ) {
+        let client = answer.clone();
+        let send: Reply = Box::new(move |reply| {
+            let _gone = answer.try_send(match failure {
+                Some(why) => AdminAnswer::Uncommitted(reply, why),
+                None => AdminAnswer::Reply(reply),
+            });
+        });
+        match (request, reply) {
+            (AdminRequest::JournalFlush, _) if self.has_thread() => {
+                self.0.writer.jobs.push((Job::Flush, send))
+            }
+            (AdminRequest::JournalErase, _) if self.has_thread() => {
+                self.0.writer.jobs.push((Job::Erase, send))
+            }
+            (AdminRequest::Why { function_type, id, query }, AdminReply::Why(calls))
                 if query.as_ref().is_none_or(|query| query.calls_max != Some(0)) =>
             {
-                let search = Search::new(function_type, id, query.unwrap_or_default(), *calls);
+                if Arc::strong_count(&self.0.searches) > SEARCHES_MAX {
+                    let _gone =
+                        client.try_send(AdminAnswer::Reply(AdminReply::Error { text: BUSY.to_owned() }));
+                    return;
+                }
+                let place = Arc::clone(&self.0.searches);
+                let search = Search::new(function_type, id, query.unwrap_or_default(), *calls, wall_ms());
                 let journal = self.clone();
-                detach(move || journal.search(search, answer));
+                detach(move || {
+                    let reply = journal.search(search, &|| client.is_closed());
+                    drop(place);
+                    send(reply);
+                });
             }
-            (_, reply, _) => replier(answer)(reply),
+            (_, reply) => send(reply),
         }
     }
 
-    fn search(&self, search: Search, answer: Sender<AdminAnswer>) {
-        let _turn = self.turn.lock();
-        let files = Files::of(&self.data);
+    fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
+        let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = Files::of(&self.0.data);
         // In this order, a piece that is written meanwhile is in one of the two at least.
-        let unwritten = self.writer.as_ref().map(|writer| writer.unwritten()).unwrap_or_default();
-        let reply = match files.list() {
-            Err(error) if unwritten.is_empty() => {
+        let in_memory: Vec<Piece> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
+        match files.list() {
+            Err(error) if in_memory.is_empty() => {
                 AdminReply::Error { text: PathError::at(&files.directory())(error).to_string() }
             }
             listed => {
-                let calls = search.run(&unwritten, &listed.unwrap_or_default(), &|| answer.is_closed());
+                let calls = search.run(in_memory, &listed.unwrap_or_default(), &mut timeline, is_abandoned);
                 AdminReply::Why(Box::new(calls))
             }
-        };
-        replier(answer)(reply);
+        }
     }
 
     /// Writes the last piece while `meanwhile` runs. `is_last` says that the piece has all calls until the
     /// next start.
     pub(crate) fn close(&self, is_last: bool, meanwhile: impl FnOnce()) {
-        let Some(writer) = &self.writer else { return meanwhile() };
+        self.wait_for(Job::Close { is_last }, CLOSE_TIME_MAX, meanwhile);
+    }
+
+    /// Writes the calls of an active board whose process is about to be replaced.
+    pub(crate) fn step_down(&self) {
+        if self.status().is_some() {
+            self.wait_for(Job::Flush, STEP_DOWN_TIME_MAX, || ());
+        }
+    }
+
+    fn wait_for(&self, job: Job, time_max: Duration, meanwhile: impl FnOnce()) {
+        if !self.has_thread() {
+            return meanwhile();
+        }
         let began = Instant::now();
-        let closed = Arc::new(Inbox::default());
-        let done = Arc::clone(&closed);
-        writer.jobs.push((Job::Close { is_last }, Box::new(move |_| done.push(()))));
+        let ended = Arc::new(Inbox::default());
+        let done = Arc::clone(&ended);
+        self.0.writer.jobs.push((job, Box::new(move |_| done.push(()))));
         meanwhile();
-        closed.take_waiting(&mut VecDeque::new(), Some(CLOSE_TIME_MAX.saturating_sub(began.elapsed())));
+        ended.take_waiting(&mut VecDeque::new(), Some(time_max.saturating_sub(began.elapsed())));
+    }
+
+    fn has_thread(&self) -> bool {
+        self.0.has_thread.get() == Some(&true)
     }
 }
 
 /// Deletes the journal's files. An active node must get [`AdminRequest::JournalErase`] too.
 pub fn erase(data: &Path) -> Result<(), PathError> {
     let files = Files::of(data);
-    files.prune(0, wall_ms()).map(drop).map_err(PathError::at(&files.directory()))
+    files.erase().map_err(PathError::at(&files.directory()))
 }
 
 #[cfg(test)]

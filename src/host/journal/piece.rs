@@ -3,20 +3,25 @@
 //! docs/internals/formats/journal.md has the layout.
 
 use std::io::{Read, Write};
+use std::ops::RangeInclusive;
 
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
-use fogfun_core::journal::{Entry, Event, GapCause};
+use fogfun_core::journal::{Entry, Event, GapCause, TIME_MS_MAX};
 use fogfun_core::state::value::to_cbor;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::clock::STEP_MS_MIN;
+
 /// The bytes of entries at which a piece is full (chosen: four windows of deflate).
 pub(super) const PIECE_BYTES: usize = 128 * 1024;
 /// Far more than a worker's burst with the largest call.
 const UNPACKED_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// An entry is older than its piece by the time that its commit has taken, which is less than this as a rule.
+pub(super) const COMMIT_MS_MAX: u64 = 60_000;
 /// With 50 ids, a search for another one unpacks a tenth of the pieces.
 const FILTER_BYTES: usize = 64;
 /// Its last byte is the version of the format.
@@ -48,6 +53,10 @@ pub(super) struct Head {
     /// Whether no call can have followed until the next run.
     #[n(4)]
     pub(super) is_last: bool,
+    /// The earliest and the latest time in the piece, including `from` and `until`. `None` in the pieces of
+    /// the first version that had a journal.
+    #[n(5)]
+    pub(super) extent: Option<(u64, u64)>,
 }
 
 impl Piece {
@@ -58,38 +67,58 @@ impl Piece {
     /// Ends this piece, and leaves the next one in its place.
     pub(super) fn seal(&mut self, unix_ms: u64) -> Self {
         self.head.until_unix_ms = unix_ms;
-        let next = Head { number: self.head.number + 1, from_unix_ms: unix_ms, ..self.head };
+        let next = Head { number: self.head.number + 1, from_unix_ms: unix_ms, extent: None, ..self.head };
         std::mem::replace(self, Self::empty(next))
+    }
+
+    pub(super) fn is_packed(&self) -> bool {
+        self.filter.is_some()
+    }
+
+    /// Returns the head with the extent of the entries.
+    pub(super) fn measured(&self, entries: &[Entry]) -> Head {
+        let Head { from_unix_ms, until_unix_ms, .. } = self.head;
+        let mut earliest = from_unix_ms.min(until_unix_ms);
+        let mut latest = from_unix_ms.max(until_unix_ms);
+        for entry in entries {
+            let end_ms = if let Event::Gap(gap) = &entry.event { gap.until_unix_ms } else { entry.unix_ms };
+            earliest = earliest.min(entry.unix_ms);
+            latest = latest.max(end_ms);
+        }
+        Head { extent: Some((earliest, latest)), ..self.head }
     }
 
     pub(super) fn packed(&self) -> Self {
         if self.body.is_empty() {
             return self.clone();
         }
+        let entries = self.entries();
         let mut filter = vec![0; FILTER_BYTES];
-        for entry in self.entries().unwrap_or_default() {
-            match entry.event {
-                Event::Call(call) => {
-                    for name in [call.address.id(), call.address.function_type().as_str()] {
-                        let (byte, mask) = self.bit_of(name);
-                        filter[byte] |= mask;
-                    }
-                }
-                // A gap concerns every id.
-                Event::Gap(_) => filter.fill(u8::MAX),
-                Event::Baseline(_) => {}
+        for entry in &entries {
+            let Some(address) = entry.address() else {
+                filter.fill(u8::MAX);
+                break;
+            };
+            for name in [address.id(), address.function_type().as_str()] {
+                let (byte, mask) = self.bit_of(name);
+                filter[byte] |= mask;
             }
         }
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(3));
         let Ok(body) = encoder.write_all(&self.body).and_then(|()| encoder.finish()) else {
             unreachable!("a vector takes every byte")
         };
-        Self { head: self.head, filter: Some(filter.into()), body }
+        Self { head: self.measured(&entries), filter: Some(filter.into()), body }
     }
 
-    /// Returns `None` if the body is damaged.
-    pub(super) fn entries(&self) -> Option<Vec<Entry>> {
-        if self.filter.is_none() {
+    /// Returns a gap instead if the body is damaged.
+    pub(super) fn entries(&self) -> Vec<Entry> {
+        let Head { from_unix_ms, until_unix_ms, .. } = self.head;
+        self.decode().unwrap_or_else(|| vec![Entry::gap(from_unix_ms, until_unix_ms, GapCause::Lost)])
+    }
+
+    fn decode(&self) -> Option<Vec<Entry>> {
+        if !self.is_packed() {
             return Entry::decode_all(&self.body);
         }
         let mut bytes = Vec::new();
@@ -97,7 +126,16 @@ impl Piece {
         Entry::decode_all(&bytes)
     }
 
-    /// Whether the piece may have a call of this id or function type.
+    /// The times that the piece's entries may have.
+    pub(super) fn times(&self) -> RangeInclusive<u64> {
+        let times = self.head.times();
+        if self.head.extent.is_some() || self.body.is_empty() {
+            return times;
+        }
+        times.start().saturating_sub(COMMIT_MS_MAX)..=*times.end()
+    }
+
+    /// Whether the piece may have an entry of this id or function type.
     pub(super) fn may_have(&self, name: &str) -> bool {
         let (byte, mask) = self.bit_of(name);
         self.filter.as_ref().and_then(|filter| filter.get(byte)).is_none_or(|byte| byte & mask != 0)
@@ -117,8 +155,13 @@ impl Piece {
         bytes.extend(content);
     }
 
+    /// Returns the whole pieces. The numbers of their neighbours reveal the others.
+    pub(super) fn all_in(mut bytes: &[u8]) -> Vec<Self> {
+        std::iter::from_fn(|| Self::take(&mut bytes)).collect()
+    }
+
     /// Returns the next whole piece, and skips any damage before it.
-    pub(super) fn take(bytes: &mut &[u8]) -> Option<Self> {
+    fn take(bytes: &mut &[u8]) -> Option<Self> {
         loop {
             if let Some((piece, rest)) = Self::split(bytes) {
                 *bytes = rest;
@@ -135,7 +178,9 @@ impl Piece {
         if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
             return None;
         }
-        Some((minicbor::decode(content).ok()?, rest))
+        let piece: Self = minicbor::decode(content).ok()?;
+        let latest_ms = piece.head.from_unix_ms.max(piece.head.until_unix_ms).max(*piece.head.times().end());
+        (latest_ms <= TIME_MS_MAX).then_some((piece, rest))
     }
 }
 
@@ -145,14 +190,27 @@ impl Head {
         let cause = match next.number {
             0 if self.is_last => return None,
             0 => GapCause::Interrupted,
-            number if next.run == self.run && number - 1 == self.number => return None,
+            _ if self.is_followed_by(next) => return None,
             _ => GapCause::Lost,
         };
-        Some(Entry::gap(self.until_unix_ms, next.from_unix_ms, cause))
+        Some(Entry::gap(self.until_unix_ms, next.from_unix_ms.max(self.until_unix_ms), cause))
     }
 
-    /// The gap that stands for this piece if its entries cannot be read.
-    pub(super) fn as_gap(&self) -> Entry {
-        Entry::gap(self.from_unix_ms, self.until_unix_ms, GapCause::Lost)
+    /// By how many milliseconds the clock was set between this piece and the next one that there is. Across a
+    /// stop or a gap, only a step back shows.
+    pub(super) fn step_before(&self, next: &Self) -> Option<i64> {
+        let step_ms = next.from_unix_ms.wrapping_sub(self.until_unix_ms).cast_signed();
+        let is_visible = step_ms < 0 || self.is_followed_by(next);
+        (is_visible && step_ms.unsigned_abs() >= STEP_MS_MIN).then_some(step_ms)
+    }
+
+    /// Whether `next` is the very next piece of the same run.
+    pub(super) fn is_followed_by(&self, next: &Self) -> bool {
+        next.run == self.run && next.number.checked_sub(1) == Some(self.number)
+    }
+
+    fn times(&self) -> RangeInclusive<u64> {
+        let (one, other) = self.extent.unwrap_or((self.from_unix_ms, self.until_unix_ms));
+        one.min(other)..=one.max(other)
     }
 }

@@ -1,39 +1,45 @@
 //! Answers `why`: reads the journal backwards, collects the matching calls, and follows them to their causes.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use fogfun_core::admin::{CallQuery, GapEntry, IdCalls};
+use fogfun_core::admin::{CallQuery, IdCalls};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::journal::{Call, Effect, Entry, Event, Outcome, Sent};
+use fogfun_core::journal::{Call, Effect, Entry, Event, Gap, Outcome, Sent};
 use fogfun_core::value::{Address, TypedValue};
 
+use super::expiries::Expiries;
 use super::files::File;
-use super::piece::{Head, Piece};
+use super::gaps::Gaps;
+use super::piece::{COMMIT_MS_MAX, Head, Piece};
 use super::series::Chart;
 use super::shown::{Shown, has_text, searched};
-use crate::process::clock::wall_ms;
+use super::timeline::{IN_MEMORY, Section, Timeline, Wanted};
 
 /// With [`VALUE_BYTES_MAX`], this bounds the reply, which thread 0 encodes.
 const CALLS_MAX: u32 = 1_000;
 const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// A timer that sets itself again has no first cause within reach.
 const CAUSES_MAX: usize = 8;
-const GAPS_MAX: usize = 100;
-/// An entry is older than its piece by the time that its commit has taken, which is less than this as a rule.
-const COMMIT_MS_MAX: u64 = 60_000;
 
 pub(super) struct Search {
     function_type: Option<String>,
     id: Option<String>,
     query: CallQuery,
+    now_unix_ms: u64,
     found: IdCalls,
     shown: Shown,
     chart: Option<Chart>,
+    gaps: Gaps,
+    /// Only a search for one address has these.
+    expiries: Option<Expiries>,
+    /// The runtime time of the newest call for which the reply has no room.
+    left_out_ms: Option<u64>,
     /// The newest first.
     clues: Vec<Clue>,
-    /// The piece that was read last.
-    later: Option<Head>,
+    /// The piece that was read last, and what was wanted of it.
+    later: Option<(Head, Wanted)>,
+    /// Whether the search has come as far back as the span.
+    has_reached_span: bool,
 }
 
 /// A message whose sending is still to be found.
@@ -53,120 +59,211 @@ impl Search {
         id: Option<String>,
         mut query: CallQuery,
         found: IdCalls,
+        now_unix_ms: u64,
     ) -> Self {
         query.text = query.text.as_deref().map(searched);
-        let until_ms = query.until_unix_ms.unwrap_or(u64::MAX).min(wall_ms());
+        let until_ms = query.until_unix_ms.unwrap_or(u64::MAX).min(now_unix_ms);
         let span_ms = until_ms.saturating_sub(query.since_unix_ms.unwrap_or(until_ms));
-        let chart = (query.has_series && id.is_some()).then(|| Chart::new(span_ms));
-        let shown = Shown { is_whole: query.is_whole, bytes: 0 };
-        Self { function_type, id, query, found, shown, chart, clues: Vec::new(), later: None }
+        // A poll for one new call must not read back to the id's last one.
+        let is_poll = query.calls_max == Some(1);
+        Self {
+            chart: (query.has_series && id.is_some()).then(|| Chart::new(span_ms)),
+            shown: Shown { is_whole: query.is_whole, bytes: 0 },
+            expiries: (function_type.is_some() && id.is_some() && !is_poll)
+                .then(|| Expiries::new(found.now_ms)),
+            function_type,
+            id,
+            query,
+            now_unix_ms,
+            found,
+            gaps: Gaps::default(),
+            left_out_ms: None,
+            clues: Vec::new(),
+            later: None,
+            has_reached_span: false,
+        }
     }
 
+    /// `in_memory` is empty unless the board is active. It may begin with pieces that are in a file by now.
     pub(super) fn run(
         mut self,
-        unwritten: &[Arc<Piece>],
+        mut in_memory: Vec<Piece>,
         files: &[File],
+        timeline: &mut Timeline,
         is_abandoned: &dyn Fn() -> bool,
     ) -> IdCalls {
-        let first_unwritten = unwritten.first().map(|piece| piece.head);
-        let is_only_stored = |piece: &Piece| {
-            first_unwritten
-                .is_none_or(|first| piece.head.run != first.run || piece.head.number < first.number)
-        };
-        if unwritten.is_empty() {
-            // The present is like the start of a run: it follows a gap, unless the node has stopped cleanly.
-            self.later = Some(Head { from_unix_ms: wall_ms(), ..Head::default() });
+        let is_active = !in_memory.is_empty();
+        if let Some(stored) = files.last().and_then(|file| file.pieces().pop()) {
+            in_memory
+                .retain(|piece| piece.head.run != stored.head.run || piece.head.number > stored.head.number);
         }
-        let stored = files.iter().rev().flat_map(|file| file.pieces().into_iter().rev());
-        for piece in unwritten.iter().rev().cloned().chain(stored.filter(is_only_stored).map(Arc::new)) {
-            self.read(&piece);
-            if is_abandoned() || self.is_complete_before(&piece.head) {
+        let has_span = self.query.since_unix_ms.is_some() || self.query.until_unix_ms.is_some();
+        if has_span {
+            for piece in &mut in_memory {
+                piece.head = piece.measured(&piece.entries());
+            }
+            timeline.update(files, &in_memory);
+            timeline.select(self.query.since_unix_ms, self.query.until_unix_ms, self.now_unix_ms);
+        }
+        if !is_active {
+            // The present is like the start of a run: it follows a gap, unless the node has stopped cleanly.
+            self.later = Some((Head { from_unix_ms: self.now_unix_ms, ..Head::default() }, Wanted::NONE));
+        }
+        let sections = |file| has_span.then(|| timeline.of_file(file));
+        self.read_file(&in_memory, sections(IN_MEMORY));
+        for file in files.iter().rev() {
+            if is_abandoned() || !(self.wants_calls() || self.looks_back()) {
                 break;
             }
+            match sections(file.number) {
+                Some(sections) if !self.looks_back() && sections.iter().all(|it| it.overlap().is_none()) => {
+                    sections.iter().rev().for_each(|it| self.pass(it.first, it.last, &it.wanted));
+                }
+                sections => self.read_file(&file.pieces(), sections),
+            }
         }
-        let oldest = files.iter().find_map(File::first_head).or(first_unwritten);
+        if self.found.calls.is_empty() && !is_abandoned() {
+            timeline.update(files, &in_memory);
+            self.found.active = timeline.periods();
+        }
+        let oldest = files.iter().find_map(File::first_head).or(in_memory.first().map(|piece| piece.head));
         self.finish(oldest.map(|head| head.from_unix_ms))
     }
 
     fn finish(self, since_unix_ms: Option<u64>) -> IdCalls {
-        let Self { mut found, chart, id, .. } = self;
+        let Self { mut found, mut shown, chart, id, query, gaps, expiries, left_out_ms, now_unix_ms, .. } =
+            self;
         found.since_unix_ms = since_unix_ms;
         found.since_ms =
-            since_unix_ms.map(|since| found.now_ms.saturating_sub(wall_ms().saturating_sub(since)));
+            since_unix_ms.map(|since| found.now_ms.saturating_sub(now_unix_ms.saturating_sub(since)));
         found.series = chart.map(Chart::finish).unwrap_or_default();
+        found.gaps = gaps.found;
+        let span = query.since_unix_ms.unwrap_or(0)..=query.until_unix_ms.unwrap_or(u64::MAX);
+        for expiry in expiries.map(|it| it.found).unwrap_or_default() {
+            let has_text =
+                |text: &String| searched(&format!("{} has expired", expiry.state.name)).contains(text);
+            if span.contains(&expiry.unix_ms)
+                && left_out_ms.is_none_or(|left_out_ms| expiry.runtime_ms > left_out_ms)
+                && query.until_runtime_ms.is_none_or(|until_ms| expiry.runtime_ms <= until_ms)
+                && query.text.as_ref().is_none_or(has_text)
+            {
+                found.expired.push(shown.expiry(expiry));
+            }
+        }
         if id.is_some() {
             found.last_at_ms = found.last_at_ms.or(found.calls.first().map(|call| call.at_ms));
         }
         found
     }
 
-    fn is_complete_before(&self, head: &Head) -> bool {
-        // The first pieces of a run may have the time of a clock that was not set yet.
-        let is_early = head.number > 1 && head.until_unix_ms < self.query.since_unix_ms.unwrap_or(0);
-        self.clues.is_empty() && (is_early || !self.wants_calls())
-    }
-
     fn wants_calls(&self) -> bool {
         !self.found.has_more || self.chart.is_some() && self.query.since_unix_ms.is_some()
     }
 
-    fn overlaps(&self, from_unix_ms: u64, until_unix_ms: u64) -> bool {
-        self.query.since_unix_ms.is_none_or(|since| until_unix_ms >= since)
-            && self.query.until_unix_ms.is_none_or(|until| from_unix_ms <= until)
+    /// Whether entries before the wanted calls are needed to explain those.
+    fn looks_back(&self) -> bool {
+        !self.clues.is_empty() || self.looks_for_expiries()
     }
 
-    fn read(&mut self, piece: &Piece) {
-        let head = piece.head;
-        if let Some(gap) = self.later.replace(head).and_then(|later| head.gap_before(&later)) {
-            self.take(&gap);
+    fn looks_for_expiries(&self) -> bool {
+        self.has_reached_span && self.expiries.as_ref().is_some_and(|expiries| !expiries.is_complete())
+    }
+
+    /// Without `sections`, all times are wanted.
+    fn read_file(&mut self, pieces: &[Piece], sections: Option<&[Section]>) {
+        for (position, piece) in pieces.iter().enumerate().rev() {
+            if !(self.wants_calls() || self.looks_back()) {
+                return;
+            }
+            let section = sections.unwrap_or_default().iter().find(|it| it.pieces.contains(&position));
+            self.read(piece, section.map_or(&Wanted::ALL, |section| &section.wanted));
         }
-        let may_match = self.wants_calls()
-            && self.overlaps(head.from_unix_ms.saturating_sub(COMMIT_MS_MAX), head.until_unix_ms)
+    }
+
+    /// Notes what lies between the pieces from `first` to `last`, and the piece that was read before.
+    fn pass(&mut self, first: Head, last: Head, wanted: &Wanted) {
+        let Some((later, wanted_later)) = self.later.replace((first, wanted.clone())) else { return };
+        let is_in_span = wanted.contains(last.until_unix_ms) || wanted_later.contains(later.from_unix_ms);
+        if is_in_span && !self.found.has_more && last.step_before(&later).is_some() {
+            self.gaps.add_step(last.until_unix_ms, later.from_unix_ms, self.found.calls.len());
+        }
+        if let Some(Entry { unix_ms, event: Event::Gap(gap), .. }) = last.gap_before(&later) {
+            self.take_gap(unix_ms, &gap, if is_in_span { &Wanted::ALL } else { wanted });
+        }
+    }
+
+    fn read(&mut self, piece: &Piece, wanted: &Wanted) {
+        self.pass(piece.head, piece.head, wanted);
+        let is_in_span = self.wants_calls() && wanted.overlaps(&piece.times());
+        self.has_reached_span |= is_in_span;
+        let may_match = (is_in_span || self.looks_for_expiries())
             && self.function_type.iter().chain(&self.id).all(|name| piece.may_have(name));
         if !may_match && !self.clues.iter().any(|clue| piece.may_have(clue.sender.id())) {
             return;
         }
         let mut entries = VecDeque::new();
-        for entry in piece.entries().unwrap_or_else(|| vec![head.as_gap()]) {
+        for entry in piece.entries() {
             entry.sort_into(&mut entries);
         }
+        // The clock was set between a call and its commit if their times are far apart.
+        let Head { from_unix_ms, until_unix_ms, .. } = piece.head;
+        let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
         for entry in entries.iter().rev() {
-            self.take(entry);
+            let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);
+            self.take(entry, if is_displaced { &Wanted::ALL } else { wanted });
         }
     }
 
-    fn take(&mut self, entry: &Entry) {
+    fn take(&mut self, entry: &Entry, wanted: &Wanted) {
         match &entry.event {
             // The failed attempt before a dead letter has said why.
             Event::Baseline(_) | Event::Call(Call { outcome: Outcome::GivenUp(_), .. }) => {}
             Event::Call(call) => {
                 let mut calls = self.resolve_clues(entry, call);
-                calls.extend(self.add_if_wanted(entry, call));
+                if wanted.contains(entry.unix_ms) {
+                    calls.extend(self.add_if_wanted(entry, call));
+                }
                 self.add_clue(entry, call, calls);
             }
-            Event::Gap(gap) => {
-                // The cause may lie in the gap, and an earlier call would be taken for it.
-                self.clues.clear();
-                let has_room = !self.found.has_more && self.found.gaps.len() < GAPS_MAX;
-                if has_room && self.overlaps(entry.unix_ms, gap.until_unix_ms) {
-                    let cause = gap.cause.text().to_owned();
-                    self.found.gaps.push(GapEntry {
-                        from_unix_ms: entry.unix_ms,
-                        until_unix_ms: gap.until_unix_ms,
-                        cause,
-                    });
-                }
-            }
+            Event::Gap(gap) => self.take_gap(entry.unix_ms, gap, wanted),
         }
+        if self.looks_for_expiries()
+            && entry.address().is_some_and(|address| self.is_asked(address))
+            && let Some(expiries) = &mut self.expiries
+        {
+            let is_before_span = self.query.since_unix_ms.is_some_and(|since| entry.unix_ms < since);
+            expiries.take(entry, self.found.has_more || is_before_span && !wanted.contains(entry.unix_ms));
+        }
+    }
+
+    fn take_gap(&mut self, from_unix_ms: u64, gap: &Gap, wanted: &Wanted) {
+        let busy = gap.busy.as_ref().map(|busy| &busy.address);
+        // The cause may lie in the gap, and an earlier call would be taken for it.
+        self.clues.retain(|clue| busy.is_some_and(|address| *address != clue.sender));
+        if busy.is_some_and(|address| !self.is_asked(address)) {
+            return;
+        }
+        let is_in_span = wanted.overlaps(&(from_unix_ms..=gap.until_unix_ms.max(from_unix_ms)));
+        if is_in_span && !self.found.has_more {
+            self.gaps.add(from_unix_ms, gap, self.found.calls.len());
+        }
+        if let Some(expiries) = &mut self.expiries
+            && (is_in_span || self.has_reached_span)
+        {
+            expiries.on_gap();
+        }
+    }
+
+    fn is_asked(&self, address: &Address) -> bool {
+        self.id.as_ref().is_none_or(|id| id == address.id())
+            && self.function_type.as_ref().is_none_or(|name| name == address.function_type().as_str())
     }
 
     /// Returns the call's position among those found.
     fn add_if_wanted(&mut self, entry: &Entry, call: &Call) -> Option<usize> {
-        let is_wanted = self.wants_calls()
-            && self.overlaps(entry.unix_ms, entry.unix_ms)
-            && self.id.as_ref().is_none_or(|id| id == call.address.id())
-            && self.function_type.as_ref().is_none_or(|name| name == call.address.function_type().as_str());
-        if !is_wanted {
+        let is_early_enough =
+            self.query.until_runtime_ms.is_none_or(|until_ms| entry.runtime_ms() <= until_ms);
+        if !(self.wants_calls() && is_early_enough && self.is_asked(&call.address)) {
             return None;
         }
         if let Some(chart) = &mut self.chart {
@@ -179,6 +276,7 @@ impl Search {
         let calls_max = self.query.calls_max.unwrap_or(CallQuery::CALLS_BY_DEFAULT).min(CALLS_MAX);
         if position >= calls_max as usize || self.shown.bytes > VALUE_BYTES_MAX {
             self.found.has_more = true;
+            self.left_out_ms = Some(entry.runtime_ms());
             return None;
         }
         self.found.calls.push(self.shown.call(entry, call)?);

@@ -3,13 +3,16 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, SentEntry};
+use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, ExpiryEntry, FieldChange, SentEntry, windows};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{Call, EARLIER_VALUES_MAX, Effect, Entry, Outcome, Output};
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::{Builtin, TypedValue};
+
+use super::expiries::Expiry;
+use super::fields;
 
 /// How many changes, sent values, cancellations and messages of a batch are shown of one call.
 const SHOWN_MAX: usize = EARLIER_VALUES_MAX;
@@ -31,12 +34,19 @@ impl Shown {
             shown.batch_size = u32::try_from(call.messages.len()).ok();
         }
         if let Outcome::Failed(reason) = &call.outcome {
-            shown.failed = Some(AdminValue::beginning(reason).to_owned());
+            let field = if call.refusal.is_some() { &mut shown.refused } else { &mut shown.failed };
+            *field = Some(AdminValue::beginning(reason).to_owned());
         }
+        shown.skipped = call.skipped.as_deref().map(|reason| AdminValue::beginning(reason).to_owned());
         for effect in call.effects() {
             self.add(effect, &mut shown);
         }
         Some(shown)
+    }
+
+    pub(super) fn expiry(&mut self, Expiry { runtime_ms, unix_ms, state }: Expiry) -> ExpiryEntry {
+        let subkey = BASE64_STANDARD.encode(&state.subkey[..]);
+        ExpiryEntry { at_ms: runtime_ms, unix_ms, value: self.state(&state.value), name: state.name, subkey }
     }
 
     /// Leaves the effects out.
@@ -52,6 +62,7 @@ impl Shown {
             caller: message.caller.as_ref().map(ToString::to_string),
             topic: message.topic().map(|topic| AdminValue::beginning(topic).to_owned()),
             method: method_of(message).map(str::to_owned),
+            schedule: message.schedule().map(|name| AdminValue::beginning(name).to_owned()),
             is_timer: call.is_timer,
             value: self.typed(&message.value),
             took_us: call.took_us,
@@ -65,11 +76,19 @@ impl Shown {
             Effect::State { name, subkey, before, after } if shown.changes.len() < SHOWN_MAX => {
                 let subkey =
                     subkey.as_ref().map(|subkey| BASE64_STANDARD.encode(&subkey[..])).unwrap_or_default();
+                let fields = changed_fields(before.as_ref(), after.as_ref());
+                self.bytes += fields.iter().map(field_bytes).sum::<usize>();
                 let [before, after] =
                     [before, after].map(|state| state.as_ref().map(|state| self.state(state)));
                 match shown.changes.iter_mut().find(|known| known.name == *name && known.subkey == subkey) {
-                    Some(known) => known.after = after,
-                    None => shown.changes.push(ChangeEntry { name: name.clone(), subkey, before, after }),
+                    Some(known) => {
+                        known.after = after;
+                        // Each change is recorded against the value before the call.
+                        known.fields = fields;
+                    }
+                    None => {
+                        shown.changes.push(ChangeEntry { name: name.clone(), subkey, before, after, fields })
+                    }
                 }
             }
             Effect::Send(sent) if shown.sent.len() < SHOWN_MAX => shown.sent.push(SentEntry {
@@ -108,6 +127,20 @@ impl Shown {
     }
 }
 
+fn changed_fields(before: Option<&StateValue>, after: Option<&StateValue>) -> Vec<FieldChange> {
+    match before.zip(after) {
+        Some((before, after)) if after.typename != windows::STATE_TYPENAME => {
+            let [before, after] = [before, after].map(|state| text_of(&state.typename, &state.value));
+            fields::changed(before.as_bytes(), after.as_bytes())
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn field_bytes(FieldChange { path, before, after }: &FieldChange) -> usize {
+    path.len() + before.iter().chain(after).map(String::len).sum::<usize>()
+}
+
 /// Reduces a text to what a search compares, so that a line of `why` matches a device's own JSON.
 pub(super) fn searched(text: &str) -> String {
     text.to_lowercase().replace([' ', '\n', '\r', '\t', '"'], "")
@@ -118,17 +151,28 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
     let is_in = |name: &str, text: &str| searched(&format!("{name}: {text}")).contains(wanted);
     let is_in_value = |name: &str, value: &TypedValue| is_in(name, &text_of(&value.typename, value.bytes()));
     let is_in_message = |message: &Envelope| {
-        let topic = message.topic().unwrap_or_default();
+        let tick = message.schedule().map(|name| format!("tick of {name}"));
+        let topic = message.topic().or(tick.as_deref()).unwrap_or_default();
         let text = text_of(&message.value.typename, message.value.bytes());
         is_in(topic, &text)
             || method_of(message).is_some_and(|method| is_in(topic, &format!("{method}({text})")))
     };
+    // The earlier value alone would also find the call after the wanted one.
+    let is_in_change = |name: &str, before: Option<&str>, after: Option<&str>| {
+        let [before, after] = [before, after].map(|text| text.unwrap_or("nothing"));
+        is_in(name, after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))
+    };
     let is_in_effect = |effect: &Effect| match effect {
         Effect::State { name, before, after, .. } => {
-            let [before, after] = [before, after]
-                .map(|state| state.as_ref().map_or("nothing".into(), |it| text_of(&it.typename, &it.value)));
-            // The earlier value alone would also find the call after the wanted one.
-            is_in(name, &after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))
+            let is_in_field = |FieldChange { path, before, after }: &FieldChange| {
+                is_in_change(&format!("{name}{path}"), before.as_deref(), after.as_deref())
+            };
+            let texts =
+                [before, after].map(|state| state.as_ref().map(|it| text_of(&it.typename, &it.value)));
+            // Reading both values as JSON is slow, and only the line of a field has a path or an arrow.
+            is_in_change(name, texts[0].as_deref(), texts[1].as_deref())
+                || wanted.contains(['.', '[', '→'])
+                    && changed_fields(before.as_ref(), after.as_ref()).iter().any(is_in_field)
         }
         Effect::Send(sent) => is_in_value(&sent.target.to_string(), &sent.value),
         Effect::Cancel(token) => is_in("timer cancelled", token),
@@ -137,7 +181,9 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
         }
         Effect::Output(output) => is_in_value(&output.to, &output.value),
     };
-    matches!(&call.outcome, Outcome::Failed(reason) if is_in("failed", reason))
+    let word = if call.refusal.is_some() { "refused" } else { "failed" };
+    matches!(&call.outcome, Outcome::Failed(reason) if is_in(word, reason))
+        || call.skipped.as_ref().is_some_and(|reason| is_in("skipped", reason))
         || call.messages.iter().any(is_in_message)
         || call.effects().iter().any(is_in_effect)
 }

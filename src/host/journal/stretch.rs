@@ -2,22 +2,27 @@
 //!
 //! docs/internals/formats/journal.md has the layout of its file.
 
+use std::io::{self, Write};
 use std::ops::RangeInclusive;
-use std::path::Path;
 
-use fogfun_core::journal::{Entry, SEGMENT_MS};
+use fogfun_core::admin::{CallQuery, IdCalls};
+use fogfun_core::journal::{Entry, TIME_MS_MAX};
 
-use super::files::Files;
 use super::piece::{Head, PIECE_BYTES, Piece};
-use crate::storage::files::PathError;
+use super::search::Search;
+use super::timeline::Timeline;
 
 const MAGIC: &[u8] = b"FogFun stretch\0";
 const VERSION: u8 = 1;
+/// The magic, the version and the span.
+const HEADER_BYTES: usize = 32;
+/// The CRC-32C of any bytes that end with their own.
+const CHECKSUM_OF_WHOLE: u32 = 0x4867_4BC7;
 
 pub struct Stretch {
-    /// In Unix milliseconds.
+    /// In Unix milliseconds, by the clocks of the first and of the last piece.
     pub span: RangeInclusive<u64>,
-    pieces: Vec<Piece>,
+    pub(super) pieces: Vec<Piece>,
     /// Has the entries that were pushed since the last full piece.
     open: Piece,
 }
@@ -37,83 +42,159 @@ impl Stretch {
         Self { span, pieces: Vec::new(), open: Piece::default() }
     }
 
-    /// Reads a data directory's journal. The span shrinks to what the journal covers, which may be nothing.
-    pub fn of_journal(data: &Path, span: RangeInclusive<u64>) -> Result<Self, PathError> {
-        let files = Files::of(data);
-        let mut pieces = Vec::<Piece>::new();
-        for file in files.list().map_err(PathError::at(&files.directory()))? {
-            for piece in file.pieces() {
-                // A piece that begins just after the span can have calls of the span, which were committed
-                // late.
-                let is_late = pieces.last().is_some_and(|last| last.head.from_unix_ms > *span.end());
-                let is_early = |head: &Head| head.until_unix_ms < span.start().saturating_sub(SEGMENT_MS);
-                if is_early(&piece.head) && pieces.iter().all(|kept| is_early(&kept.head)) {
-                    // Only its number matters, which shows whether the span begins in a gap.
-                    pieces = vec![Piece::empty(piece.head)];
-                } else if !is_late {
-                    pieces.push(piece);
-                }
-            }
-        }
-        let start = pieces.first().map_or(u64::MAX, |first| first.head.from_unix_ms).max(*span.start());
-        let end = pieces.last().map_or(0, |last| last.head.until_unix_ms).min(*span.end());
-        Ok(Self { pieces, ..Self::new(start..=end) })
+    pub fn decode(bytes: &[u8]) -> Result<Self, StretchError> {
+        let mut nowhere = io::sink();
+        let mut checker = Checker::new(&mut nowhere);
+        checker.note(bytes);
+        let span = checker.span()?;
+        let pieces = Piece::all_in(bytes.get(HEADER_BYTES..).unwrap_or_default());
+        Ok(Self { pieces, ..Self::new(span) })
     }
 
-    /// Whether the node has made no call after the stretch.
-    pub fn ends_with_stop(&self) -> bool {
-        self.pieces.last().is_some_and(|last| last.head.is_last)
-    }
-
-    /// Adds an entry for [`encode`](Self::encode).
+    /// Adds an entry for [`save`](Self::save).
     pub fn push(&mut self, entry: &Entry) {
         entry.append_to(&mut self.open.body);
         if self.open.body.len() >= PIECE_BYTES {
-            self.pieces.push(self.open.seal(entry.unix_ms).packed());
+            self.seal();
         }
     }
 
-    /// Returns the entries piece by piece, each after the gap before it.
+    /// All pushed entries belong to the stretch, so each piece counts as beginning before its end.
+    fn seal(&mut self) {
+        self.pieces.push(self.open.seal(0).packed());
+    }
+
+    pub fn save(&mut self, to: &mut dyn Write) -> io::Result<()> {
+        self.seal();
+        let mut saver = Saver::begin(&self.span, to)?;
+        self.pieces.iter().try_for_each(|piece| saver.add(piece))?;
+        saver.end()
+    }
+
+    /// Returns the entries piece by piece, each after the gap before it, up to the end of the span.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = Vec<Entry>> {
+        let (last_begun, end) = self.last_begun();
         let mut earlier: Option<Head> = None;
-        self.pieces.iter().map(move |piece| {
-            let mut entries = piece.entries().unwrap_or_else(|| vec![piece.head.as_gap()]);
-            if let Some(gap) = earlier.replace(piece.head).and_then(|earlier| earlier.gap_before(&piece.head))
-            {
+        self.pieces.iter().enumerate().map(move |(position, piece)| {
+            let mut entries = piece.entries();
+            if last_begun.is_none_or(|last_begun| position >= last_begun) {
+                // The span ends with the last entry that has its time, however late the ones before seem.
+                let last_us = entries.iter().filter(|it| it.unix_ms <= end).map(|it| it.runtime_us).max();
+                entries.retain(|entry| last_us.is_some_and(|last_us| entry.runtime_us <= last_us));
+            }
+            let gap = earlier.replace(piece.head).and_then(|earlier| earlier.gap_before(&piece.head));
+            let is_within =
+                |gap: &Entry| gap.unix_ms <= end || last_begun.is_some_and(|last| position <= last);
+            if let Some(gap) = gap.filter(is_within) {
                 entries.insert(0, gap);
             }
             entries
         })
     }
 
-    pub fn encode(mut self) -> Vec<u8> {
-        if !self.open.body.is_empty() {
-            self.pieces.push(self.open.seal(*self.span.end()).packed());
-        }
-        let mut bytes =
-            [MAGIC, &[VERSION], &self.span.start().to_le_bytes(), &self.span.end().to_le_bytes()].concat();
-        for piece in self.pieces {
-            piece.append_to(&mut bytes);
-        }
-        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-        bytes
+    /// The span by the clocks of its first and its last entry, which may differ from those of its ends.
+    pub fn span_of_entries(&self) -> RangeInclusive<u64> {
+        let start = *self.span.start();
+        let mut pieces = self.pieces.iter().skip_while(|piece| piece.head.until_unix_ms < start);
+        let has_begun =
+            pieces.next().is_some_and(|piece| piece.entries().iter().any(|it| it.unix_ms >= start));
+        let next = if has_begun { None } else { pieces.find_map(|piece| piece.entries().into_iter().next()) };
+        next.map_or(start, |entry| entry.unix_ms.min(start))..=self.last_begun().1
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Self, StretchError> {
-        match bytes.strip_prefix(MAGIC).ok_or(StretchError::Foreign)? {
+    /// Returns the position of the last piece with entries that begins within the span, and the end of the
+    /// span by that piece's clock.
+    fn last_begun(&self) -> (Option<usize>, u64) {
+        let mut end = *self.span.end();
+        for (position, Piece { head, body, .. }) in self.pieces.iter().enumerate().rev() {
+            if head.from_unix_ms > end {
+                continue;
+            }
+            if !body.is_empty() {
+                return (Some(position), end);
+            }
+            let earlier = position.checked_sub(1).map(|earlier| self.pieces[earlier].head);
+            end = end.saturating_sub_signed(earlier.and_then(|it| it.step_before(head)).unwrap_or(0));
+        }
+        (None, end)
+    }
+
+    /// Answers `why` from the stretch, which lets a fuzzer reach the search without files.
+    pub fn search(&self, address: Option<(String, String)>, query: CallQuery) -> IdCalls {
+        let (function_type, id) = address.unzip();
+        let found = IdCalls { now_ms: TIME_MS_MAX, ..IdCalls::default() };
+        let search = Search::new(function_type, id, query, found, *self.span.end());
+        search.run(self.pieces.clone(), &[], &mut Timeline::default(), &|| false)
+    }
+}
+
+/// Writes the file of a stretch, piece by piece.
+pub(super) struct Saver<'a>(Checker<'a>);
+
+impl<'a> Saver<'a> {
+    pub(super) fn begin(span: &RangeInclusive<u64>, to: &'a mut dyn Write) -> io::Result<Self> {
+        let mut file = Checker::new(to);
+        file.write_all(
+            &[MAGIC, &[VERSION], &span.start().to_le_bytes(), &span.end().to_le_bytes()].concat(),
+        )?;
+        Ok(Self(file))
+    }
+
+    pub(super) fn add(&mut self, piece: &Piece) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        piece.append_to(&mut bytes);
+        self.0.write_all(&bytes)
+    }
+
+    pub(super) fn end(mut self) -> io::Result<()> {
+        self.0.write_all(&self.0.checksum.to_le_bytes())?;
+        self.0.flush()
+    }
+}
+
+/// Passes the file of a stretch on, and checks it on the way.
+pub struct Checker<'a> {
+    to: &'a mut dyn Write,
+    header: Vec<u8>,
+    checksum: u32,
+    pub bytes: u64,
+}
+
+impl<'a> Checker<'a> {
+    pub fn new(to: &'a mut dyn Write) -> Self {
+        Self { to, header: Vec::new(), checksum: 0, bytes: 0 }
+    }
+
+    /// Returns the span if all that was written is one whole stretch.
+    pub fn span(&self) -> Result<RangeInclusive<u64>, StretchError> {
+        match self.header.strip_prefix(MAGIC).ok_or(StretchError::Foreign)? {
             [version, ..] if *version != VERSION => Err(StretchError::Version(*version)),
-            _ => Self::decode_checked(bytes).ok_or(StretchError::Damaged),
+            [_, times @ ..] if self.checksum == CHECKSUM_OF_WHOLE => match times.as_chunks() {
+                (&[start, end], _) => {
+                    let [start, end] = [start, end].map(|bytes| u64::from_le_bytes(bytes).min(TIME_MS_MAX));
+                    Ok(start..=end)
+                }
+                _ => Err(StretchError::Damaged),
+            },
+            _ => Err(StretchError::Damaged),
         }
     }
 
-    fn decode_checked(bytes: &[u8]) -> Option<Self> {
-        let (content, checksum) = bytes.split_last_chunk()?;
-        if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
-            return None;
-        }
-        let (start, rest) = content.get(MAGIC.len() + 1..)?.split_first_chunk()?;
-        let (end, mut rest) = rest.split_first_chunk()?;
-        let pieces = std::iter::from_fn(|| Piece::take(&mut rest)).collect();
-        Some(Self { pieces, ..Self::new(u64::from_le_bytes(*start)..=u64::from_le_bytes(*end)) })
+    fn note(&mut self, bytes: &[u8]) {
+        self.header.extend(bytes.iter().take(HEADER_BYTES - self.header.len()));
+        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
+        self.bytes += bytes.len() as u64;
+    }
+}
+
+impl Write for Checker<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.to.write(bytes)?;
+        self.note(&bytes[..written]);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
     }
 }

@@ -1,15 +1,19 @@
+mod clocks;
+
+use std::cell::Cell;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use fogfun_core::admin::{CallQuery, IdCalls};
 use fogfun_core::function::effects::StateValue;
-use fogfun_core::journal::{Call, Effect, Entry, Event, GapCause, Outcome, Sent};
+use fogfun_core::journal::{Baseline, Call, Effect, Entry, Event, GapCause, Outcome, SEGMENT_MS, Sent};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue, UnknownFields};
 use tempfile::TempDir;
 
+use super::excerpt::Excerpt;
 use super::files::{DAY_MS, NotStored};
-use super::piece::{Head, Piece};
+use super::piece::Head;
 use super::stretch::{Stretch, StretchError};
 use super::*;
 
@@ -29,6 +33,8 @@ fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<Effe
         took_us: None,
         attempt: 1,
         outcome: Outcome::Applied(effects),
+        skipped: None,
+        refusal: None,
     };
     let mut bytes = Vec::new();
     Entry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event: Event::Call(call) }
@@ -51,22 +57,91 @@ fn stored(bodies: Vec<Vec<u8>>) -> TempDir {
     for (number, body) in (0..).zip(bodies) {
         let from_unix_ms = number * 1000;
         let is_last = number + 1 == count;
-        let mut piece =
-            Piece::empty(Head { run: 1, number, from_unix_ms, until_unix_ms: from_unix_ms + 1000, is_last });
+        let mut piece = Piece::empty(Head {
+            run: 1,
+            number,
+            from_unix_ms,
+            until_unix_ms: from_unix_ms + 1000,
+            is_last,
+            extent: None,
+        });
         piece.body = body;
-        Files::of(data.path()).append(&piece, BYTES_MAX, wall_ms()).unwrap();
+        append(&Files::of(data.path()), &piece, wall_ms());
     }
     data
 }
 
+fn append(files: &Files, piece: &Piece, now_ms: u64) {
+    let mut bytes = Vec::new();
+    piece.packed().append_to(&mut bytes);
+    files.append(&mut files.list().unwrap(), &bytes, BYTES_MAX, now_ms).unwrap();
+}
+
+thread_local! {
+    static NOW: Cell<Now> = Cell::new(Now::read());
+}
+
+/// Lets both clocks of this test's writers run on.
+fn pass(ms: u64) {
+    let Now { unix_ms, boot_ms } = NOW.get();
+    NOW.set(Now { unix_ms: unix_ms + ms, boot_ms: boot_ms + ms });
+}
+
+fn begin(data: &TempDir, bytes_max: u64, run: u64) -> Writer {
+    let writer = Writer::new(Files::of(data.path()), bytes_max, || NOW.get());
+    writer.begin(run);
+    writer
+}
+
+fn entries(bytes: Vec<u8>) -> JournalEntries {
+    JournalEntries { bytes, has_failure: false }
+}
+
+/// Gives entries the present times. The boot clock stands for the runtime time.
+fn at_present(bytes: &[u8]) -> JournalEntries {
+    let Now { unix_ms, boot_ms } = NOW.get();
+    let mut present = Vec::new();
+    for entry in Entry::decode_all(bytes).unwrap() {
+        Entry { runtime_us: boot_ms * 1000, unix_ms, ..entry }.append_to(&mut present);
+    }
+    entries(present)
+}
+
+fn state(name: &str, value: &str, expires_at_ms: Option<u64>, before: Option<&str>) -> Effect {
+    let of = |text: &str| StateValue {
+        typename: "a/json".into(),
+        value: text.as_bytes().into(),
+        expires_at_ms,
+        unknown_fields: UnknownFields::NONE,
+    };
+    Effect::State {
+        name: name.into(),
+        subkey: Some(Vec::new().into()),
+        before: before.map(of),
+        after: Some(of(value)),
+    }
+}
+
+fn baseline(id: &str) -> Vec<u8> {
+    let event =
+        Event::Baseline(Baseline { address: address(id), states: Some(Vec::new()), timers: Vec::new() });
+    let mut bytes = Vec::new();
+    Entry { runtime_us: 0, unix_ms: 0, event }.append_to(&mut bytes);
+    bytes
+}
+
 fn search(data: &TempDir, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
+    search_for("x", data, writer, query)
+}
+
+fn search_for(id: &str, data: &TempDir, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
     let unwritten = writer.map(Writer::unwritten).unwrap_or_default();
+    let in_memory = unwritten.into_iter().map(Arc::unwrap_or_clone).collect();
     let files = Files::of(data.path()).list().unwrap_or_default();
-    Search::new(Some("a/f".into()), Some("x".into()), query, IdCalls::default()).run(
-        &unwritten,
-        &files,
-        &|| false,
-    )
+    let Now { unix_ms, boot_ms } = NOW.get();
+    let found = IdCalls { now_ms: boot_ms, ..IdCalls::default() };
+    let search = Search::new(Some("a/f".into()), Some(id.into()), query, found, unix_ms);
+    search.run(in_memory, &files, &mut Timeline::default(), &|| false)
 }
 
 fn seconds(found: &IdCalls) -> Vec<u64> {
@@ -132,8 +207,8 @@ fn a_crash_leaves_a_gap_and_a_clean_stop_does_not() {
     let data = tempfile::tempdir().unwrap();
     for (run, end) in [(1, Job::Close { is_last: true }), (2, Job::Flush), (3, Job::Close { is_last: true })]
     {
-        let writer = Writer::new(Files::of(data.path()), BYTES_MAX, run);
-        writer.append(&reading(run));
+        let writer = begin(&data, BYTES_MAX, run);
+        writer.append(&entries(reading(run)));
         writer.carry_out(end).unwrap();
         let found = search(&data, None, CallQuery::default());
         assert_eq!(found.calls.len() as u64, run);
@@ -167,15 +242,15 @@ fn damage_costs_only_its_own_piece() {
 fn calls_that_cannot_be_stored_stay_in_bounded_memory() {
     for bytes_max in [0, 1_000] {
         let data = tempfile::tempdir().unwrap();
-        let writer = Writer::new(Files::of(data.path()), bytes_max, 1);
+        let writer = begin(&data, bytes_max, 1);
         for second in 0..200 {
-            writer.append(&reading(second));
+            writer.append(&entries(reading(second)));
             let _mostly_refused = writer.carry_out(Job::Flush);
         }
         let found = search(&data, Some(&writer), CallQuery::default());
         assert_eq!(seconds(&found)[..3], [199, 198, 197]);
         assert_eq!(found.gaps.is_empty(), bytes_max == 0);
-        let status = writer.status();
+        let status = writer.status().unwrap();
         assert!(
             status.not_stored.is_some() && status.stored_bytes <= bytes_max && status.waiting_bytes < 5_000
         );
@@ -190,20 +265,22 @@ fn files_are_private_and_go_by_size_and_by_age() {
     let files = Files::of(data.path());
     let mode = |path| fs::metadata(data.path().join(path)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode("journal"), mode("journal/00000001")), (0o700, 0o600));
-    assert!(matches!(files.append(&Piece::default(), 0, wall_ms()), Err(NotStored::Off)));
-    files.append(&Piece::default(), BYTES_MAX, wall_ms() + DAY_MS).unwrap();
-    let both = files.prune(BYTES_MAX, wall_ms() + 6 * DAY_MS).unwrap();
-    assert!(files.prune(both - 1, wall_ms()).unwrap() > 0);
+    assert!(matches!(files.check_room(0), Err(NotStored::Off)));
+    append(&files, &Piece::default(), wall_ms() + DAY_MS);
+    let prune = |bytes_max, now_ms| files.prune(&files.list().unwrap(), bytes_max, Some(now_ms)).unwrap();
+    let both = prune(BYTES_MAX, wall_ms() + 6 * DAY_MS);
+    assert!(prune(both - 1, wall_ms()) > 0);
     assert!(!data.path().join("journal/00000001").exists());
-    assert_eq!(files.prune(BYTES_MAX, wall_ms() + 8 * DAY_MS).unwrap(), 0);
+    assert_eq!(prune(BYTES_MAX, wall_ms() + 8 * DAY_MS), 0);
 }
 
 #[test]
 fn a_stretch_is_read_whole_or_not_at_all() {
     let data = stored((0..9).map(reading).collect());
-    let bytes = Stretch::of_journal(data.path(), 1_000..=2_000).unwrap().encode();
+    let mut bytes = Vec::new();
+    Excerpt::find(data.path(), Some(1_000), Some(2_000)).unwrap().unwrap().save(&mut bytes).unwrap();
     let stretch = Stretch::decode(&bytes).unwrap();
-    assert_eq!((stretch.entries().flatten().count(), stretch.span), (4, 1_000..=2_000));
+    assert_eq!((stretch.entries().flatten().count(), stretch.span), (3, 1_000..=2_000));
     for position in 0..bytes.len() {
         let mut damaged = bytes.clone();
         damaged[position] ^= 3;
@@ -212,5 +289,144 @@ fn a_stretch_is_read_whole_or_not_at_all() {
             (_, error) => assert!(matches!(error, Some(StretchError::Damaged)), "{position}"),
         }
         assert!(Stretch::decode(&bytes[..position]).is_err());
+    }
+}
+
+#[test]
+fn a_failed_call_is_written_soon_and_lasting_failures_do_not_wear_the_card() {
+    let data = tempfile::tempdir().unwrap();
+    let writer = begin(&data, BYTES_MAX, 1);
+    let stored =
+        || search(&data, None, CallQuery { calls_max: Some(1_000), ..CallQuery::default() }).calls.len();
+    writer.append(&entries(reading(0)));
+    pass(1_000);
+    writer.write_due();
+    assert_eq!(stored(), 0);
+    for second in 1..=600 {
+        writer.append(&JournalEntries { bytes: reading(second), has_failure: true });
+        pass(1_000);
+        writer.write_due();
+        assert!(second > 10 || stored() as u64 == second + 1);
+    }
+    let pieces: usize = Files::of(data.path()).list().unwrap().iter().map(|file| file.pieces().len()).sum();
+    assert!((30..=42).contains(&pieces), "{pieces}");
+}
+
+#[test]
+fn busy_ids_give_way_to_a_door_all_day_within_the_bound() {
+    const BYTES_MAX: u64 = 2 * 1024 * 1024;
+    let data = tempfile::tempdir().unwrap();
+    let writer = begin(&data, BYTES_MAX, 1);
+    let mut random = fastrand::Rng::with_seed(1);
+    for round in 0..24 * 12 {
+        for plug in 0..10 {
+            let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(1_500).collect();
+            writer.append(&at_present(&call(0, None, &format!("plug{plug}"), &noise, Vec::new())));
+        }
+        if round % 6 == 0 {
+            writer.append(&at_present(&call(0, None, "door", "open", Vec::new())));
+        }
+        pass(SEGMENT_MS / 3);
+        writer.write_due();
+    }
+    let status = writer.status().unwrap();
+    assert!((BYTES_MAX * 2 / 5..=BYTES_MAX / 2).contains(&status.stored_bytes), "{status:?}");
+    let all = CallQuery { calls_max: Some(1_000), ..CallQuery::default() };
+    let door = search_for("door", &data, Some(&writer), all.clone());
+    assert_eq!((door.calls.len(), gaps(&door)), (48, vec![]));
+    let evening = CallQuery { since_unix_ms: Some(NOW.get().unix_ms - DAY_MS / 4), ..all };
+    let plug = search_for("plug3", &data, Some(&writer), evening);
+    assert!((1..72).contains(&plug.calls.len()), "{}", plug.calls.len());
+    assert!(!plug.gaps.is_empty() && gaps(&plug).iter().all(|cause| cause.starts_with("a/f/plug3 ")));
+}
+
+#[test]
+fn a_restart_does_not_renew_the_budget() {
+    let data = tempfile::tempdir().unwrap();
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut stored_bytes = 0;
+    for run in 0..100 {
+        let writer = begin(&data, BYTES_MAX, run);
+        let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(10_000).collect();
+        writer.append(&at_present(&call(0, None, "x", &noise, Vec::new())));
+        let _refused_at_last = writer.carry_out(Job::Close { is_last: true });
+        stored_bytes = writer.status().unwrap().stored_bytes;
+    }
+    assert!(stored_bytes < BYTES_MAX / 6, "{stored_bytes}");
+}
+
+#[test]
+fn a_state_has_expired_unless_a_call_has_renewed_it() {
+    let set = |second, name, before| {
+        call(second, None, "x", "", vec![state(name, "1", Some(second * 1000 + 2_500), before)])
+    };
+    let data = stored(vec![
+        [baseline("x"), set(0, "once", None), set(0, "renewed", None)].concat(),
+        reading(1),
+        set(2, "renewed", Some("1")),
+        reading(3),
+        reading(4),
+        set(5, "once", None),
+    ]);
+    NOW.set(Now { unix_ms: 6_000, boot_ms: 6_000 });
+    let expired = |since_unix_ms| {
+        let found = search(&data, None, CallQuery { since_unix_ms, ..CallQuery::default() });
+        found.expired.iter().map(|it| format!("{} {}", it.name, it.unix_ms)).collect::<Vec<_>>()
+    };
+    assert_eq!(expired(None), ["renewed 4500", "once 2500"]);
+    assert_eq!(expired(Some(4_000)), ["renewed 4500"]);
+}
+
+#[test]
+fn the_changed_field_of_a_long_structure_is_shown_and_found() {
+    let plan = |budget| format!(r#"{{"notes":"{}","budget":{budget}}}"#, "x".repeat(2_000));
+    let data = stored(vec![call(0, None, "x", "", vec![state("plan", &plan(7777), None, Some(&plan(11)))])]);
+    let found = search(
+        &data,
+        None,
+        CallQuery { text: Some("plan.budget: 11 → 7777".into()), ..CallQuery::default() },
+    );
+    let [field] = &found.calls[0].changes[0].fields[..] else { panic!("{found:?}") };
+    assert_eq!((field.path.as_str(), field.after.as_deref()), (".budget", Some("7777")));
+}
+
+#[test]
+fn an_empty_answer_says_when_the_board_was_active() {
+    let data = tempfile::tempdir().unwrap();
+    let mut expected = Vec::new();
+    for run in 0..2 {
+        let from_unix_ms = NOW.get().unix_ms;
+        let writer = begin(&data, BYTES_MAX, run);
+        pass(5_000);
+        writer.carry_out(Job::Flush).unwrap();
+        expected.insert(0, fogfun_core::admin::Period { from_unix_ms, until_unix_ms: from_unix_ms + 5_000 });
+        pass(DAY_MS);
+    }
+    assert_eq!(search(&data, None, CallQuery::default()).active, expected);
+}
+
+#[test]
+fn searches_beyond_the_bound_are_refused_as_busy() {
+    let data = stored(vec![reading(0)]);
+    let journal = Journal::new(data.path(), BYTES_MAX);
+    let turn = journal.0.timeline.lock().unwrap();
+    let ask = |_| {
+        let (answer, answered) = smol::channel::bounded(1);
+        let why = AdminRequest::Why { function_type: None, id: None, query: None };
+        journal.complete(why, AdminReply::Why(Box::default()), None, answer);
+        answered
+    };
+    let answers: Vec<_> = (0..20).map(ask).collect();
+    drop(turn);
+    for (position, answered) in answers.iter().enumerate() {
+        match answered.recv_blocking().unwrap() {
+            AdminAnswer::Reply(AdminReply::Why(found)) => {
+                assert!(position < SEARCHES_MAX && found.calls.len() == 1)
+            }
+            AdminAnswer::Reply(AdminReply::Error { text }) => {
+                assert!(position >= SEARCHES_MAX && text == BUSY)
+            }
+            other => panic!("{other:?}"),
+        }
     }
 }

@@ -243,11 +243,13 @@ impl Board {
         let settings = self.member_settings(services, others, recovered, &standing);
         let router = ReportRouter::new(self, services, copy_jobs);
         let notes = Arc::clone(&services.notes);
+        let journal = services.journal.clone();
         let replace_process = others.replace;
         let wiring = Wiring {
             inbox: Arc::clone(&self.orders),
             emit: Box::new(move |report| router.route(report)),
             replace: Box::new(move |why: &str| {
+                journal.step_down();
                 notes.replace();
                 replace_process(why);
             }),

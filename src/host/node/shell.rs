@@ -171,6 +171,8 @@ struct Question {
     answer: Sender<AdminAnswer>,
     /// The cluster's part of `status`.
     cluster: Option<ClusterStatus>,
+    /// Why commits fail, once the workers have been told to answer without one.
+    commit_failure: Option<String>,
 }
 
 /// An action that waits for the leadership check.
@@ -365,6 +367,9 @@ impl Shell {
             self.on_timeouts(now);
             let work = if self.invoke(now) { Work::Runnable } else { Work::Done };
             self.drain(now);
+            if !self.questions.is_empty() {
+                self.hurry_questions(now);
+            }
             self.network.flush();
             self.drivers.iter_mut().for_each(|driver| driver.flush());
             self.report_ready();

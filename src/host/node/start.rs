@@ -244,6 +244,7 @@ pub(crate) struct Services {
     start: Start,
     is_served: bool,
     pub(crate) supervisor: Supervisor,
+    pub(crate) journal: Journal,
     pub(crate) notes: Arc<NotesFile>,
     pub(crate) paths: Paths,
     pub(crate) watchdog: Arc<Watchdog>,
@@ -283,6 +284,7 @@ impl Services {
             teardown.defer(move || watchdog.end(thread));
         }
         Ok(Self {
+            journal: Journal::new(&start.data, start.board.journal_bytes),
             start,
             is_served,
             supervisor,
@@ -293,10 +295,6 @@ impl Services {
             ports: None,
             metrics: None,
         })
-    }
-
-    pub(crate) fn journal(&self) -> Journal {
-        Journal::new(&self.start.data, self.start.board.journal_bytes)
     }
 
     /// Starts the compute thread if `--compute` asks for helpers. `board` is `None` outside a cluster.
@@ -322,8 +320,8 @@ impl Services {
         store: StorePath,
         member: Option<Joined>,
     ) -> Result<Shell, RunError> {
-        let journal = self.journal();
-        let Self { start, is_served, supervisor, notes, paths, watchdog, compute, ports, metrics } = self;
+        let Self { start, is_served, supervisor, journal, notes, paths, watchdog, compute, ports, metrics } =
+            self;
         let Start { application, board, data, reload, metrics: _, page, kept, compute: options, embedded } =
             start;
         reader.distrust();

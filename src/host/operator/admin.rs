@@ -21,8 +21,14 @@ use crate::storage::files::{DirectoryError, FileDisk, LOCK_POLL_INTERVAL, LOCK_W
 
 /// The longest request in bytes: twice the largest value in base64. A longer one is refused.
 pub const QUESTION_BYTES_MAX: u64 = 1024 * 1024;
-/// Concurrent clients. Further connections are closed at once.
+/// Concurrent clients. Further ones get the error [`BUSY`].
 pub const CLIENTS_MAX: usize = 16;
+/// The error for a request that the node has not carried out, and that may be repeated.
+pub(crate) const BUSY: &str = "the node is busy with other commands or searches: try again later";
+/// How long a command waits before it repeats such a request.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+/// The field of a reply that says why it has not waited for its commit.
+const UNCOMMITTED: &str = "uncommitted";
 /// How long a command waits for a reply. A change is answered once it is durable, and a disk may stall.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 /// Linux's limit on the path of a UNIX socket.
@@ -64,7 +70,8 @@ pub fn listen(
         async move { serve(stream, &inbox).await }
     };
     let accept = async move || listener.accept().await.map(|(stream, _)| stream);
-    let on_full = |_| log::warn!("admin socket: more than {CLIENTS_MAX} clients");
+    // The buffer of a new socket has room for one line.
+    let on_full = |stream: Async<UnixStream>| drop(stream.get_ref().write_all(busy_line().as_bytes()));
     serve_clients("admin socket", &Rc::default(), CLIENTS_MAX, executor, accept, serve, on_full).detach();
     Ok(())
 }
@@ -117,7 +124,17 @@ fn error_line(text: &str) -> String {
     to_line(&AdminReply::Error { text: text.into() })
 }
 
-/// Asks the node that runs on a data directory; `None` if none runs.
+fn busy_line() -> String {
+    error_line(BUSY) + "\n"
+}
+
+/// Returns why a reply has not waited for its commit, if it has not.
+pub fn commit_failure(line: &str) -> Option<String> {
+    let (_, rest) = line.rsplit_once(&format!(r#","{UNCOMMITTED}":"#))?;
+    serde_json::from_str(rest.trim_end().strip_suffix('}')?).ok()
+}
+
+/// Asks the node that runs on a data directory; `None` if none runs. Waits while the node is busy.
 pub fn ask(data: &Path, question: &AdminRequest) -> io::Result<Option<String>> {
     let answer_time_max = match question {
         AdminRequest::Recover => Duration::from(LifeWatch::TIME) + ANSWER_TIME_MAX,
@@ -125,10 +142,20 @@ pub fn ask(data: &Path, question: &AdminRequest) -> io::Result<Option<String>> {
         AdminRequest::Why { query: Some(query), .. } if query.is_search() => 10 * ANSWER_TIME_MAX,
         _ => ANSWER_TIME_MAX,
     };
-    let Some(stream) = open(data, question, answer_time_max)? else { return Ok(None) };
-    let mut answer = String::new();
-    BufReader::new(&stream).read_line(&mut answer)?;
-    if answer.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(Some(answer)) }
+    let begin = Instant::now();
+    while begin.elapsed() < answer_time_max {
+        let Some(stream) = open(data, question, answer_time_max)? else { return Ok(None) };
+        let mut answer = String::new();
+        BufReader::new(&stream).read_line(&mut answer)?;
+        if answer.is_empty() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if answer != busy_line() {
+            return Ok(Some(answer));
+        }
+        std::thread::sleep(BUSY_PAUSE);
+    }
+    Err(io::Error::new(io::ErrorKind::ResourceBusy, BUSY))
 }
 
 /// Repeats `ask` for up to [`LOCK_WAIT_MAX`] while no node answers and the directory is locked. A node that
@@ -167,8 +194,11 @@ pub fn open(
     stream.set_read_timeout(Some(answer_time_max))?;
     let mut line = serde_json::to_vec(question)?;
     line.push(b'\n');
-    stream.write_all(&line)?;
-    Ok(Some(stream))
+    match stream.write_all(&line) {
+        // A busy node has answered already, and one that has ended leaves nothing to read.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => Ok(Some(stream)),
+    }
 }
 
 /// Encodes an answer as one line of JSON.
@@ -176,6 +206,11 @@ pub fn encode(answer: AdminAnswer) -> String {
     match answer {
         AdminAnswer::Status(status) => status.encode(),
         AdminAnswer::Reply(reply) => to_line(&reply),
+        AdminAnswer::Uncommitted(reply, why) => {
+            let mut line = to_line(&reply);
+            line.pop();
+            format!(r#"{line},"{UNCOMMITTED}":{}}}"#, serde_json::Value::from(why))
+        }
     }
 }
 

@@ -554,8 +554,11 @@ fn spawn(program: &Program, socket: &Path) -> io::Result<Started> {
     if std::env::var_os(frames::VARIABLE).is_none_or(|value| value != "off") {
         command.env(frames::VARIABLE, frames::VERSION);
     }
-    if std::env::var_os("PYTHONUNBUFFERED").is_none() {
-        command.env("PYTHONUNBUFFERED", "1");
+    // With a fixed seed, a Python `set` has the same order after a restart, on each board and in a replay.
+    for (name, value) in [("PYTHONUNBUFFERED", "1"), ("PYTHONHASHSEED", "0")] {
+        if std::env::var_os(name).is_none() {
+            command.env(name, value);
+        }
     }
     Ok(Started { shim: command.spawn()?, socket: own, output })
 }

@@ -270,11 +270,21 @@ pub(crate) fn unless_missing(done: io::Result<()>) -> io::Result<()> {
 
 /// Replaces a private file, so that a crash leaves either its old or its new content.
 pub(crate) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension("new");
+    replace_file_with(path, &mut |file| file.write_all(text.as_bytes()))
+}
+
+/// Like `replace_file`, with the content that `write` writes. If that fails, the old content stays.
+pub fn replace_file_with(
+    path: &Path,
+    write: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    let new = path.with_added_extension("new");
     let mut file = private().create(true).truncate(true).open(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, path)
+    let replaced = write(&mut file).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&new, path));
+    if replaced.is_err() {
+        let _left_behind = fs::remove_file(&new);
+    }
+    replaced
 }
 
 /// Hashes a file's content in chunks, so that a large file takes little memory.

@@ -194,7 +194,7 @@ fn envelope_of(publish: &ReceivedPublish, route: Option<&str>) -> Envelope {
 }
 
 /// The inverse of [`envelope_of`], for routing a record again.
-fn publish_of(envelope: &Envelope) -> ReceivedPublish {
+pub(super) fn publish_of(envelope: &Envelope) -> ReceivedPublish {
     let headers = envelope.headers.as_deref();
     let properties = headers.into_iter().flat_map(Headers::iter).filter_map(|(name, value)| {
         let name = name.strip_prefix("property.")?;
@@ -214,4 +214,4 @@ fn publish_of(envelope: &Envelope) -> ReceivedPublish {
 }
 
 /// The header of an undecoded record that has [`Subscription::route_name`].
-const ROUTE: &str = "route";
+pub(super) const ROUTE: &str = "route";

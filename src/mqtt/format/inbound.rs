@@ -8,7 +8,7 @@ use fogfun_core::connector::id::{Fields, IdReader};
 use fogfun_core::limits::VALUE_BYTES_MAX;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, METHOD};
-use smol_str::SmolStrBuilder;
+use smol_str::{SmolStr, SmolStrBuilder};
 
 use super::described::described;
 use crate::config::{Qos, Subscription};
@@ -32,6 +32,11 @@ pub fn record_of<'a>(
     let value = matched.value()?;
     let headers = Some(Arc::new(matched.headers()?));
     Ok(Decoded { targets: &subscription.targets, id, value, headers, repeat_key, reply_to: None })
+}
+
+/// Reads only the id, which a PUBLISH may have although its payload does not fit.
+pub(crate) fn id_of(subscription: &Subscription, publish: &ReceivedPublish) -> Option<SmolStr> {
+    IdReader::new(&Matched { subscription, publish }).id(&subscription.id).ok()?
 }
 
 /// A PUBLISH and the subscription that it matched.

@@ -205,6 +205,15 @@ impl Simulation {
         }
     }
 
+    /// Kills or stops the active board, so that another one may take over.
+    pub fn end_active_board(&mut self) {
+        match self.serving() {
+            Some(board) if self.random.bool() => self.crash(board),
+            Some(board) => self.stop_board(board),
+            None => {}
+        }
+    }
+
     /// The bytes in the logs and bases of all boards.
     pub fn stored_bytes(&self) -> usize {
         self.boards.iter().map(|board| board.disk.used() + board.base.used()).sum()
@@ -395,9 +404,9 @@ impl Simulation {
             })
         };
         let mut board_workers: Vec<_> = blueprint.workers(recovered, replayed).map(build).collect();
-        if let Some(journal) = &mut self.journal {
+        if let Some(journals) = &mut self.journals {
             board_workers.iter_mut().for_each(Worker::start_journal);
-            Entry::gap(WALL_MS, WALL_MS, GapCause::Interrupted).append_to(journal);
+            Entry::gap(WALL_MS, WALL_MS, GapCause::Interrupted).append_to(&mut journals[index.0]);
         }
         let recovered_bytes = board_workers.iter().map(Worker::memory_bytes).collect();
         let machines = Engine { coordinator, workers: board_workers };

@@ -90,6 +90,11 @@ impl Simulation {
         }
     }
 
+    /// Makes the wall clock that functions and the journal see wrong by this much, on all boards.
+    pub fn set_clock_step(&mut self, step_ms: i64) {
+        self.boards.iter().for_each(|board| board.invocations.set_clock_step(step_ms));
+    }
+
     /// The Unix time in milliseconds, by a clock that has never jumped.
     pub fn true_wall_ms(&self) -> u64 {
         WALL_MS + self.now.as_millis()

@@ -25,6 +25,8 @@ struct Known {
     count: u64,
     /// The clock that measures invocations; `None` if the run does not measure them.
     clock_us: Option<u64>,
+    /// By how much the wall clock that functions see has been set.
+    clock_step_ms: i64,
     violation: Option<String>,
 }
 
@@ -55,6 +57,10 @@ impl Invocations {
         self.0.borrow_mut().clock_us.get_or_insert(0);
     }
 
+    pub(super) fn set_clock_step(&self, step_ms: i64) {
+        self.0.borrow_mut().clock_step_ms = step_ms;
+    }
+
     /// Reads a helper's clock. Each reading counts as an invocation.
     pub(super) fn in_helper(&self) -> u64 {
         self.0.borrow_mut().tick()
@@ -78,7 +84,7 @@ pub(super) struct SimNotes {
 
 impl Notes for SimNotes {
     fn wall_ms_of_call(&self, now: Instant) -> u64 {
-        WALL_MS + now.as_millis()
+        (WALL_MS + now.as_millis()).saturating_add_signed(self.invocations.0.borrow().clock_step_ms)
     }
 
     fn begin(&mut self, address_hash: u64, _message_hash: u64) {

@@ -169,7 +169,11 @@ impl Simulation {
                 (_, Some(request)) => self.send_request(board, connector, request),
                 (None, None) => self.answer_post(&parcel),
             },
-            ShellRequest::Journal(entries) => self.journal.get_or_insert_default().extend(entries),
+            ShellRequest::Journal(entries) => {
+                if let Some(journals) = &mut self.journals {
+                    journals[board.0].extend(entries.bytes);
+                }
+            }
             ShellRequest::Replied { waiter, value } => self.take_reply(board, &waiter, &value),
         }
     }

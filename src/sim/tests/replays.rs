@@ -8,7 +8,7 @@ use fogfun_core::compute::Mode;
 use fogfun_core::fake::base::SimBase;
 use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::function::{Context, Expiration, FunctionError, Handlers, PersistedValue, Window, Windows};
-use fogfun_core::journal::Entry;
+use fogfun_core::journal::{Entry, Event, Outcome};
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_core::value::{Address, TypeName};
@@ -21,7 +21,7 @@ use super::seeds;
 use crate::client::Client;
 use crate::counting::linked;
 use crate::effort::quick_or_thorough;
-use crate::simulation::{Simulation, WALL_MS};
+use crate::simulation::Simulation;
 use crate::{commands, swarm};
 
 const RING: TypeName = TypeName::from_static("tree/node");
@@ -60,22 +60,39 @@ fn ring(delay_ms: u64) -> Arc<Application> {
     linked(Module::new().bind(RING, Handlers::new().on(pass_on).on_window(&WINDOWS, report)), MODULE)
 }
 
-/// Returns the journal of a run with the faults that the seed draws.
-fn record(seed: u64, application: Arc<Application>, mut payload: impl FnMut() -> String) -> Vec<Entry> {
-    let plan = swarm::plan(seed, &BTreeSet::new());
+/// Returns the journal of each board that has made calls, in a run with the faults that the seed draws. Every
+/// second run has three boards, and the wall clock is set back and forth in all.
+fn record(seed: u64, application: Arc<Application>, mut payload: impl FnMut() -> String) -> Vec<Vec<Entry>> {
+    let mut plan = swarm::plan(seed, &BTreeSet::new());
+    plan.boards = if seed.is_multiple_of(2) { 3 } else { 1 };
+    let journals = Some(vec![Vec::new(); plan.boards]);
     let mut simulation = Simulation::new(plan, application, vec![Client::connect("publisher")]);
-    simulation.journal = Some(Vec::new());
+    simulation.journals = journals;
     assert!(simulation.run_until_subscribed());
     let mut random = fastrand::Rng::with_seed(seed);
     for _ in 0..40 {
+        if random.u8(0..8) == 0 {
+            simulation.set_clock_step(random.choice([0, -40_000, -3_000, 3_000, 3_600_000]).unwrap());
+        }
+        if random.u8(0..16) == 0 {
+            simulation.end_active_board();
+            simulation.run_until(simulation.now() + embassy_time::Duration::from_secs(random.u64(0..8)));
+        }
         let topic = format!("tree-in/{}", random.u8(0..4));
         simulation.client(0).publish(&topic, payload().as_bytes(), Qos::ExactlyOnce, vec![]);
         simulation
             .run_until(simulation.now() + embassy_time::Duration::from_millis(random.u64(0..15).pow(2)));
     }
+    simulation.set_clock_step(0);
     simulation.heal();
     simulation.run_until(simulation.now() + embassy_time::Duration::from_secs(120));
-    Entry::decode_all(&simulation.journal.unwrap()).unwrap()
+    let journals = simulation.journals.unwrap().into_iter().map(|bytes| Entry::decode_all(&bytes).unwrap());
+    journals.filter(|journal| applied_calls(journal) > 0).collect()
+}
+
+fn applied_calls(journal: &[Entry]) -> u64 {
+    let is_applied = |entry: &&Entry| matches!(&entry.event, Event::Call(call) if !matches!(call.outcome, Outcome::Failed(_)));
+    journal.iter().filter(is_applied).count() as u64
 }
 
 struct NoShell;
@@ -100,35 +117,47 @@ fn replay(journal: &[Entry], since_unix_ms: u64, application: Arc<Application>) 
         renames: Vec::new(),
     };
     let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoNotes));
-    let end = journal.iter().map(|entry| entry.unix_ms).max().unwrap();
+    let end = journal.iter().max_by_key(|entry| entry.runtime_us).unwrap().unix_ms;
     let shell = &mut NoShell;
-    let mut replay = Replay::new(since_unix_ms..=end, &new_worker, shell);
+    let mut replay = Replay::new(since_unix_ms, &new_worker, shell);
     journal.iter().for_each(|entry| replay.push(entry.clone()).unwrap());
-    replay.finish().unwrap()
+    replay.finish(end).unwrap()
 }
 
 /// Replays the journal whole, and from its middle. Returns the report of the whole.
 fn assert_same(seed: u64, journal: &[Entry], application: &Arc<Application>) -> Report {
-    let [_, whole] = [journal[journal.len() / 2].unix_ms, WALL_MS - 1].map(|since| {
+    let [_, whole] = [journal[journal.len() / 2].unix_ms, 0].map(|since| {
         let report = replay(journal, since, Arc::clone(application));
         let counts = [report.results.count, report.states.count, report.unknown.count, report.calls_left_out];
         assert_eq!(counts, [0; 4], "seed {seed}, since {since}");
         report
     });
+    assert_eq!(whole.calls, applied_calls(journal), "seed {seed}");
     whole
 }
 
 #[test]
 fn unchanged_code_shows_no_difference_and_a_planted_change_does() {
     let mut crashes = 0;
+    let mut takeovers = 0;
+    let mut steps_back = 0;
     for seed in seeds(quick_or_thorough(15, 100)) {
-        let journal = record(seed, ring(50), || "6".to_owned());
-        let report = assert_same(seed, &journal, &ring(50));
-        assert!(report.same_results > report.inputs, "seed {seed}");
-        assert!(replay(&journal, 0, ring(51)).results.count > 0, "seed {seed}");
-        crashes += report.gaps.count - 1;
+        let journals = record(seed, ring(50), || "6".to_owned());
+        let mut more_results_than_records = false;
+        let mut differences = 0;
+        for journal in &journals {
+            let report = assert_same(seed, journal, &ring(50));
+            more_results_than_records |= report.same_results > report.inputs;
+            differences += replay(journal, 0, ring(51)).results.count;
+            crashes += report.gaps.count - 1;
+            let is_step_back =
+                |pair: &&[Entry]| pair[1].runtime_us > 0 && pair[1].unix_ms + 2_000 < pair[0].unix_ms;
+            steps_back += journal.windows(2).filter(is_step_back).count();
+        }
+        assert!(more_results_than_records && differences > 0, "seed {seed}");
+        takeovers += journals.len() - 1;
     }
-    assert!(crashes > 0);
+    assert!(crashes > 0 && takeovers > 0 && steps_back > 0, "{crashes}, {takeovers}, {steps_back}");
 }
 
 #[test]
@@ -137,7 +166,9 @@ fn trees_with_tables_and_operations_show_no_difference() {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut tokens = 0;
         let tree = || commands::text(&commands::draw(&mut random, 4, &mut tokens));
-        let journal = record(seed, commands::application(), tree);
-        assert!(assert_same(seed, &journal, &commands::application()).same_results > 0, "seed {seed}");
+        let journals = record(seed, commands::application(), tree);
+        let same =
+            journals.iter().map(|journal| assert_same(seed, journal, &commands::application()).same_results);
+        assert!(same.sum::<u64>() > 0, "seed {seed}");
     }
 }

@@ -20,6 +20,7 @@ use fogfun_core::connector::{
 };
 use fogfun_core::function::router::Downstream;
 use fogfun_core::function::{Directory, FunctionError, panic_text};
+use fogfun_core::journal::Refusal;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, decode_remembered};
@@ -97,9 +98,16 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         worker.epochs.mark_deferrable(now);
         let record = match record {
             Ok(record) => record,
-            Err(Undecodable::Ignored(kind)) => return worker.outputs.count(kind),
+            Err(Undecodable::Ignored(kind)) => {
+                if let Some(reason) = why_ignored(kind)
+                    && worker.journal.needs_entry(now)
+                {
+                    worker.note_refusal(now, index, &undecoded(), Refusal::Ignored, reason);
+                }
+                return worker.outputs.count(kind);
+            }
             Err(Undecodable::Invalid(reason)) => {
-                return worker.dead_letter_for(now, index, stamped(&worker.notes), reason);
+                return worker.refuse(now, index, stamped(&worker.notes), Refusal::Undecodable, reason);
             }
         };
         // A record waits in the backlog until its repeat key can be looked up, and behind others that wait.
@@ -112,7 +120,9 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
                 Ok(Taken::Accepted) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
                 Ok(_) => return,
                 Err(_) if has_key && !worker.storage.is_sound(group) => {}
-                Err(reason) => return worker.dead_letter_for(now, index, stamped(&worker.notes), reason),
+                Err(reason) => {
+                    return worker.refuse(now, index, stamped(&worker.notes), Refusal::Unrouted, reason);
+                }
             }
         }
         let envelope = stamped(&worker.notes);
@@ -316,6 +326,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if !entry.insert(&message_id, remembered) {
                 self.remember(now, entry);
                 self.outputs.count(Counter::RecordsRepeated);
+                self.note_repeat(now, record);
                 return Ok(Taken::Repeated);
             }
             seen = Some(entry);
@@ -346,6 +357,39 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         messages.shrink_to(ROUTED_KEPT);
         self.connectors.routed = messages;
         Ok(Taken::Accepted)
+    }
+
+    /// Makes a dead letter of a record that no function will get.
+    fn refuse(&mut self, now: Instant, index: usize, undecoded: Envelope, refusal: Refusal, reason: Reason) {
+        if self.journal.needs_entry(now) {
+            self.note_refusal(now, index, &undecoded, refusal, &reason.text);
+        }
+        self.dead_letter_for(now, index, undecoded, reason);
+    }
+
+    /// A record that shows no address is recorded under that of its ingress.
+    fn note_refusal(
+        &mut self,
+        now: Instant,
+        index: usize,
+        undecoded: &Envelope,
+        refusal: Refusal,
+        reason: &str,
+    ) {
+        let slot = &self.connectors.slots[index];
+        let mut addressees = slot.config.addressees(undecoded);
+        if addressees.is_empty() {
+            addressees.push(slot.home().address.clone());
+        }
+        self.record_refusal(now, addressees, undecoded, refusal, reason);
+    }
+
+    #[cold]
+    fn note_repeat(&mut self, now: Instant, Decoded { targets, id, value, headers, .. }: Decoded<'_>) {
+        let Some(id) = id else { return };
+        let addressees = targets.iter().filter_map(|target| Address::new(target.clone(), &id).ok()).collect();
+        let record = Envelope { caller: None, value, headers };
+        self.record_refusal(now, addressees, &record, Refusal::Ignored, "its message id has come before");
     }
 
     pub(super) fn count_record(&mut self, index: usize) {
@@ -432,6 +476,15 @@ impl Slot {
                 .map_err(|error| Reason::new(DeadLetterKind::Router, format!("a router failed: {error}")))?;
         }
         Ok(())
+    }
+}
+
+/// Returns `None` for a record that was never meant for the application.
+fn why_ignored(kind: Counter) -> Option<&'static str> {
+    match kind {
+        Counter::RecordsEmpty => Some("an empty payload is no number and no JSON"),
+        Counter::RecordsRetainedIgnored => Some("the topic's settings leave retained records out"),
+        _ => None,
     }
 }
 

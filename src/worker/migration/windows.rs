@@ -3,10 +3,11 @@
 //! Such a message is a JSON object whose first member names the state of the windows. All other bytes stay
 //! as they are, because a closed window holds a user's value.
 
+use fogfun_core::admin::windows::MESSAGE_TYPENAME as TYPENAME;
 use fogfun_core::value::TypedValue;
 
 /// Returns the message for the windows `new`, if it is one of the windows `old`.
-pub(super) fn renamed(message: &TypedValue, old: &str, new: &str) -> Option<TypedValue> {
+pub(crate) fn renamed(message: &TypedValue, old: &str, new: &str) -> Option<TypedValue> {
     if message.typename != TYPENAME {
         return None;
     }
@@ -20,5 +21,4 @@ pub(super) fn renamed(message: &TypedValue, old: &str, new: &str) -> Option<Type
     Some(TypedValue::new(TYPENAME, [HEAD, &name, rest].concat()))
 }
 
-const TYPENAME: &str = "fogfun.types/windows-message";
 const HEAD: &[u8] = br#"{"windows":"#;

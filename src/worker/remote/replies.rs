@@ -54,8 +54,13 @@ impl Remote {
                     let specs = &self.types[function.0].specs;
                     let took_us = Some((context.now - began).as_micros());
                     let each_message = effects_by_message(context, body, specs, handled).unwrap_or_default();
-                    *context.journal.next_call() =
-                        NextCall { unix_us, elapsed_us: elapsed_us(body), took_us, each_message };
+                    *context.journal.next_call() = NextCall {
+                        unix_us,
+                        elapsed_us: elapsed_us(body),
+                        took_us,
+                        each_message,
+                        skips: skips.clone(),
+                    };
                 }
                 Ok(Some(handled))
             }

@@ -48,6 +48,11 @@ impl Past {
         }
     }
 
+    pub(super) fn forget(&mut self, address: &Address) {
+        self.states.remove(address);
+        self.replace_timers(0, address, &[]);
+    }
+
     pub(super) fn replace_timers(&mut self, now_ms: u64, sender: &Address, pending: &[Sent]) {
         let timers = self.timers.entry(sender.id().to_owned()).or_default();
         timers.retain(|timer| timer.sender != *sender);

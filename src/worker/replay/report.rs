@@ -3,7 +3,7 @@
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{Call, Effect, Gap, Outcome, Output};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::value::Address;
+use fogfun_core::value::{Address, Builtin};
 
 /// The most entries of each list of a report. The counts go on.
 const LISTED_MAX: usize = 1_000;
@@ -21,6 +21,10 @@ pub struct Report {
     pub states: Listed<DifferentState>,
     /// The gaps, each with the Unix milliseconds of its beginning.
     pub gaps: Listed<(u64, Gap)>,
+    /// The addresses that have given way in the journal for some time.
+    pub busy: Listed<Address>,
+    /// The reasons for which only the new code has skipped records.
+    pub skipped: Listed<String>,
     /// The addresses without a baseline that the new code has called, which began without states.
     pub unknown: Listed<Address>,
 }
@@ -67,6 +71,9 @@ impl Report {
 
     /// Compares a recorded call's results in their order with those of the new calls that took its turn.
     pub(super) fn compare(&mut self, recorded: Option<&Call>, new: &[Call], is_race: bool) {
+        if recorded.is_some_and(|call| call.skipped.is_none()) {
+            new.iter().filter_map(|call| call.skipped.clone()).for_each(|reason| self.skipped.push(reason));
+        }
         let mut unmatched: Vec<_> = new.iter().flat_map(results_of).collect();
         let mut next = 0;
         for (call, result) in recorded.map(results_of).unwrap_or_default() {
@@ -116,13 +123,55 @@ fn results_of(call: &Call) -> Vec<(&Call, CallResult<'_>)> {
 fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
     match (one, other) {
         // An egress may have been renamed.
-        (Ok(Output { published: Some(one), .. }), Ok(Output { published: Some(other), .. })) => one == other,
+        (Ok(Output { published: Some(one), .. }), Ok(Output { published: Some(other), .. })) => {
+            one.0 == other.0 && is_same_content("", &one.1, &other.1)
+        }
         (Ok(one), Ok(other)) => {
-            one.to == other.to && one.value == other.value && one.published == other.published
+            one.to == other.to
+                && one.published == other.published
+                && one.value.typename == other.value.typename
+                && one.value.value.is_some() == other.value.value.is_some()
+                && is_same_content(&one.value.typename, one.value.bytes(), other.value.bytes())
         }
         // A reason names lines of code, and the number of attempts.
         (Err(_), Err(_)) => true,
         _ => false,
+    }
+}
+
+pub(super) fn is_same_state(one: Option<&StateValue>, other: Option<&StateValue>) -> bool {
+    match (one, other) {
+        (Some(one), Some(other)) => {
+            one.typename == other.typename && is_same_content(&one.typename, &one.value, &other.value)
+        }
+        _ => one.is_none() && other.is_none(),
+    }
+}
+
+/// JSON structures are compared as values, because a hash map orders its keys anew in each process.
+fn is_same_content(typename: &str, one: &[u8], other: &[u8]) -> bool {
+    let structure = |bytes| {
+        let json = match Builtin::decode(typename, bytes) {
+            Some(Ok(Builtin::Text(text))) => text.as_bytes(),
+            _ => bytes,
+        };
+        serde_json::from_slice::<serde_json::Value>(json).ok().filter(|it| it.is_object() || it.is_array())
+    };
+    one == other
+        || structure(one).is_some_and(|one| structure(other) == Some(one))
+            && long_numbers(one).all(|digits| long_numbers(other).any(|others| others == digits))
+}
+
+/// The runs of digits that a parser of JSON may round.
+fn long_numbers(json: &[u8]) -> impl Iterator<Item = &[u8]> {
+    json.split(|byte| !byte.is_ascii_digit()).filter(|digits| digits.len() >= i64::MAX.ilog10() as usize)
+}
+
+impl Listed<Address> {
+    pub(super) fn push_once(&mut self, address: &Address) {
+        if !self.first.contains(address) {
+            self.push(address.clone());
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 use std::ops::ControlFlow;
 
 use embassy_time::Instant;
+use fogfun_core::admin::Rename;
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::journal::Entry;
 use fogfun_core::remote::call::{Call, CallOutcome};
@@ -78,6 +79,22 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
             .insert(key, Delayed { target: sent.target.clone(), envelope, token, persisted: Epoch(0) });
     }
 
+    /// Deletes the states of an address, and the timers that it has set.
+    pub(super) fn forget(&mut self, address: &Address) {
+        for (name, subkey) in self.states(address).keys() {
+            self.set_state(address, name, subkey, None);
+        }
+        let is_own = |_: &TimerKey, timer: &Delayed| timer.envelope.caller.as_ref() == Some(address);
+        while let Some((key, delayed)) = self.find_timer(u64::MAX, &is_own) {
+            self.worker.timers.take_shown(&key, &delayed, &mut self.worker.epochs);
+        }
+        self.worker.journal.outdate_baselines();
+    }
+
+    pub(super) fn renames(&self) -> Vec<Rename> {
+        self.worker.config.application.renames()
+    }
+
     /// Returns the first wanted timer that is due by `until_ms`.
     pub(super) fn find_timer(
         &self,
@@ -140,7 +157,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
     ) -> Result<(), ReplayError> {
         while let Some(output) = self.worker.poll_output() {
             match output {
-                WorkerOutput::ShellRequest(ShellRequest::Journal(more)) => entries.extend(more),
+                WorkerOutput::ShellRequest(ShellRequest::Journal(more)) => entries.extend(more.bytes),
                 WorkerOutput::ShellRequest(ShellRequest::Call(call)) => {
                     let outcome = shell.call(&call, self.worker.journal.replayed_unix_us().unwrap_or(0));
                     if let Some(why) = self.why_down(&call, &outcome) {

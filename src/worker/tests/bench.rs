@@ -73,7 +73,7 @@ pub(super) struct Bench {
     pub(super) is_log_full: bool,
     /// Whether the next start is that of a cluster's new leader.
     pub(super) is_shared: bool,
-    requests: u64,
+    pub(super) requests: u64,
     /// Calls that are out, by worker, in the order made.
     pub(super) calls: Vec<(usize, Call)>,
     compute: Mode,
@@ -342,7 +342,7 @@ impl Bench {
         match shell_request {
             ShellRequest::Admin { reply, .. } => self.answers.push(reply),
             ShellRequest::Event { kind, text } => self.events.push((kind.as_str(), text.to_string())),
-            ShellRequest::Journal(entries) => self.journal.extend(entries),
+            ShellRequest::Journal(entries) => self.journal.extend(entries.bytes),
             ShellRequest::Call(call) => self.calls.push((worker, call)),
             ShellRequest::Compute { number, request } => self.jobs.push_back((worker, number, request)),
             ShellRequest::Operate { number, .. } => self.operations.push((worker, number)),

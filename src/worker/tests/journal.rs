@@ -7,7 +7,7 @@ use fogfun_core::compute::Mode;
 use fogfun_core::fake::base::SimBase;
 use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::function::{Context, FunctionError, PersistedTable, PersistedValue};
-use fogfun_core::journal::{Entry, Event, GapCause, Outcome, SEGMENT_MS};
+use fogfun_core::journal::{Busy, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS};
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::value::Value;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
@@ -104,9 +104,9 @@ fn replay_since(since_ms: u64, bench: &mut Bench, code: Module) -> Result<Report
     };
     let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoNotes));
     let entries = Entry::decode_all(&std::mem::take(&mut bench.journal)).unwrap();
-    let mut replay = Replay::new(since_ms..=bench.now.as_millis(), &new_worker, &mut bench.journal);
+    let mut replay = Replay::new(since_ms, &new_worker, &mut bench.journal);
     entries.into_iter().try_for_each(|entry| replay.push(entry))?;
-    replay.finish()
+    replay.finish(bench.now.as_millis())
 }
 
 fn replay(bench: &mut Bench, code: Module) -> Report {
@@ -252,4 +252,42 @@ fn an_id_with_a_large_table_is_left_out_and_its_messages_still_arrive() {
     play(&mut bench, &["tell y count"]);
     let report = replay(&mut bench, module(obey));
     assert_eq!((report.calls_left_out, report.same_results, report.has_differences()), (1, 1, false));
+}
+
+#[test]
+fn json_is_compared_as_values() {
+    let said = r#"say {"a":1,"b":[1,2]}"#;
+    assert!(!replay(&mut recorded(&[said]), changed(said, r#"say {"b": [1,2], "a":1}"#)).has_differences());
+    assert!(replay(&mut recorded(&[said]), changed(said, r#"say {"a":1,"b":[2,1]}"#)).has_differences());
+    let large = "say [18446744073709551617]";
+    assert!(replay(&mut recorded(&[large]), changed(large, "say [18446744073709551618]")).has_differences());
+    assert!(replay(&mut recorded(&["say 1.5"]), changed("say 1.5", "say 1.50")).has_differences());
+}
+
+#[test]
+fn an_id_that_has_given_way_goes_on_from_its_next_baseline_and_the_others_keep_their_new_states() {
+    let mut bench = recorded(&["tell y extra", "count", "after 2500 count"]);
+    let kept = bench.journal.len();
+    play(&mut bench, &["count", "", ""]);
+    bench.journal.truncate(kept);
+    let busy = Some(Busy { address: address("test/a", "x") });
+    let event = Event::Gap(Gap { until_unix_ms: SEGMENT_MS, cause: GapCause::Overload, busy });
+    Entry { runtime_us: 4_000_000, unix_ms: 4_000, event }.append_to(&mut bench.journal);
+    bench.pass_time(Duration::from_millis(SEGMENT_MS));
+    play(&mut bench, &["count", "tell y count"]);
+    let report = replay(&mut bench, changed("extra", "count"));
+    assert_eq!(differences(&report), ["+1 at 1", "-1 at 908", "+2 at 908"]);
+    assert_eq!((report.busy.count, report.gaps.count, report.same_results), (1, 0, 2));
+}
+
+#[test]
+fn an_answer_that_must_not_wait_leaves_before_its_commit() {
+    let mut bench = bench();
+    bench.send(&address("test/a", "x"), "count");
+    bench.settle();
+    assert_eq!(bench.ask("x", AdminRequest::DeadLetterGroups), None);
+    bench.tell(0, crate::io::WorkerInput::AnswerNow { request: bench.requests });
+    assert!(bench.answer().is_some());
+    bench.commit();
+    assert_eq!(bench.answer(), None);
 }

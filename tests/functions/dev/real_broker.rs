@@ -171,3 +171,13 @@ impl User {
             .unwrap();
     }
 }
+
+#[test]
+fn a_dry_run_that_is_killed_leaves_no_folder() {
+    let Some((mut user, _broker)) = user_with_broker() else { return };
+    user.start_as(DRY_RUN);
+    user.expect("fogfun why --data");
+    user.run("ls ../fogfun-dev-*").unwrap();
+    user.kill();
+    crate::support::wait_until("the folder is gone", PATIENCE, || user.run("! ls ../fogfun-dev-*").is_ok());
+}

@@ -3,6 +3,8 @@
 //! The stable test `tests/inputs/hostile.rs` and the coverage-guided targets in `tests/fuzz` call the same
 //! functions. A panic is a failure, and so is a value that changes in a round trip.
 
+#[path = "journal.rs"]
+mod journal;
 #[path = "listener.rs"]
 mod listener;
 
@@ -41,6 +43,7 @@ use fogfun::store::{
     Base, BaseError, Compression, Disk, LogEntry, Mark, Store, StoreCommand, StoreEvent, StoreLimits,
 };
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
+pub use journal::run as journal;
 pub use listener::run as mqtt_listener;
 
 /// A parser and its bound on peak memory: a fixed part, and a part per byte of input.
@@ -51,7 +54,9 @@ pub struct Target {
     pub bytes_per_byte_max: usize,
 }
 
-pub const TARGETS: [Target; 12] = [
+pub const TARGETS: [Target; 13] = [
+    // Deflate unpacks a byte to a thousand, and the replay has a worker.
+    Target { name: "journal", run: journal, bytes_max: 8 << 20, bytes_per_byte_max: 4096 },
     // A start reads one segment as a whole and keeps its tail until it is written again.
     Target { name: "epoch_log", run: epoch_log, bytes_max: 8 << 20, bytes_per_byte_max: 64 },
     // The reserved intake: the Receive Maximum of the session below times its packets.

@@ -55,8 +55,8 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn new(board: &Board, services: &Services, snapshots: Source, about: HostStatus) -> Self {
-        let journal = services.journal();
-        journal.prune();
+        let journal = services.journal.clone();
+        journal.keep();
         Self {
             journal,
             paths: services.paths.clone(),
@@ -140,7 +140,7 @@ impl Follower {
             return self.accept_loss(answer);
         }
         if matches!(&question, AdminRequest::Why { query: Some(query), .. } if query.is_search()) {
-            return self.journal.complete(question, AdminReply::Why(Box::default()), answer);
+            return self.journal.complete(question, AdminReply::Why(Box::default()), None, answer);
         }
         if question.is_of_boards() {
             return self.orders.push(Order::Boards { question, answer: admin::replier(answer) });

@@ -76,7 +76,27 @@ impl Shell {
             self.deliver(now, Delivery::Worker(worker, input));
         }
         let answers = BTreeMap::new();
-        self.questions.insert(request, Question { question, answers, answers_due, answer, cluster });
+        self.questions.insert(
+            request,
+            Question { question, answers, answers_due, answer, cluster, commit_failure: None },
+        );
+    }
+
+    /// While commits fail, lets the workers answer the requests that only read.
+    pub(super) fn hurry_questions(&mut self, now: Instant) {
+        let Some(failure) = self.engine.coordinator.write_blocked().map(str::to_owned) else { return };
+        let placement = Placement::new(self.worker_count());
+        let mut hurried = Vec::new();
+        for (&request, Question { question, commit_failure, .. }) in &mut self.questions {
+            if commit_failure.is_none() && question.may_show_uncommitted() {
+                *commit_failure = Some(failure.clone());
+                hurried.extend(question.workers(placement).into_iter().map(|worker| (worker, request)));
+            }
+        }
+        for (worker, request) in hurried {
+            self.deliver(now, Delivery::Worker(worker, WorkerInput::AnswerNow { request }));
+        }
+        self.drain(now);
     }
 
     pub(super) fn on_answer(&mut self, worker: WorkerIndex, request: u64, reply: AdminReply) {
@@ -87,14 +107,15 @@ impl Shell {
         if question.answers.len() < question.answers_due {
             return;
         }
-        let Some(Question { question, answers, answer, cluster, .. }) = self.questions.remove(&request)
+        let Some(Question { question, answers, answer, cluster, commit_failure, .. }) =
+            self.questions.remove(&request)
         else {
             return;
         };
         let replies = answers.into_values();
         if question != AdminRequest::Status {
             let reply = question.merge(replies.collect());
-            return self.config.journal.complete(question, reply, answer);
+            return self.config.journal.complete(question, reply, commit_failure, answer);
         }
         let mut status = Status { node: self.host_status(cluster), workers: Vec::new() };
         for (worker, reply) in replies.enumerate() {

@@ -187,7 +187,7 @@ impl Shared {
 }
 
 fn with_lacks(mut answer: Value, lacks: &Lacks) -> Value {
-    if let Some(text) = lacks.text() {
+    if let Some(text) = lacks.text().or_else(|| lacks.commit_warning()) {
         answer["lacks"] = text.into();
     }
     answer

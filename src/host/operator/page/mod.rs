@@ -164,6 +164,10 @@ impl Shared {
     async fn ask_for_part(&self, question: AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Refusal> {
         match self.request(question).await? {
             AdminAnswer::Reply(reply) => lacks.take(reply).ok_or_else(|| damaged(lacks)),
+            AdminAnswer::Uncommitted(reply, why) => {
+                lacks.commit_failure = Some(why);
+                lacks.take(reply).ok_or_else(|| damaged(lacks))
+            }
             AdminAnswer::Status(_) => Err(unexpected()),
         }
     }
@@ -171,7 +175,7 @@ impl Shared {
     async fn status(&self) -> Result<Status, Refusal> {
         match self.request(AdminRequest::Status).await? {
             AdminAnswer::Status(status) => Ok(*status),
-            AdminAnswer::Reply(_) => Err(unexpected()),
+            AdminAnswer::Reply(_) | AdminAnswer::Uncommitted(..) => Err(unexpected()),
         }
     }
 

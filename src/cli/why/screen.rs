@@ -1,0 +1,352 @@
+//! The answer of `why`, as lines of text.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, windows};
+use fogfun_host::process::clock::wall_ms;
+
+use crate::cli::terminal::{BOLD, Colour, FAINT, RED, YELLOW, fit, paint};
+use crate::cli::words::{count, duration};
+use crate::cli::{decode, span};
+
+pub(super) struct Screen {
+    pub(super) width: usize,
+    pub(super) colour: Colour,
+    /// Runtime time.
+    pub(super) now_ms: u64,
+    /// Whether the command asked about a single id.
+    pub(super) is_of_one: bool,
+    /// Whether values are shown whole and as they are stored.
+    pub(super) is_full: bool,
+}
+
+impl Screen {
+    /// Lists the calls oldest first.
+    pub(super) fn lines(&self, history: &IdCalls) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut gaps = history.gaps.iter().rev().peekable();
+        let mut expired = history.expired.iter().rev().peekable();
+        for (position, call) in history.calls.iter().enumerate().rev() {
+            let is_earlier = |gap: &&GapEntry| match gap.newer_calls {
+                Some(newer_calls) => newer_calls > position as u64,
+                None => Some(gap.from_unix_ms) < call.unix_ms,
+            };
+            while let Some(gap) = gaps.next_if(is_earlier) {
+                lines.push(self.gap(gap));
+            }
+            while let Some(expiry) = expired.next_if(|expiry| expiry.at_ms <= call.at_ms) {
+                lines.push(self.expiry(expiry));
+            }
+            lines.extend(self.call(call));
+        }
+        lines.extend(gaps.map(|gap| self.gap(gap)));
+        lines.extend(expired.map(|expiry| self.expiry(expiry)));
+        if history.calls.is_empty() {
+            lines.push(match history.since_ms {
+                Some(since) => format!(
+                    "No calls match. The journal begins at {}.",
+                    self.time(history.since_unix_ms, since)
+                ),
+                None => "No calls: this board has no journal.".to_owned(),
+            });
+        }
+        if history.waiting_count > 0 {
+            lines.push(format!("{} still to be handled; next:", count(history.waiting_count, "message")));
+            let next = history.waiting.iter().take(WAITING_SHOWN_MAX);
+            lines.extend(next.map(|letter| {
+                let from = letter.topic.as_ref().or(letter.caller.as_ref());
+                self.line(from.map_or("from outside", |from| from), &self.shown(&letter.value))
+            }));
+        }
+        lines.extend(history.is_calling.then(|| "A call is under way, and has no answer yet.".to_owned()));
+        if let Some(trouble) = &history.trouble {
+            lines.push(paint(&fit(&format!("Now: {trouble}."), self.width), RED, self.colour));
+        }
+        lines
+    }
+
+    fn call(&self, call: &CallEntry) -> Vec<String> {
+        let to = if self.is_of_one { String::new() } else { format!(" → {}", address_of(call)) };
+        let time = self.time(call.unix_ms, call.at_ms);
+        let head = match call.batch_size {
+            Some(size) => {
+                let values: Vec<String> = call.batch.iter().map(|it| self.shown(it)).collect();
+                let more = if values.len() < size as usize { ", …" } else { "" };
+                format!("{time}  a batch of {size} messages{to}: {}{more}", values.join(", "))
+            }
+            None => format!("{time}  {}{to}: {}", sender_of(call), self.message(call)),
+        };
+        let mut lines = vec![paint(&fit(&head, self.width), BOLD, self.colour)];
+        for change in &call.changes {
+            self.change(change, &mut lines);
+        }
+        // Windows send to their own id. Their closing shows as a call.
+        for sent in
+            call.sent.iter().filter(|it| self.is_full || it.value.typename != windows::MESSAGE_TYPENAME)
+        {
+            let to =
+                if sent.to == address_of(call) { "itself" } else { sent.topic.as_ref().unwrap_or(&sent.to) };
+            let when = sent.delay_ms.map_or_else(String::new, |delay| format!(" in {}", duration(delay)));
+            lines.push(
+                self.line(
+                    &format!("to {to}{when}"),
+                    &self.shown(sent.payload.as_ref().unwrap_or(&sent.value)),
+                ),
+            );
+        }
+        let cancelled =
+            call.cancelled.iter().filter(|it| self.is_full || !it.starts_with(windows::TOKEN_PREFIX));
+        lines.extend(cancelled.map(|token| self.line("timer cancelled", token)));
+        if call.left_out > 0 {
+            lines.push(self.line("and", &format!("{} more", call.left_out)));
+        }
+        let failed = format!("failed, attempt {}", call.attempt);
+        for (word, reason, style) in [
+            (failed.as_str(), &call.failed, RED),
+            ("refused", &call.refused, RED),
+            ("skipped", &call.skipped, YELLOW),
+        ] {
+            lines.extend(reason.as_ref().map(|reason| paint(&self.line(word, reason), style, self.colour)));
+        }
+        lines.extend(self.causes(call));
+        lines
+    }
+
+    fn change(&self, change: &ChangeEntry, lines: &mut Vec<String>) {
+        let ChangeEntry { name, before, after, fields, .. } = change;
+        if !self.is_full && !fields.is_empty() {
+            for field in fields.iter().take(FIELDS_SHOWN_MAX) {
+                let name = format!("{name}{}", field.path);
+                lines.push(self.transition(&name, field.before.as_deref(), field.after.as_deref()));
+            }
+            if fields.len() > FIELDS_SHOWN_MAX {
+                lines.push(self.line(name, "more fields have changed; --full shows the whole values"));
+            }
+        } else if let Some(after) =
+            after.as_ref().filter(|it| !self.is_full && it.typename == windows::STATE_TYPENAME)
+        {
+            lines.push(self.line(name, &self.shown(after)));
+        } else {
+            let [before, after] = [before, after].map(|value| value.as_ref().map(|it| self.shown(it)));
+            lines.push(self.transition(name, before.as_deref(), after.as_deref()));
+        }
+    }
+
+    /// Cuts the earlier value first, so that the line has room for the new one.
+    fn transition(&self, name: &str, before: Option<&str>, after: Option<&str>) -> String {
+        let [before, after] = [before, after].map(|text| text.unwrap_or("nothing"));
+        let room = self.width.saturating_sub(format!("{INDENT}{name}:  → ").chars().count());
+        let room_before = room.saturating_sub(after.chars().count()).max(room / 3).max(1);
+        self.line(name, &format!("{} → {after}", fit(before, room_before)))
+    }
+
+    fn expiry(&self, ExpiryEntry { unix_ms, name, subkey, value, .. }: &ExpiryEntry) -> String {
+        let entry = if subkey.is_empty() { "" } else { "an entry of " };
+        let line =
+            format!("{}  {entry}{name} has expired; it was {}", span::time(*unix_ms), self.shown(value));
+        paint(&fit(&line, self.width), BOLD, self.colour)
+    }
+
+    fn message(&self, call: &CallEntry) -> String {
+        match (&call.method, &call.schedule) {
+            (Some(method), _) => format!("{method}({})", self.shown(&call.value)),
+            (None, Some(_)) if !self.is_full => tick(&call.value).unwrap_or_else(|| self.shown(&call.value)),
+            (None, _) => self.shown(&call.value),
+        }
+    }
+
+    fn shown(&self, value: &AdminValue) -> String {
+        let text = if self.is_full { decode::show(value) } else { decode::tell(value) };
+        format!("{text}{}", if value.is_cut { "…" } else { "" })
+    }
+
+    /// Of a timer that sets itself again and again, only the last round is shown.
+    fn causes(&self, call: &CallEntry) -> Vec<String> {
+        let mut causes: Vec<&CallEntry> = call.causes.iter().collect();
+        causes.dedup_by(|one, other| one.is_timer && one.caller == other.caller && one.value == other.value);
+        let line = |cause: &CallEntry| {
+            let time = self.time(cause.unix_ms, cause.at_ms);
+            let name = format!("after {time}  {} → {}", sender_of(cause), address_of(cause));
+            paint(&self.line(&name, &self.message(cause)), FAINT, self.colour)
+        };
+        causes.into_iter().map(line).collect()
+    }
+
+    fn gap(&self, gap: &GapEntry) -> String {
+        let GapEntry { from_unix_ms, until_unix_ms, cause, .. } = gap;
+        let line = if gap.is_clock_step {
+            format!("The clock was set from {} to {}.", span::time(*from_unix_ms), span::time(*until_unix_ms))
+        } else {
+            span::gap(*from_unix_ms, *until_unix_ms, cause)
+        };
+        paint(&fit(&line, usize::MAX), YELLOW, self.colour)
+    }
+
+    fn line(&self, name: &str, text: &str) -> String {
+        fit(&format!("{INDENT}{name}: {text}"), self.width)
+    }
+
+    /// A node without a journal gives only the runtime time.
+    fn time(&self, unix_ms: Option<u64>, runtime_ms: u64) -> String {
+        span::time(
+            unix_ms.unwrap_or_else(|| wall_ms().saturating_sub(self.now_ms.saturating_sub(runtime_ms))),
+        )
+    }
+}
+
+pub(super) fn address_of(call: &CallEntry) -> String {
+    format!("{}/{}", call.function_type, call.id)
+}
+
+fn sender_of(call: &CallEntry) -> String {
+    match (&call.schedule, &call.topic, &call.caller) {
+        _ if call.is_timer => "its timer".to_owned(),
+        (Some(schedule), ..) => format!("tick of {schedule}"),
+        (_, Some(topic), _) => topic.clone(),
+        _ if call.value.typename == windows::MESSAGE_TYPENAME => "closed".to_owned(),
+        (.., Some(caller)) => caller.clone(),
+        (.., None) => "from outside".to_owned(),
+    }
+}
+
+/// Says for which time a tick was planned.
+fn tick(value: &AdminValue) -> Option<String> {
+    let tick: serde_json::Value = serde_json::from_slice(&BASE64_STANDARD.decode(&value.bytes).ok()?).ok()?;
+    let due = format!("due {}", tick["time"].as_str()?);
+    Some(match tick["missed"].as_u64()? {
+        0 => due,
+        missed => format!("{due}, {missed} missed"),
+    })
+}
+
+/// As wide as a time of day and the spaces after it.
+const INDENT: &str = "          ";
+const WAITING_SHOWN_MAX: usize = 3;
+const FIELDS_SHOWN_MAX: usize = 12;
+
+#[cfg(test)]
+mod tests {
+    use fogfun_core::admin::{FieldChange, SentEntry};
+
+    use super::*;
+
+    const SCREEN: Screen =
+        Screen { width: 60, colour: Colour::Off, now_ms: 0, is_of_one: true, is_full: false };
+
+    fn number(number: i64) -> AdminValue {
+        AdminValue::read(&number.to_string(), "io.statefun.types/long").unwrap()
+    }
+
+    #[test]
+    fn a_call_is_told_from_what_came_to_what_went_out() {
+        let changes = vec![ChangeEntry {
+            name: "count".to_owned(),
+            subkey: String::new(),
+            before: None,
+            after: Some(number(1)),
+            fields: Vec::new(),
+        }];
+        let sent = |to: &str, delay_ms| SentEntry {
+            to: to.to_owned(),
+            value: number(7),
+            delay_ms,
+            ..SentEntry::default()
+        };
+        let call = CallEntry {
+            function_type: "a/f".to_owned(),
+            id: "x".to_owned(),
+            topic: Some("in/x".to_owned()),
+            value: number(3),
+            changes,
+            sent: vec![sent("a/out", None), sent("a/f/x", Some(60_000))],
+            ..CallEntry::default()
+        };
+        let screen = SCREEN;
+        let lines = screen.call(&call);
+        assert!(lines[0].ends_with("  in/x: 3"), "{lines:?}");
+        let expected = ["count: nothing → 1", "to a/out: 7", "to itself in 1 minute: 7"];
+        assert_eq!(lines[1..4].iter().map(|line| line.trim()).collect::<Vec<_>>(), expected);
+        let caused = screen.call(&CallEntry { causes: vec![call.clone()], ..call.clone() });
+        assert!(caused[4].ends_with("  in/x → a/f/x: 3"), "{caused:?}");
+        let failed = screen.call(&CallEntry { failed: Some("x".repeat(99)), ..call });
+        assert!(failed.iter().all(|line| line.chars().count() <= 60), "{failed:?}");
+    }
+
+    /// The lines without their times of day.
+    fn told(history: &IdCalls) -> Vec<String> {
+        let words = |line: &String| line.trim().rsplit("  ").next().unwrap().to_owned();
+        Screen { width: 100, ..SCREEN }.lines(history).iter().map(words).collect()
+    }
+
+    #[test]
+    fn a_change_always_shows_its_new_value() {
+        let long = AdminValue::new("a/json", "9".repeat(500).as_bytes());
+        let whole = ChangeEntry {
+            name: "plan".into(),
+            subkey: String::new(),
+            before: Some(long),
+            after: Some(number(7)),
+            fields: Vec::new(),
+        };
+        let fields = vec![FieldChange { path: ".budget".into(), before: None, after: Some("8".into()) }];
+        let changes = vec![whole.clone(), ChangeEntry { fields, ..whole }];
+        let lines = SCREEN.call(&CallEntry { changes, ..CallEntry::default() });
+        assert!(lines[1].ends_with("99… → 7") && lines[2].ends_with("plan.budget: nothing → 8"), "{lines:?}");
+    }
+
+    #[test]
+    fn ticks_and_windows_have_names_and_no_internal_values() {
+        let json = |typename, text: &str| AdminValue::new(typename, text.as_bytes());
+        let timer = json(windows::MESSAGE_TYPENAME, r#"{"windows":"hours","due":1790000000000}"#);
+        let after = Some(json(windows::STATE_TYPENAME, r#"{"clock":1790000000000,"open":[]}"#));
+        let tick = CallEntry {
+            schedule: Some("morning".into()),
+            value: json("a/json", r#"{"schedule":"morning","time":"07:00","missed":2}"#),
+            changes: vec![ChangeEntry {
+                name: "hours".into(),
+                subkey: String::new(),
+                before: None,
+                after,
+                fields: vec![],
+            }],
+            sent: vec![SentEntry { value: timer.clone(), ..SentEntry::default() }],
+            cancelled: vec!["windows-hours-0badcafe".into()],
+            ..CallEntry::default()
+        };
+        let calls = vec![CallEntry { is_timer: true, value: timer, ..CallEntry::default() }, tick];
+        let expected = [
+            "tick of morning: due 07:00, 2 missed",
+            "hours: no open window",
+            "its timer: close the due windows of hours",
+        ];
+        assert_eq!(told(&IdCalls { calls, ..IdCalls::default() }), expected);
+    }
+
+    #[test]
+    fn gaps_and_expiries_stand_in_the_order_of_the_journal() {
+        let call = |at_ms, unix_ms| CallEntry {
+            at_ms,
+            unix_ms: Some(unix_ms),
+            value: number(1),
+            ..CallEntry::default()
+        };
+        let cause = "a crash".to_owned();
+        let gap = GapEntry {
+            from_unix_ms: 9_000,
+            until_unix_ms: 9_000,
+            cause,
+            newer_calls: Some(1),
+            is_clock_step: false,
+        };
+        let expiry = ExpiryEntry {
+            at_ms: 2,
+            unix_ms: 0,
+            name: "seen".into(),
+            subkey: String::new(),
+            value: number(5),
+        };
+        let calls = vec![call(3, 1_000), call(1, 9_000)];
+        let lines = told(&IdCalls { calls, gaps: vec![gap], expired: vec![expiry], ..IdCalls::default() });
+        assert!(lines[1].ends_with("a crash.") && lines[2] == "seen has expired; it was 5", "{lines:?}");
+        assert_eq!([&lines[0], &lines[3]], ["from outside: 1"; 2]);
+    }
+}

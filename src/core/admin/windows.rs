@@ -1,0 +1,69 @@
+//! The state and the messages of windows in words, without the values that only the windows need.
+
+use serde_json::Value;
+
+pub const STATE_TYPENAME: &str = "fogfun.types/windows";
+pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
+/// The tokens of the windows' timers begin with this.
+pub const TOKEN_PREFIX: &str = "windows-";
+
+/// Returns `None` for a value of another type. `time` formats Unix milliseconds.
+pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Option<String> {
+    // A long value may have been cut.
+    let json = || serde_json::from_slice::<Value>(bytes).ok();
+    match typename {
+        STATE_TYPENAME => {
+            Some(json().and_then(|it| state(&it, time)).unwrap_or_else(|| "open windows".into()))
+        }
+        MESSAGE_TYPENAME => {
+            Some(json().and_then(|it| message(&it, time)).unwrap_or_else(|| "a window".into()))
+        }
+        _ => None,
+    }
+}
+
+fn state(state: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
+    let open = state["open"].as_array()?;
+    let Some(first) = open.first() else { return Some("no open window".to_owned()) };
+    let more = if open.len() > 1 { format!(", and {} more", open.len() - 1) } else { String::new() };
+    Some(format!("open {}{more}", window(first, time)?))
+}
+
+fn message(message: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
+    let name = message["windows"].as_str()?;
+    Some(match message.get("closed") {
+        Some(closed) => format!("window {name} {}", window(closed, time)?),
+        None => format!("close the due windows of {name}"),
+    })
+}
+
+fn window(window: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
+    let value = &window["value"];
+    let content = match (value["count"].as_f64(), value["sum"].as_f64(), value.get("first_time")) {
+        (Some(count), Some(sum), Some(_)) => format!("count {count}, mean {}", Value::from(sum / count)),
+        _ => value.to_string(),
+    };
+    Some(format!("from {} to {} ({content})", time(window["start"].as_u64()?), time(window["end"].as_u64()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn windows_are_told_without_their_clocks() {
+        let text = |typename, json: &str| text(typename, json.as_bytes(), &|ms| format!("{}s", ms / 1000));
+        let window = r#"{"start":1000,"end":2000,"value":{"count":2,"sum":5.0,"first_time":1001}}"#;
+        let state = format!(r#"{{"clock":1500,"open":[{window},{window}],"timer":{{"due":7}}}}"#);
+        assert_eq!(
+            text(STATE_TYPENAME, &state).unwrap(),
+            "open from 1s to 2s (count 2, mean 2.5), and 1 more"
+        );
+        assert_eq!(text(STATE_TYPENAME, &state[..30]).unwrap(), "open windows");
+        let closed = r#"{"windows":"hours","closed":{"start":0,"end":1000,"value":["a"]}}"#;
+        assert_eq!(text(MESSAGE_TYPENAME, closed).unwrap(), r#"window hours from 0s to 1s (["a"])"#);
+        let timer = r#"{"windows":"hours","due":1790000000000}"#;
+        assert_eq!(text(MESSAGE_TYPENAME, timer).unwrap(), "close the due windows of hours");
+        assert_eq!(text("a/b", timer), None);
+    }
+}

@@ -1,0 +1,227 @@
+//! Gives a replayed function each record as its new ingress would read it.
+//!
+//! The journal has a record's value, and not its payload. But the value leads back to the payload:
+//!
+//! | the recorded value | its payload |
+//! |---|---|
+//! | text, JSON, bytes, or a record that was refused | is known |
+//! | a number | is known but for its spelling, which matters only if the new code takes text or bytes |
+//! | a whole record, with its topic | is not read back |
+
+use std::any::Any;
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fogfun_core::connector::ConnectorConfig;
+use fogfun_core::connector::format::{DecodeError, Format, JSON_TYPENAME, RECORD_TYPENAME};
+use fogfun_core::journal::{Event, Refusal};
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::message::METHOD;
+use fogfun_core::value::{Address, Builtin, TypedValue, Value};
+use fogfun_core::wiring::Wiring;
+use fogfun_kafka::config::{KafkaConfig, Topic};
+use fogfun_module::Application;
+use fogfun_mqtt::config::{Retained, SessionConfig, Subscription};
+use fogfun_mqtt::connector::recorded::decode_again;
+
+use crate::journal::stretch::Stretch;
+
+const NOTES_MAX: usize = 20;
+
+pub(super) struct Conversion<'a> {
+    stretch: &'a Stretch,
+    /// The ingresses without routers. A router may have made any value of a record.
+    ingresses: Vec<Arc<dyn ConnectorConfig>>,
+    all: Vec<Arc<dyn ConnectorConfig>>,
+    /// Each function type and method that has got a record in the stretch.
+    recorded_methods: OnceCell<Vec<(String, String)>>,
+    /// What the replay could not do, in sentences.
+    pub(super) notes: Vec<String>,
+}
+
+/// The new settings for a record.
+#[derive(Clone, Copy)]
+enum Reader<'a> {
+    Mqtt(&'a Subscription),
+    Kafka(&'a Topic),
+}
+
+type Converted = Result<Envelope, (Refusal, String)>;
+
+impl<'a> Conversion<'a> {
+    pub(super) fn new(application: &Application, stretch: &'a Stretch) -> Self {
+        let all = application.connectors();
+        let ingresses =
+            all.iter().filter(|it| application.make_routers(it.name()).is_empty()).cloned().collect();
+        Self { stretch, ingresses, all, recorded_methods: OnceCell::new(), notes: Vec::new() }
+    }
+
+    /// Returns `None` if the record stays as it is.
+    pub(super) fn convert(&mut self, target: &Address, record: &Envelope) -> Option<Converted> {
+        let topic = record.topic().filter(|_| record.caller.is_none())?;
+        let mut note = None;
+        let converted = match self.reader(target, topic, record) {
+            Some(reader) => reader.convert(record, &mut note),
+            None => {
+                let is_unheard = header(record, "qos").is_some()
+                    && self.all.iter().all(|it| it.pattern_of(topic).is_none());
+                if is_unheard && self.notes.iter().all(|note| !note.starts_with(UNHEARD)) {
+                    note =
+                        Some(format!("{UNHEARD} `{topic}`; only the replay still gives it those records."));
+                }
+                None
+            }
+        };
+        if let Some(note) = note
+            && self.notes.len() < NOTES_MAX
+            && !self.notes.contains(&note)
+        {
+            self.notes.push(note);
+        }
+        converted
+    }
+
+    /// Returns `None` unless one reader clearly takes the place of the recorded one.
+    fn reader(&self, target: &Address, topic: &str, record: &Envelope) -> Option<Reader<'_>> {
+        let function_type = target.function_type();
+        let is_mqtt = header(record, "offset").is_none();
+        let mut readers = Vec::new();
+        for ingress in &self.ingresses {
+            let any: &dyn Any = &**ingress;
+            if is_mqtt && let Some(session) = any.downcast_ref::<SessionConfig>() {
+                let takes =
+                    |it: &&Subscription| it.targets.contains(function_type) && it.pattern.matches(topic);
+                readers.extend(session.subscriptions().iter().filter(takes).map(Reader::Mqtt));
+            } else if !is_mqtt && let Some(kafka) = any.downcast_ref::<KafkaConfig>() {
+                let takes = |it: &&Topic| it.targets.contains(function_type) && it.name == topic;
+                readers.extend(kafka.topics_read().iter().filter(takes).map(Reader::Kafka));
+            }
+        }
+        if let Some(route) = header(record, "route") {
+            readers.retain(|reader| matches!(reader, Reader::Mqtt(it) if it.route_name() == route));
+        } else if let Some(method) = header(record, METHOD) {
+            let is_kept = readers.iter().any(|reader| reader.method() == Some(method));
+            // A method that has not got a record before is the renamed one.
+            let is_new = |other| {
+                !self.recorded_methods().iter().any(|it| it.0 == function_type.as_str() && it.1 == other)
+            };
+            readers.retain(|it| {
+                if is_kept { it.method() == Some(method) } else { it.method().is_some_and(is_new) }
+            });
+        }
+        let is_unclear =
+            readers.iter().any(|it| it.has_type_of(record) || it.method() != readers[0].method());
+        if readers.len() > 1 && is_unclear { None } else { readers.first().copied() }
+    }
+
+    fn recorded_methods(&self) -> &[(String, String)] {
+        self.recorded_methods.get_or_init(|| {
+            let mut methods = Vec::new();
+            for entry in self.stretch.entries().flatten() {
+                let Event::Call(call) = &entry.event else { continue };
+                for method in call.messages.iter().filter_map(|message| header(message, METHOD)) {
+                    let pair = (call.address.function_type().to_string(), method.to_owned());
+                    if !methods.contains(&pair) {
+                        methods.push(pair);
+                    }
+                }
+            }
+            methods
+        })
+    }
+}
+
+impl<'a> Reader<'a> {
+    fn convert(self, record: &Envelope, note: &mut Option<String>) -> Option<Converted> {
+        let recorded = &record.value;
+        recorded.value.as_ref()?;
+        let (pattern, format, _) = self.settings();
+        let has_same_type = self.has_type_of(record);
+        if recorded.typename == RECORD_TYPENAME {
+            if !has_same_type {
+                *note = Some(format!(
+                    "The records of `{pattern}` were recorded with their topics, and are not converted to the new type."
+                ));
+            }
+            return None;
+        }
+        // With `format: raw`, a payload is the encoded value even if its type is built in.
+        let (payload, is_number) = match format {
+            Format::Raw if has_same_type => (Bytes::copy_from_slice(recorded.bytes()), false),
+            _ => payload_of(recorded),
+        };
+        if is_number && matches!(format, Format::Text | Format::Raw) {
+            *note = Some(format!(
+                "The payloads of `{pattern}` were recorded as numbers, so their text may have differed, as 1.50 does from 1.5."
+            ));
+        }
+        if let Some(reason) = self.why_ignored(record, &payload) {
+            return Some(Err((Refusal::Ignored, format!("{pattern}: {reason}"))));
+        }
+        Some(match self.decode(record, payload) {
+            Ok(message) if has_same_type => Ok(Envelope { value: recorded.clone(), ..message }),
+            Ok(message) => Ok(message),
+            Err(error) => Err((Refusal::Undecodable, error.to_string())),
+        })
+    }
+
+    /// The topic as it is configured, the format and the value's type.
+    fn settings(self) -> (&'a str, Format, Option<&'a str>) {
+        match self {
+            Self::Mqtt(it) => (&it.pattern.text, it.format, it.value_type.as_deref()),
+            Self::Kafka(it) => (&it.name, it.format, it.value_type.as_deref()),
+        }
+    }
+
+    fn has_type_of(self, record: &Envelope) -> bool {
+        let (_, format, value_type) = self.settings();
+        let default = if format == Format::Number { f64::TYPENAME } else { String::TYPENAME };
+        record.value.typename == value_type.unwrap_or(default)
+    }
+
+    fn why_ignored(self, record: &Envelope, payload: &[u8]) -> Option<&'static str> {
+        let Self::Mqtt(subscription) = self else { return None };
+        if subscription.retained == Retained::Ignored && header(record, "retained") == Some("true") {
+            return Some("the record is retained");
+        }
+        (payload.is_empty() && matches!(subscription.format, Format::Number | Format::Json))
+            .then_some("the payload is empty")
+    }
+
+    fn decode(self, record: &Envelope, payload: Bytes) -> Result<Envelope, DecodeError> {
+        match self {
+            Self::Mqtt(subscription) => decode_again(subscription, record, payload),
+            Self::Kafka(Topic { format, value_type, .. }) => {
+                let corrected = format.check(&payload, value_type.as_deref())?;
+                let value = format.decode(&corrected.unwrap_or(payload), value_type.clone())?;
+                Ok(Envelope { value, ..record.clone() })
+            }
+        }
+    }
+
+    fn method(self) -> Option<&'a str> {
+        match self {
+            Self::Mqtt(subscription) => subscription.method.as_deref(),
+            Self::Kafka(_) => None,
+        }
+    }
+}
+
+/// Also returns whether the value is a number.
+fn payload_of(value: &TypedValue) -> (Bytes, bool) {
+    match Builtin::decode(&value.typename, value.bytes()) {
+        Some(Ok(builtin)) => (builtin.to_string().into(), !matches!(builtin, Builtin::Text(_))),
+        _ => {
+            let is_number =
+                matches!(value.bytes(), [b'0'..=b'9' | b'-', ..]) && value.typename == JSON_TYPENAME;
+            (Bytes::copy_from_slice(value.bytes()), is_number)
+        }
+    }
+}
+
+fn header<'e>(record: &'e Envelope, name: &str) -> Option<&'e str> {
+    record.headers.as_ref()?.text(name)
+}
+
+const UNHEARD: &str = "This application no longer subscribes to";

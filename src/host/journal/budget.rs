@@ -1,0 +1,123 @@
+//! Spreads the bytes that a day may store over that day, and lets the busiest addresses give way.
+//!
+//! The budget is a leaky bucket. A quarter of a day's bytes fit into it, and the other three quarters leak out
+//! evenly. Each address has its share of what is in the bucket, and the fuller that is, the smaller the
+//! share at which an address gives way:
+//!
+//! | the bucket is filled to | an address gives way whose share exceeds |
+//! |---|---|
+//! | 50 % | everything |
+//! | 75 % | a sixteenth |
+//! | 90 % | a 625th |
+//!
+//! An address gives way for the rest of its segment, so its next call follows a baseline. A gap says so.
+
+use std::collections::HashMap;
+
+use fogfun_core::journal::{Busy, Entry, Event, Gap, GapCause, SEGMENT_MS};
+use fogfun_core::value::Address;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::files::{DAY_MS, File};
+
+/// The addresses that are remembered, in 400 KB. At this bound all shares begin anew.
+const ADDRESSES_MAX: usize = 14_000;
+
+pub(super) struct Budget {
+    bytes_a_day: f64,
+    /// The bytes in the bucket.
+    level: f64,
+    /// When the bucket has last leaked, by the boot clock.
+    boot_ms: u64,
+    /// By the hash of the address.
+    shares: HashMap<u64, Share>,
+    /// The stored bytes for each byte of entries, in the last piece of some size.
+    compression: f64,
+}
+
+#[derive(Default)]
+struct Share {
+    bytes: f64,
+    /// The runtime time until which the address gives way.
+    left_out_until_ms: u64,
+}
+
+impl Budget {
+    /// Estimates the level from the files, so that restarts do not raise the bound.
+    pub(super) fn new(bytes_max: u64, files: &[File], unix_ms: u64, boot_ms: u64) -> Self {
+        let bytes_a_day = bytes_max as f64 / 2.0;
+        let mut budget = Self { bytes_a_day, level: 0.0, boot_ms, shares: HashMap::new(), compression: 0.2 };
+        for (position, file) in files.iter().enumerate() {
+            budget.level = budget.capacity().min(budget.level + file.bytes as f64);
+            let next_ms = files.get(position + 1).map_or(unix_ms, |next| next.written_unix_ms);
+            budget.leak(next_ms.saturating_sub(file.written_unix_ms));
+        }
+        budget
+    }
+
+    /// Whether a piece may be stored at this time of the boot clock.
+    pub(super) fn has_room(&mut self, boot_ms: u64) -> bool {
+        self.leak(boot_ms.saturating_sub(self.boot_ms));
+        self.boot_ms = boot_ms;
+        self.level < self.capacity()
+    }
+
+    /// Returns the entries to store, encoded. [`spend`](Self::spend) must follow.
+    pub(super) fn thin(&mut self, entries: Vec<Entry>) -> Vec<u8> {
+        let mut kept = Vec::new();
+        if self.shares.len() > ADDRESSES_MAX {
+            self.shares.clear();
+        }
+        for entry in entries {
+            let Some(address) = entry.address() else {
+                entry.append_to(&mut kept);
+                continue;
+            };
+            let level = self.level + kept.len() as f64 * self.compression;
+            let room = 2.0 * (1.0 - level / self.capacity()).max(0.0);
+            let share = self.shares.entry(hash(address)).or_default();
+            if entry.runtime_ms() < share.left_out_until_ms {
+                continue;
+            }
+            let before = kept.len();
+            if share.bytes > level * room.powi(4) && room < 1.0 {
+                share.left_out_until_ms = (entry.runtime_ms() / SEGMENT_MS + 1) * SEGMENT_MS;
+                gap(&entry, address, share.left_out_until_ms).append_to(&mut kept);
+            } else {
+                entry.append_to(&mut kept);
+            }
+            share.bytes += (kept.len() - before) as f64 * self.compression;
+        }
+        kept
+    }
+
+    /// Notes that entries of `plain_bytes` take `stored_bytes` in a file.
+    pub(super) fn spend(&mut self, plain_bytes: usize, stored_bytes: usize) {
+        self.level += stored_bytes as f64;
+        if plain_bytes > stored_bytes {
+            self.compression = stored_bytes as f64 / plain_bytes as f64;
+        }
+    }
+
+    fn capacity(&self) -> f64 {
+        self.bytes_a_day / 4.0
+    }
+
+    fn leak(&mut self, elapsed_ms: u64) {
+        let leaked = (self.bytes_a_day - self.capacity()) * elapsed_ms as f64 / DAY_MS as f64;
+        let left = if leaked < self.level { 1.0 - leaked / self.level } else { 0.0 };
+        self.level *= left;
+        self.shares.values_mut().for_each(|share| share.bytes *= left);
+    }
+}
+
+fn gap(first_left_out: &Entry, address: &Address, until_runtime_ms: u64) -> Entry {
+    let &Entry { runtime_us, unix_ms, .. } = first_left_out;
+    let until_unix_ms = unix_ms + (until_runtime_ms - first_left_out.runtime_ms());
+    let busy = Some(Busy { address: address.clone() });
+    Entry { runtime_us, unix_ms, event: Event::Gap(Gap { until_unix_ms, cause: GapCause::Overload, busy }) }
+}
+
+fn hash(address: &Address) -> u64 {
+    xxh3_64_with_seed(address.id().as_bytes(), xxh3_64(address.function_type().as_str().as_bytes()))
+}

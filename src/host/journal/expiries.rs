@@ -1,0 +1,115 @@
+//! Finds the states of one address that have expired, while its entries are read backwards.
+//!
+//! No entry records an expiry. A value has expired if its time came before the next entry that replaces it.
+
+use std::collections::HashMap;
+
+use fogfun_core::function::effects::StateValue;
+use fogfun_core::journal::{Effect, Entry, Event, StoredState};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// The newest that are kept.
+const EXPIRIES_MAX: usize = 32;
+/// The runtime time of a replacement that has found the earlier value alive.
+const ALIVE: u64 = 0;
+
+pub(super) struct Expiries {
+    /// The runtime time of the next baseline, or else the present.
+    known_until_ms: u64,
+    /// The runtime time at which each entry of a state is next replaced, by the hash of its name and subkey.
+    replaced_ms: HashMap<u64, u64>,
+    progress: Progress,
+    /// The newest first.
+    pub(super) found: Vec<Expiry>,
+}
+
+pub(super) struct Expiry {
+    pub(super) runtime_ms: u64,
+    pub(super) unix_ms: u64,
+    pub(super) state: StoredState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    NoEntry,
+    AmongWanted,
+    /// A call before the wanted ones was read. Its baseline has all states that may have expired since.
+    BeforeWanted,
+    Complete,
+}
+
+impl Expiries {
+    pub(super) fn new(now_ms: u64) -> Self {
+        Self {
+            known_until_ms: now_ms,
+            replaced_ms: HashMap::new(),
+            progress: Progress::NoEntry,
+            found: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.progress == Progress::Complete
+    }
+
+    /// A missing call may have renewed a state, and only a later baseline would show that.
+    pub(super) fn on_gap(&mut self) {
+        if self.progress == Progress::NoEntry {
+            self.known_until_ms = 0;
+        }
+    }
+
+    /// Takes the next older entry of the address. `is_early` says that no call from there on is wanted.
+    pub(super) fn take(&mut self, entry: &Entry, is_early: bool) {
+        match &entry.event {
+            Event::Call(call) if call.refusal.is_none() => {
+                self.progress = if is_early { Progress::BeforeWanted } else { Progress::AmongWanted };
+                for effect in call.effects().iter().rev() {
+                    let Effect::State { name, subkey, before, after } = effect else { continue };
+                    let subkey = subkey.as_ref().map(|subkey| &subkey[..]);
+                    if let (Some(subkey), Some(value)) = (subkey, after) {
+                        self.judge(entry, name, subkey, value);
+                    }
+                    let at_ms = if before.is_some() { ALIVE } else { entry.runtime_ms() };
+                    self.replaced_ms.insert(hash(name, subkey), at_ms);
+                }
+            }
+            Event::Baseline(baseline) => {
+                let states = baseline.states.as_deref().unwrap_or_default();
+                states.iter().for_each(|state| self.judge(entry, &state.name, &state.subkey, &state.value));
+                self.replaced_ms.clear();
+                for state in states {
+                    self.replaced_ms.insert(hash(&state.name, Some(&state.subkey)), ALIVE);
+                }
+                self.known_until_ms = if baseline.states.is_some() { entry.runtime_ms() } else { 0 };
+                if self.progress == Progress::BeforeWanted {
+                    self.progress = Progress::Complete;
+                }
+            }
+            Event::Call(_) | Event::Gap(_) => {}
+        }
+    }
+
+    fn judge(&mut self, entry: &Entry, name: &str, subkey: &[u8], value: &StateValue) {
+        let Some(runtime_ms) = value.expires_at_ms.filter(|at_ms| *at_ms <= self.known_until_ms) else {
+            return;
+        };
+        let is_replaced =
+            |subkey| self.replaced_ms.get(&hash(name, subkey)).is_some_and(|at| *at < runtime_ms);
+        if is_replaced(Some(subkey)) || is_replaced(None) {
+            return;
+        }
+        let unix_ms = entry.unix_ms + runtime_ms.saturating_sub(entry.runtime_ms());
+        let state =
+            StoredState { name: name.to_owned(), subkey: subkey.to_vec().into(), value: value.clone() };
+        let position = self.found.partition_point(|other| other.runtime_ms >= runtime_ms);
+        self.found.insert(position, Expiry { runtime_ms, unix_ms, state });
+        self.found.truncate(EXPIRIES_MAX);
+    }
+}
+
+/// A change without a subkey clears the whole state.
+fn hash(name: &str, subkey: Option<&[u8]>) -> u64 {
+    let of_name = xxh3_64(name.as_bytes());
+    subkey.map_or(of_name, |subkey| xxh3_64_with_seed(subkey, of_name))
+}

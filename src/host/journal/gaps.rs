@@ -1,0 +1,58 @@
+//! The gaps and the steps of the clock that a search passes, the newest first.
+
+use fogfun_core::admin::GapEntry;
+use fogfun_core::journal::Gap;
+
+/// Beyond this, the last gap grows to stand for all earlier ones.
+const GAPS_MAX: usize = 100;
+/// Addresses that give way in one segment are named in one gap, although their ends differ by rounding.
+const SAME_END_MS_MAX: u64 = 1_000;
+
+#[derive(Default)]
+pub(super) struct Gaps {
+    pub(super) found: Vec<GapEntry>,
+    /// How many addresses have given way in the last gap.
+    busy: u64,
+}
+
+impl Gaps {
+    /// `newer_calls` have been found so far.
+    pub(super) fn add(&mut self, from_unix_ms: u64, gap: &Gap, newer_calls: usize) {
+        let Some(busy) = &gap.busy else {
+            return self.push(entry(from_unix_ms, gap.until_unix_ms, gap.cause.text(), newer_calls));
+        };
+        let is_same = |last: &mut GapEntry| last.until_unix_ms.abs_diff(gap.until_unix_ms) <= SAME_END_MS_MAX;
+        let others = if self.busy > 0 && self.found.pop_if(is_same).is_some() { self.busy } else { 0 };
+        let address = &busy.address;
+        let cause = match others {
+            0 => format!("{address} was so busy that the journal left its calls out"),
+            _ => format!("{address} and {others} more were so busy that the journal left their calls out"),
+        };
+        self.push(entry(from_unix_ms, gap.until_unix_ms, &cause, newer_calls));
+        self.busy = if self.found.len() < GAPS_MAX { others + 1 } else { 0 };
+    }
+
+    pub(super) fn add_step(&mut self, from_unix_ms: u64, to_unix_ms: u64, newer_calls: usize) {
+        self.push(GapEntry {
+            is_clock_step: true,
+            ..entry(from_unix_ms, to_unix_ms, "the clock was set", newer_calls)
+        });
+    }
+
+    fn push(&mut self, mut gap: GapEntry) {
+        self.busy = 0;
+        if self.found.len() == GAPS_MAX
+            && let Some(last) = self.found.pop()
+        {
+            gap.until_unix_ms = last.until_unix_ms;
+            gap.is_clock_step = false;
+            "there are many gaps in this time".clone_into(&mut gap.cause);
+        }
+        self.found.push(gap);
+    }
+}
+
+fn entry(from_unix_ms: u64, until_unix_ms: u64, cause: &str, newer_calls: usize) -> GapEntry {
+    let newer_calls = Some(newer_calls as u64);
+    GapEntry { from_unix_ms, until_unix_ms, cause: cause.to_owned(), newer_calls, is_clock_step: false }
+}

@@ -1,0 +1,186 @@
+//! Finds a span of time in a journal whose clock has been set back and forth.
+//!
+//! The journal is in the order of its entries. A *section* is a part of one file in which the clock ran
+//! steadily and no piece is missing. A time of a section is in the span if one of these holds:
+//!
+//! | the time is in the span | as happens |
+//! |---|---|
+//! | as it was recorded | with a right clock |
+//! | after the steps that the clock has taken later in the same run | when the network corrects the clock |
+//! | by its order: the clock has gone back from a time in the span | after a power cut without a battery |
+
+use std::ops::RangeInclusive;
+
+use fogfun_core::admin::Period;
+
+use super::files::{DAY_MS, File};
+use super::piece::{Head, Piece};
+
+/// Stands for the pieces in memory, which follow all files.
+pub(super) const IN_MEMORY: u64 = u64::MAX;
+/// Two times as the active board count as one if no more than this lies between them.
+const RESTART_MS_MAX: u64 = 60_000;
+const PERIODS_MAX: usize = 20;
+
+/// The sections of a journal in their order. It remembers those of unchanged files for the next search.
+#[derive(Default)]
+pub(super) struct Timeline {
+    pub(super) sections: Vec<Section>,
+}
+
+#[derive(Clone)]
+pub(super) struct Section {
+    pub(super) file: u64,
+    /// The size and the date of the file, which tell whether it has changed.
+    version: [u64; 2],
+    /// The positions of the pieces in their file.
+    pub(super) pieces: RangeInclusive<usize>,
+    pub(super) first: Head,
+    pub(super) last: Head,
+    pub(super) times: RangeInclusive<u64>,
+    pub(super) wanted: Wanted,
+}
+
+/// The recorded times of a section that are in the span.
+#[derive(Clone)]
+pub(super) struct Wanted([RangeInclusive<u64>; 2]);
+
+impl Timeline {
+    /// Reads the files that have changed, one at a time.
+    pub(super) fn update(&mut self, files: &[File], in_memory: &[Piece]) {
+        let known = std::mem::take(&mut self.sections);
+        for file in files {
+            let version = [file.bytes, file.written_unix_ms];
+            let of_file = within(&known, file.number);
+            if of_file.first().is_some_and(|section| section.version == version) {
+                self.sections.extend_from_slice(of_file);
+            } else {
+                self.add(file.number, version, &file.pieces());
+            }
+        }
+        self.add(IN_MEMORY, [0; 2], in_memory);
+    }
+
+    fn add(&mut self, file: u64, version: [u64; 2], pieces: &[Piece]) {
+        for (position, piece) in pieces.iter().enumerate() {
+            let head = piece.head;
+            let times = piece.times();
+            match self.sections.last_mut() {
+                Some(section) if section.file == file && section.is_continued_by(&head) => {
+                    section.pieces = *section.pieces.start()..=position;
+                    section.last = head;
+                    section.times =
+                        *times.start().min(section.times.start())..=*times.end().max(section.times.end());
+                }
+                _ => self.sections.push(Section {
+                    file,
+                    version,
+                    pieces: position..=position,
+                    first: head,
+                    last: head,
+                    times,
+                    wanted: Wanted::ALL,
+                }),
+            }
+        }
+    }
+
+    /// Sets what is [wanted](Section::wanted) of each section.
+    pub(super) fn select(&mut self, since_unix_ms: Option<u64>, until_unix_ms: Option<u64>, now_ms: u64) {
+        let since = since_unix_ms.unwrap_or(0);
+        let until = until_unix_ms.unwrap_or(u64::MAX);
+        let mut correction_ms: i64 = 0;
+        let mut later: Option<Head> = None;
+        for section in self.sections.iter_mut().rev() {
+            match later
+                .replace(section.first)
+                .filter(|later| later.run == section.last.run && later.number > 0)
+            {
+                Some(later) => correction_ms += section.last.step_before(&later).unwrap_or(0),
+                None => correction_ms = 0,
+            }
+            // A time in the future that has since been corrected is no recent time.
+            let recorded_until = if correction_ms == 0 { until } else { until_unix_ms.unwrap_or(now_ms) };
+            let corrected =
+                since.saturating_sub_signed(correction_ms)..=until.saturating_sub_signed(correction_ms);
+            section.wanted = Wanted([since..=recorded_until, corrected]);
+        }
+        // A clock that was far ahead until its run ended must not make all later calls recent.
+        let credible_until = now_ms.max(since).saturating_add(DAY_MS);
+        let mut follows_span = false;
+        for position in 1..self.sections.len() {
+            let [earlier, section] = &mut self.sections[position - 1..=position] else { continue };
+            let end_ms = earlier.last.until_unix_ms;
+            if !earlier.is_continued_by(&section.first) {
+                follows_span = earlier.wanted.contains(end_ms) && end_ms <= credible_until;
+            }
+            if follows_span {
+                section.wanted.0[0] = 0..=*section.wanted.0[0].end();
+            }
+        }
+    }
+
+    pub(super) fn of_file(&self, file: u64) -> &[Section] {
+        within(&self.sections, file)
+    }
+
+    /// The latest times in which the board was active, the newest first.
+    pub(super) fn periods(&self) -> Vec<Period> {
+        let mut periods = Vec::<Period>::new();
+        let mut later_run = None;
+        for Section { first, last, .. } in self.sections.iter().rev() {
+            let is_same_run = later_run.replace(first.run) == Some(last.run);
+            let has_room = periods.len() < PERIODS_MAX;
+            match periods.last_mut() {
+                Some(later)
+                    if is_same_run || later.from_unix_ms.abs_diff(last.until_unix_ms) <= RESTART_MS_MAX =>
+                {
+                    later.from_unix_ms = first.from_unix_ms;
+                }
+                _ if has_room => {
+                    periods
+                        .push(Period { from_unix_ms: first.from_unix_ms, until_unix_ms: last.until_unix_ms });
+                }
+                _ => break,
+            }
+        }
+        periods
+    }
+}
+
+fn within(sections: &[Section], file: u64) -> &[Section] {
+    let rest = &sections[sections.partition_point(|section| section.file < file)..];
+    &rest[..rest.partition_point(|section| section.file == file)]
+}
+
+impl Section {
+    /// The first and the last wanted time that the section may have, if it has any.
+    pub(super) fn overlap(&self) -> Option<RangeInclusive<u64>> {
+        let mut overlapping = self.wanted.0.iter().filter(|range| overlap(range, &self.times));
+        let one = overlapping.next()?;
+        let other = overlapping.next().unwrap_or(one);
+        Some(*one.start().min(other.start())..=*one.end().max(other.end()))
+    }
+
+    fn is_continued_by(&self, next: &Head) -> bool {
+        self.last.is_followed_by(next) && self.last.step_before(next).is_none()
+    }
+}
+
+impl Wanted {
+    /// Wants no time that a clock shows.
+    pub(super) const NONE: Self = Self([u64::MAX..=u64::MAX, u64::MAX..=u64::MAX]);
+    pub(super) const ALL: Self = Self([0..=u64::MAX, 0..=u64::MAX]);
+
+    pub(super) fn contains(&self, unix_ms: u64) -> bool {
+        self.overlaps(&(unix_ms..=unix_ms))
+    }
+
+    pub(super) fn overlaps(&self, times: &RangeInclusive<u64>) -> bool {
+        self.0.iter().any(|range| overlap(range, times))
+    }
+}
+
+fn overlap(one: &RangeInclusive<u64>, other: &RangeInclusive<u64>) -> bool {
+    one.start().max(other.start()) <= one.end().min(other.end())
+}

@@ -1,0 +1,98 @@
+//! Gives recorded entries the names that the new module's renames lead to.
+
+use fogfun_core::admin::Rename;
+use fogfun_core::journal::{Effect, Entry, Event, Outcome, Sent};
+use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::value::{Address, TypedValue};
+
+use crate::migration::windows;
+
+pub(super) fn apply(renames: &[Rename], entry: &mut Entry) {
+    // Function types come first, because the rename of a state names the new type.
+    for is_of_state in [false, true] {
+        for rename in renames.iter().filter(|rename| rename.name.is_some() == is_of_state) {
+            Renaming(rename).entry(entry);
+        }
+    }
+}
+
+struct Renaming<'a>(&'a Rename);
+
+impl Renaming<'_> {
+    fn entry(&self, entry: &mut Entry) {
+        match &mut entry.event {
+            Event::Baseline(baseline) => {
+                self.address(&mut baseline.address);
+                for state in baseline.states.iter_mut().flatten() {
+                    self.state(&baseline.address, &mut state.name);
+                }
+                baseline.timers.iter_mut().for_each(|timer| self.sent(timer));
+            }
+            Event::Call(call) => {
+                self.address(&mut call.address);
+                for message in &mut call.messages {
+                    if let Some(caller) = &mut message.caller {
+                        self.address(caller);
+                    }
+                    self.message(&call.address, &mut message.value);
+                }
+                let Outcome::Applied(effects) = &mut call.outcome else { return };
+                for effect in effects {
+                    match effect {
+                        Effect::State { name, .. } => self.state(&call.address, name),
+                        Effect::Send(sent) => self.sent(sent),
+                        Effect::Cancel(token) => self.token(token),
+                        Effect::Output(_) => {}
+                    }
+                }
+            }
+            Event::Gap(gap) => {
+                if let Some(busy) = &mut gap.busy {
+                    self.address(&mut busy.address);
+                }
+            }
+        }
+    }
+
+    fn sent(&self, sent: &mut Sent) {
+        self.address(&mut sent.target);
+        self.message(&sent.target, &mut sent.value);
+        if let Some(token) = sent.token.as_mut().filter(|_| sent.value.typename == CALL_TYPENAME) {
+            self.token(token);
+        }
+    }
+
+    /// The token of a Python class begins with `SENDER.` or `SENDER>TARGET.`, which are function types.
+    fn token(&self, token: &mut String) {
+        let (old, None) = self.0.former() else { return };
+        let new = &self.0.to;
+        if let Some(rest) = token.strip_prefix(old).filter(|rest| rest.starts_with(['.', '>'])) {
+            *token = format!("{new}{rest}");
+        }
+        *token = token.replacen(&format!(">{old}."), &format!(">{new}."), 1);
+    }
+
+    fn address(&self, address: &mut Address) {
+        if self.0.former() == (address.function_type().as_str(), None)
+            && let Some(function_type) = self.0.present_type()
+            && let Ok(renamed) = Address::new(function_type, address.id())
+        {
+            *address = renamed;
+        }
+    }
+
+    fn state(&self, owner: &Address, name: &mut String) {
+        if self.0.former() == (owner.function_type().as_str(), Some(name)) {
+            name.clone_from(&self.0.to);
+        }
+    }
+
+    fn message(&self, target: &Address, value: &mut TypedValue) {
+        if let (function_type, Some(name)) = self.0.former()
+            && function_type == target.function_type().as_str()
+            && let Some(renamed) = windows::renamed(value, name, &self.0.to)
+        {
+            *value = renamed;
+        }
+    }
+}
