@@ -197,13 +197,8 @@ fn refusal(problems: &[String]) -> Failure {
     format!("\n{}\n\nNothing was changed.", problems.join("\n\n")).into()
 }
 
-/// The variables that the boards get from this folder.
-pub(super) fn variables() -> Result<Vec<(String, String)>, Failure> {
-    Ok(env_file::read()?.into_iter().collect())
-}
-
-/// Starts this command anew with those [`variables`] that it lacks, so that the programs which it starts have
-/// them too. Returns if it lacks none.
+/// Starts this command anew with those variables of the boards that it lacks, so that the programs which it
+/// starts have them too. Returns if it lacks none.
 pub(super) fn adopt_variables() -> Result<(), Failure> {
     let mut missing = env_file::read()?;
     missing.retain(|name, _| env_file::is_portable(name) && std::env::var_os(name).is_none());

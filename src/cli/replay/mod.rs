@@ -90,13 +90,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
 /// Reads no password file, since a replay logs in nowhere.
 fn link(module: Module, arguments: &Replay) -> Result<Application, Failure> {
     let (name, text) = load::module_text(module.embedded(), arguments.module.as_deref())?;
-    let is_of_board = arguments.on.is_some() || arguments.file.is_some();
-    let of_boards = if is_of_board { deploy::variables()? } else { Vec::new() };
-    let variable = |name: &str| {
-        let of_board = of_boards.iter().rfind(|(known, _)| known == name).map(|(_, value)| value.clone());
-        std::env::var(name).ok().or(of_board)
-    };
-    let specification = Specification::parse(&name, &text, &variable);
+    let specification = Specification::parse(&name, &text, &|name| std::env::var(name).ok());
     let linked = specification.and_then(|it| Application::link(module, it.with_zone_file(&read_small)));
     Ok(linked.map_err(|errors| errors.to_string())?)
 }
