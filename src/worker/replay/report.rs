@@ -1,9 +1,11 @@
 //! What a replay has found, and the comparison of results.
 
 use fogfun_core::function::effects::StateValue;
+use fogfun_core::jiff::Timestamp;
 use fogfun_core::journal::{Call, Effect, Gap, Outcome, Output};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, Builtin};
+use serde_json::Value;
 
 /// The most entries of each list of a report. The counts go on.
 const LISTED_MAX: usize = 1_000;
@@ -124,14 +126,14 @@ fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
     match (one, other) {
         // An egress may have been renamed.
         (Ok(Output { published: Some(one), .. }), Ok(Output { published: Some(other), .. })) => {
-            one.0 == other.0 && is_same_content("", &one.1, &other.1)
+            one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ())
         }
         (Ok(one), Ok(other)) => {
             one.to == other.to
                 && one.published == other.published
                 && one.value.typename == other.value.typename
                 && one.value.value.is_some() == other.value.value.is_some()
-                && is_same_content(&one.value.typename, one.value.bytes(), other.value.bytes())
+                && is_same_content(&one.value.typename, [one.value.bytes(), other.value.bytes()], |_| ())
         }
         // A reason names lines of code, and the number of attempts.
         (Err(_), Err(_)) => true,
@@ -142,24 +144,45 @@ fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
 pub(super) fn is_same_state(one: Option<&StateValue>, other: Option<&StateValue>) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => {
-            one.typename == other.typename && is_same_content(&one.typename, &one.value, &other.value)
+            one.typename == other.typename
+                && is_same_content(&one.typename, [&one.value, &other.value], with_times_in_utc)
         }
         _ => one.is_none() && other.is_none(),
     }
 }
 
 /// JSON structures are compared as values, because a hash map orders its keys anew in each process.
-fn is_same_content(typename: &str, one: &[u8], other: &[u8]) -> bool {
-    let structure = |bytes| {
-        let json = match Builtin::decode(typename, bytes) {
-            Some(Ok(Builtin::Text(text))) => text.as_bytes(),
-            _ => bytes,
+/// `normalise` removes further differences that do not count.
+fn is_same_content(typename: &str, [one, other]: [&[u8]; 2], normalise: fn(&mut Value)) -> bool {
+    let read = |bytes| {
+        let text = match Builtin::decode(typename, bytes) {
+            Some(Ok(Builtin::Text(text))) => Some(text),
+            _ => None,
         };
-        serde_json::from_slice::<serde_json::Value>(json).ok().filter(|it| it.is_object() || it.is_array())
+        let json = serde_json::from_slice::<Value>(text.map_or(bytes, str::as_bytes)).ok();
+        let is_compared =
+            |json: &Value| json.is_object() || json.is_array() || json.is_string() && text.is_none();
+        let mut value = json.filter(is_compared).or_else(|| text.map(Value::from))?;
+        normalise(&mut value);
+        Some(value)
     };
     one == other
-        || structure(one).is_some_and(|one| structure(other) == Some(one))
+        || read(one).is_some_and(|one| read(other) == Some(one))
             && long_numbers(one).all(|digits| long_numbers(other).any(|others| others == digits))
+}
+
+/// In a state, two texts that name the same moment are the same value.
+fn with_times_in_utc(value: &mut Value) {
+    match value {
+        Value::String(text) => {
+            if let Ok(time) = text.parse::<Timestamp>() {
+                *text = time.to_string();
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(with_times_in_utc),
+        Value::Object(fields) => fields.values_mut().for_each(with_times_in_utc),
+        _ => {}
+    }
 }
 
 /// The runs of digits that a parser of JSON may round.

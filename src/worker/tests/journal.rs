@@ -33,6 +33,7 @@ fn obey(context: &mut Context<'_>, text: &str) -> Result<(), FunctionError> {
             let count = COUNT.update(context, |count| count.unwrap_or(0) + 1)?;
             context.egress(&OUT, count.to_string())
         }
+        ["keep", text] => PersistedValue::<String>::new("text").set(context, text.to_owned()),
         ["say", text] => context.egress(&OUT, text),
         ["fail"] => Err(FunctionError::new("as asked")),
         _ => Ok(()),
@@ -290,4 +291,16 @@ fn an_answer_that_must_not_wait_leaves_before_its_commit() {
     assert!(bench.answer().is_some());
     bench.commit();
     assert_eq!(bench.answer(), None);
+}
+
+#[test]
+fn one_moment_in_two_zones_is_the_same_state_but_another_result() {
+    let differs = |old, new| replay(&mut recorded(&[old]), changed(old, new)).has_differences();
+    assert!(!differs("keep 2026-06-01T10:00:00+00:00", "keep 2026-06-01T12:00:00+02:00"));
+    assert!(!differs(
+        r#"keep [{"at":"2026-06-01T10:00:00Z"}]"#,
+        r#"keep [{"at":"2026-06-01T12:00:00+02:00"}]"#
+    ));
+    assert!(differs("keep 2026-06-01T10:00:00+00:00", "keep 2026-06-01T10:00:00+02:00"));
+    assert!(differs("say 2026-06-01T10:00:00+00:00", "say 2026-06-01T12:00:00+02:00"));
 }

@@ -7,7 +7,7 @@ app = App("home")
 
 class Plug(Function, app=app):
     seen: bool = Field(False, expires=1)
-    rooms: set[str] = set()
+    rooms: set[str] = Field(set())
     out = Output("out/{id}", str)
 
     @on("power/{id}")
