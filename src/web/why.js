@@ -81,7 +81,7 @@ function form(page) {
 
 function list(page) {
     const { shown, generation, hasNewer, isBusy } = search;
-    const { calls, gaps, expired, cursor, has_more: hasMore } = shown;
+    const { calls, gaps, expired = [], cursor, has_more: hasMore } = shown;
     // The clock may have gone back, so the rows keep the order of the calls. The others lie between those.
     const rows = [
         ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && call.failed != null && page.id != null)]),
