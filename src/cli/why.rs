@@ -96,7 +96,8 @@ fn truncate(history: &mut IdCalls, calls_max: usize) {
     history.calls.truncate(calls_max);
 }
 
-/// Names the periods around the beginning of the span, or else the latest ones. `active` has the newest first.
+/// Names the periods around the beginning of the span, or else the latest ones. `active` has the newest
+/// first.
 fn when_active(active: &[Period], since_unix_ms: Option<u64>) -> Option<String> {
     let later =
         active.iter().take_while(|it| since_unix_ms.is_some_and(|since| it.from_unix_ms > since)).count();

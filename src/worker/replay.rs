@@ -4,7 +4,7 @@
 //!
 //! | a recorded message | what the worker gets at that time |
 //! |---|---|
-//! | that no replayed call has sent, such as a record | the same message, as the new code's ingress reads it |
+//! | that no replayed call has sent, such as a record | that message, as the new ingress reads it |
 //! | from a function | the new code's next message from that sender, if there is one |
 //! | from a timer | the new code's *twin*: its timer with that target, token and due time |
 //!

@@ -30,7 +30,8 @@ const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
 const EMPTY_BASE_BYTES: usize = 16 * 1024 * 1024;
 
 /// Runs `application` over `stretch`, and adds its own calls to `new`. `scratch` is an empty directory.
-/// `progress` gets the share that is done, in percent. Also returns what the replay could not do, in sentences.
+/// `progress` gets the share that is done, in percent. Also returns what the replay could not do, in
+/// sentences.
 pub fn replay(
     application: &Arc<Application>,
     stretch: &Stretch,

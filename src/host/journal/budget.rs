@@ -1,7 +1,7 @@
 //! Spreads the bytes that a day may store over that day, and lets the busiest addresses give way.
 //!
-//! The budget is a leaky bucket. A quarter of a day's bytes fit into it, and the other three quarters leak out
-//! evenly. Each address has its share of what is in the bucket, and the fuller that is, the smaller the
+//! The budget is a leaky bucket. A quarter of a day's bytes fit into it, and the other three quarters leak
+//! out evenly. Each address has its share of what is in the bucket, and the fuller that is, the smaller the
 //! share at which an address gives way:
 //!
 //! | the bucket is filled to | an address gives way whose share exceeds |

@@ -73,7 +73,7 @@ impl Journal {
     pub(crate) fn new(data: &Path, bytes_max: u64) -> Self {
         Self(Arc::new(Shared {
             data: data.to_owned(),
-            writer: Writer::new(Files::of(data), bytes_max, Now::read),
+            writer: Writer::new(Files::of(data), bytes_max, Box::new(Now::read)),
             has_thread: OnceLock::new(),
             timeline: Mutex::default(),
             searches: Arc::default(),

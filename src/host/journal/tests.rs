@@ -1,6 +1,5 @@
 mod clocks;
 
-use std::cell::Cell;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -51,8 +50,8 @@ fn sends(id: &str, text: &str, delay_us: Option<u64>) -> Vec<Effect> {
 }
 
 /// A stopped node's directory with a piece for each second, from 0 on.
-fn stored(bodies: Vec<Vec<u8>>) -> TempDir {
-    let data = tempfile::tempdir().unwrap();
+fn stored(bodies: Vec<Vec<u8>>) -> Data {
+    let data = Data::new();
     let count = bodies.len() as u64;
     for (number, body) in (0..).zip(bodies) {
         let from_unix_ms = number * 1000;
@@ -77,18 +76,38 @@ fn append(files: &Files, piece: &Piece, now_ms: u64) {
     files.append(&mut files.list().unwrap(), &bytes, BYTES_MAX, now_ms).unwrap();
 }
 
-thread_local! {
-    static NOW: Cell<Now> = Cell::new(Now::read());
+/// A data directory, and the clocks of its board.
+struct Data {
+    directory: TempDir,
+    now: Arc<Mutex<Now>>,
 }
 
-/// Lets both clocks of this test's writers run on.
-fn pass(ms: u64) {
-    let Now { unix_ms, boot_ms } = NOW.get();
-    NOW.set(Now { unix_ms: unix_ms + ms, boot_ms: boot_ms + ms });
+impl Data {
+    fn new() -> Self {
+        Self { directory: tempfile::tempdir().unwrap(), now: Arc::new(Mutex::new(Now::read())) }
+    }
+
+    fn path(&self) -> &Path {
+        self.directory.path()
+    }
+
+    fn now(&self) -> Now {
+        *self.now.lock().unwrap()
+    }
+
+    fn set_now(&self, now: Now) {
+        *self.now.lock().unwrap() = now;
+    }
+
+    fn pass(&self, ms: u64) {
+        let Now { unix_ms, boot_ms } = self.now();
+        self.set_now(Now { unix_ms: unix_ms + ms, boot_ms: boot_ms + ms });
+    }
 }
 
-fn begin(data: &TempDir, bytes_max: u64, run: u64) -> Writer {
-    let writer = Writer::new(Files::of(data.path()), bytes_max, || NOW.get());
+fn begin(data: &Data, bytes_max: u64, run: u64) -> Writer {
+    let now = Arc::clone(&data.now);
+    let writer = Writer::new(Files::of(data.path()), bytes_max, Box::new(move || *now.lock().unwrap()));
     writer.begin(run);
     writer
 }
@@ -98,8 +117,8 @@ fn entries(bytes: Vec<u8>) -> JournalEntries {
 }
 
 /// Gives entries the present times. The boot clock stands for the runtime time.
-fn at_present(bytes: &[u8]) -> JournalEntries {
-    let Now { unix_ms, boot_ms } = NOW.get();
+fn at_present(data: &Data, bytes: &[u8]) -> JournalEntries {
+    let Now { unix_ms, boot_ms } = data.now();
     let mut present = Vec::new();
     for entry in Entry::decode_all(bytes).unwrap() {
         Entry { runtime_us: boot_ms * 1000, unix_ms, ..entry }.append_to(&mut present);
@@ -130,15 +149,15 @@ fn baseline(id: &str) -> Vec<u8> {
     bytes
 }
 
-fn search(data: &TempDir, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
+fn search(data: &Data, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
     search_for("x", data, writer, query)
 }
 
-fn search_for(id: &str, data: &TempDir, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
+fn search_for(id: &str, data: &Data, writer: Option<&Writer>, query: CallQuery) -> IdCalls {
     let unwritten = writer.map(Writer::unwritten).unwrap_or_default();
     let in_memory = unwritten.into_iter().map(Arc::unwrap_or_clone).collect();
     let files = Files::of(data.path()).list().unwrap_or_default();
-    let Now { unix_ms, boot_ms } = NOW.get();
+    let Now { unix_ms, boot_ms } = data.now();
     let found = IdCalls { now_ms: boot_ms, ..IdCalls::default() };
     let search = Search::new(Some("a/f".into()), Some(id.into()), query, found, unix_ms);
     search.run(in_memory, &files, &mut Timeline::default(), &|| false)
@@ -204,7 +223,7 @@ fn a_series_keeps_a_spike_among_thousands_of_values() {
 
 #[test]
 fn a_crash_leaves_a_gap_and_a_clean_stop_does_not() {
-    let data = tempfile::tempdir().unwrap();
+    let data = Data::new();
     for (run, end) in [(1, Job::Close { is_last: true }), (2, Job::Flush), (3, Job::Close { is_last: true })]
     {
         let writer = begin(&data, BYTES_MAX, run);
@@ -241,7 +260,7 @@ fn damage_costs_only_its_own_piece() {
 #[test]
 fn calls_that_cannot_be_stored_stay_in_bounded_memory() {
     for bytes_max in [0, 1_000] {
-        let data = tempfile::tempdir().unwrap();
+        let data = Data::new();
         let writer = begin(&data, bytes_max, 1);
         for second in 0..200 {
             writer.append(&entries(reading(second)));
@@ -294,17 +313,17 @@ fn a_stretch_is_read_whole_or_not_at_all() {
 
 #[test]
 fn a_failed_call_is_written_soon_and_lasting_failures_do_not_wear_the_card() {
-    let data = tempfile::tempdir().unwrap();
+    let data = Data::new();
     let writer = begin(&data, BYTES_MAX, 1);
     let stored =
         || search(&data, None, CallQuery { calls_max: Some(1_000), ..CallQuery::default() }).calls.len();
     writer.append(&entries(reading(0)));
-    pass(1_000);
+    data.pass(1_000);
     writer.write_due();
     assert_eq!(stored(), 0);
     for second in 1..=600 {
         writer.append(&JournalEntries { bytes: reading(second), has_failure: true });
-        pass(1_000);
+        data.pass(1_000);
         writer.write_due();
         assert!(second > 10 || stored() as u64 == second + 1);
     }
@@ -315,18 +334,18 @@ fn a_failed_call_is_written_soon_and_lasting_failures_do_not_wear_the_card() {
 #[test]
 fn busy_ids_give_way_to_a_door_all_day_within_the_bound() {
     const BYTES_MAX: u64 = 2 * 1024 * 1024;
-    let data = tempfile::tempdir().unwrap();
+    let data = Data::new();
     let writer = begin(&data, BYTES_MAX, 1);
     let mut random = fastrand::Rng::with_seed(1);
     for round in 0..24 * 12 {
         for plug in 0..10 {
             let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(1_500).collect();
-            writer.append(&at_present(&call(0, None, &format!("plug{plug}"), &noise, Vec::new())));
+            writer.append(&at_present(&data, &call(0, None, &format!("plug{plug}"), &noise, Vec::new())));
         }
         if round % 6 == 0 {
-            writer.append(&at_present(&call(0, None, "door", "open", Vec::new())));
+            writer.append(&at_present(&data, &call(0, None, "door", "open", Vec::new())));
         }
-        pass(SEGMENT_MS / 3);
+        data.pass(SEGMENT_MS / 3);
         writer.write_due();
     }
     let status = writer.status().unwrap();
@@ -334,7 +353,7 @@ fn busy_ids_give_way_to_a_door_all_day_within_the_bound() {
     let all = CallQuery { calls_max: Some(1_000), ..CallQuery::default() };
     let door = search_for("door", &data, Some(&writer), all.clone());
     assert_eq!((door.calls.len(), gaps(&door)), (48, vec![]));
-    let evening = CallQuery { since_unix_ms: Some(NOW.get().unix_ms - DAY_MS / 4), ..all };
+    let evening = CallQuery { since_unix_ms: Some(data.now().unix_ms - DAY_MS / 4), ..all };
     let plug = search_for("plug3", &data, Some(&writer), evening);
     assert!((1..72).contains(&plug.calls.len()), "{}", plug.calls.len());
     assert!(!plug.gaps.is_empty() && gaps(&plug).iter().all(|cause| cause.starts_with("a/f/plug3 ")));
@@ -342,13 +361,13 @@ fn busy_ids_give_way_to_a_door_all_day_within_the_bound() {
 
 #[test]
 fn a_restart_does_not_renew_the_budget() {
-    let data = tempfile::tempdir().unwrap();
+    let data = Data::new();
     let mut random = fastrand::Rng::with_seed(1);
     let mut stored_bytes = 0;
     for run in 0..100 {
         let writer = begin(&data, BYTES_MAX, run);
         let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(10_000).collect();
-        writer.append(&at_present(&call(0, None, "x", &noise, Vec::new())));
+        writer.append(&at_present(&data, &call(0, None, "x", &noise, Vec::new())));
         let _refused_at_last = writer.carry_out(Job::Close { is_last: true });
         stored_bytes = writer.status().unwrap().stored_bytes;
     }
@@ -368,7 +387,7 @@ fn a_state_has_expired_unless_a_call_has_renewed_it() {
         reading(4),
         set(5, "once", None),
     ]);
-    NOW.set(Now { unix_ms: 6_000, boot_ms: 6_000 });
+    data.set_now(Now { unix_ms: 6_000, boot_ms: 6_000 });
     let expired = |since_unix_ms| {
         let found = search(&data, None, CallQuery { since_unix_ms, ..CallQuery::default() });
         found.expired.iter().map(|it| format!("{} {}", it.name, it.unix_ms)).collect::<Vec<_>>()
@@ -392,15 +411,15 @@ fn the_changed_field_of_a_long_structure_is_shown_and_found() {
 
 #[test]
 fn an_empty_answer_says_when_the_board_was_active() {
-    let data = tempfile::tempdir().unwrap();
+    let data = Data::new();
     let mut expected = Vec::new();
     for run in 0..2 {
-        let from_unix_ms = NOW.get().unix_ms;
+        let from_unix_ms = data.now().unix_ms;
         let writer = begin(&data, BYTES_MAX, run);
-        pass(5_000);
+        data.pass(5_000);
         writer.carry_out(Job::Flush).unwrap();
         expected.insert(0, fogfun_core::admin::Period { from_unix_ms, until_unix_ms: from_unix_ms + 5_000 });
-        pass(DAY_MS);
+        data.pass(DAY_MS);
     }
     assert_eq!(search(&data, None, CallQuery::default()).active, expected);
 }

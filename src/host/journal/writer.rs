@@ -39,7 +39,7 @@ const SEALED_BYTES_MAX: Limit<usize> = Limit { real: 2 * 1024 * 1024, tiny: 4 * 
 pub(super) struct Writer {
     files: Files,
     bytes_max: u64,
-    clock: fn() -> Now,
+    clock: Clock,
     /// No thread holds this lock during I/O.
     buffer: Mutex<Buffer>,
     /// Only the thread that writes uses it. `None` until the first piece.
@@ -48,6 +48,7 @@ pub(super) struct Writer {
     pub(super) jobs: Inbox<(Job, Reply)>,
 }
 
+pub(super) type Clock = Box<dyn Fn() -> Now + Send + Sync>;
 pub(super) type Reply = Box<dyn FnOnce(AdminReply) + Send>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,7 +76,7 @@ struct Buffer {
 }
 
 impl Writer {
-    pub(super) fn new(files: Files, bytes_max: u64, clock: fn() -> Now) -> Self {
+    pub(super) fn new(files: Files, bytes_max: u64, clock: Clock) -> Self {
         let buffer = Mutex::new(Buffer {
             sealed: VecDeque::new(),
             open: None,

@@ -19,6 +19,7 @@ use fogfun::worker::{NoNotes, Worker, WorkerConfig};
 use fogfun::{Context, FunctionError, Module, PersistedValue, TypeName, TypedValue};
 
 const METER: TypeName = TypeName::from_static("home/meter");
+const MODULE: &str = "kind: fogfun.dead-letters.v1/policy\nspec: {whenFull: drop}";
 const SUM: PersistedValue<i32> = PersistedValue::new("sum");
 
 pub fn run(data: &[u8]) {
@@ -93,7 +94,7 @@ fn application() -> Arc<Application> {
         SUM.update(context, |sum| sum.unwrap_or(0).wrapping_add(1)).map(drop)
     };
     let link = || {
-        let specification = Specification::parse("module.yaml", "", &|_| None).unwrap();
+        let specification = Specification::parse("module.yaml", MODULE, &|_| None).unwrap();
         Arc::new(Application::link(Module::new().bind(METER, count), specification).unwrap())
     };
     Arc::clone(APPLICATION.get_or_init(link))

@@ -8,7 +8,7 @@ const YEAR_MS: i64 = 365 * 24 * 60 * 60_000;
 
 /// A board whose calls are known by their runtime time. That runs as the true time does.
 struct Board {
-    data: TempDir,
+    data: Data,
     writer: Writer,
     runs: u64,
     wrong_by_ms: i64,
@@ -18,32 +18,33 @@ struct Board {
 
 impl Board {
     fn new() -> Self {
-        let data = tempfile::tempdir().unwrap();
+        let data = Data::new();
         Self { writer: begin(&data, BYTES_MAX, 0), data, runs: 0, wrong_by_ms: 0, calls: Vec::new() }
     }
 
     fn true_ms(&self) -> u64 {
-        NOW.get().unix_ms.saturating_sub_signed(self.wrong_by_ms)
+        self.data.now().unix_ms.saturating_sub_signed(self.wrong_by_ms)
     }
 
     fn set_clock(&mut self, wrong_by_ms: i64) {
-        NOW.set(Now { unix_ms: self.true_ms().saturating_add_signed(wrong_by_ms), ..NOW.get() });
+        self.data
+            .set_now(Now { unix_ms: self.true_ms().saturating_add_signed(wrong_by_ms), ..self.data.now() });
         self.wrong_by_ms = wrong_by_ms;
     }
 
     /// Makes a call in each of these minutes.
     fn work(&mut self, minutes: u64) {
         for _ in 0..minutes {
-            self.calls.push((self.true_ms(), NOW.get().boot_ms));
-            self.writer.append(&at_present(&reading(0)));
-            pass(MINUTE_MS);
+            self.calls.push((self.true_ms(), self.data.now().boot_ms));
+            self.writer.append(&at_present(&self.data, &reading(0)));
+            self.data.pass(MINUTE_MS);
             self.writer.write_due();
         }
     }
 
     fn restart(&mut self, end: Job, away_ms: u64, wrong_by_ms: i64) {
         self.writer.carry_out(end).unwrap();
-        pass(away_ms);
+        self.data.pass(away_ms);
         self.set_clock(wrong_by_ms);
         self.runs += 1;
         self.writer = begin(&self.data, BYTES_MAX, self.runs);
@@ -59,7 +60,7 @@ impl Board {
         let shown = self.why(since, until).calls.iter().rev().map(|call| call.at_ms).collect();
         self.writer.carry_out(Job::Flush).unwrap();
         let files = Files::of(self.data.path()).list().unwrap();
-        let Some(excerpt) = Excerpt::of_files(files, Some(since), until, NOW.get().unix_ms) else {
+        let Some(excerpt) = Excerpt::of_files(files, Some(since), until, self.data.now().unix_ms) else {
             return [shown, Vec::new()];
         };
         let mut file = Vec::new();
@@ -120,7 +121,7 @@ fn old_files_go_once_the_clock_has_settled() {
     board.restart(Job::Flush, 9 * DAY_MS, 0);
     board.writer.write_due();
     assert_eq!(board.why(0, None).calls.len(), 1);
-    pass(DAY_MS / 2);
+    board.data.pass(DAY_MS / 2);
     board.writer.write_due();
     assert_eq!(board.why(0, None).calls.len(), 0);
 }
