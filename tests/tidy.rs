@@ -72,6 +72,14 @@ fn every_crate_tests_with_the_tiny_limits() {
     }
 }
 
+#[test]
+fn the_embedded_board_files_are_those_of_the_folder_boards() {
+    for original in files_under(&root().join("boards"), "toml") {
+        let copy = root().join("src/module/boards").join(original.file_name().unwrap());
+        assert!(!copy.is_symlink() && read(&copy) == read(&original), "copy {} again", original.display());
+    }
+}
+
 /// Cargo runs doctests in the order of their crates' names.
 #[test]
 fn the_summary_of_skipped_tests_comes_last() {

@@ -321,6 +321,8 @@ pub const AUTO_BOARD: &str = "auto";
 /// The names of the built-in profiles.
 pub const BOARD_NAMES: [&str; 4] = ["generic", "rpi3bplus", "rpi4", "rpi5"];
 
+/// These files are copies of those in `/boards`: a published crate has only its own folder, and a clone made
+/// on Windows has no links. `tests/tidy.rs` compares them.
 const BOARDS: [(&str, &str); 4] = [
     (BOARD_NAMES[0], include_str!("boards/generic.toml")),
     (BOARD_NAMES[1], include_str!("boards/rpi3bplus.toml")),
