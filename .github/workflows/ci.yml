@@ -15,7 +15,8 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # The tests create namespaces and Docker engines, whose data in /tmp cannot lie on an overlay.
-      options: --privileged --init --volume /tmp
+      # They also create control groups with limits, which version 2 allows only below a group without processes or the root.
+      options: --privileged --cgroupns=host --init --volume /tmp
     steps:
       - uses: actions/checkout@v5
         with:

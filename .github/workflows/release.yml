@@ -19,9 +19,11 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y binutils python3-venv python3-pip libc6-arm64-cross libc6-armhf-cross gh
       - run: cross/release --install "${GITHUB_REF_NAME#v}"
-      - name: Attach the files
+      # A published release may be immutable, so it stays a draft until it has its files.
+      - name: Attach the files, and publish
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --notes-file CHANGELOG.md
+          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --draft --notes-file CHANGELOG.md
           find target/dist -type f -exec gh release upload --clobber "$GITHUB_REF_NAME" {} +
+          gh release edit "$GITHUB_REF_NAME" --draft=false
