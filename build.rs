@@ -1,4 +1,4 @@
-//! Compresses the Python module for embedding, and trims the shipped binary.
+//! Compresses the Python module for embedding, and passes the build's stamp on.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,7 +10,6 @@ use flate2::{Compression, GzBuilder};
 const PYTHON: &str = "src/python/fogfun";
 
 fn main() -> io::Result<()> {
-    trim_shipped_binary()?;
     export_version_suffix();
     let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
     compress(python_module()?.as_bytes(), &out.join("python_module.gz"))
@@ -47,17 +46,6 @@ fn export_version_suffix() {
     println!("cargo::rerun-if-env-changed=FOGFUN_BUILD");
     let suffix = std::env::var("FOGFUN_BUILD").map(|build| format!("+{build}")).unwrap_or_default();
     println!("cargo::rustc-env=FOGFUN_VERSION_SUFFIX={suffix}");
-}
-
-/// Only a binary that aborts on a panic may get this script, because it discards the unwind tables.
-fn trim_shipped_binary() -> io::Result<()> {
-    println!("cargo::rerun-if-env-changed=CARGO_PROFILE_SHIPPED_PANIC");
-    let shipped = [("PROFILE", "release"), ("CARGO_PROFILE_SHIPPED_PANIC", "abort")];
-    if shipped.iter().all(|(name, value)| std::env::var(name).as_deref() == Ok(value)) {
-        let script = std::path::absolute("cross/shipped.ld")?;
-        println!("cargo::rustc-link-arg-bins=-Wl,-T,{}", script.display());
-    }
-    Ok(())
 }
 
 /// Leaves out the modification time, so that builds are reproducible.

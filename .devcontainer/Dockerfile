@@ -2,7 +2,7 @@
 # This file is untried.
 FROM rust:1.95-bookworm
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    advancecomp binutils libc6-arm64-cross libc6-armhf-cross mosquitto mosquitto-clients openssh-client python3-pip python3-venv
+    binutils libc6-arm64-cross libc6-armhf-cross mosquitto mosquitto-clients openssh-client python3-pip python3-venv
 # The mounted clone may belong to another user.
 RUN git config --system --add safe.directory '*'
 WORKDIR /fogfun

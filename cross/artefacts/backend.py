@@ -88,6 +88,8 @@ def _has_rust() -> bool:
 
 def _compile() -> Path:
     """Asks cargo for the binary's path, which depends on the user's configuration of cargo."""
-    options = ("--release", "--locked", "--bin=fogfun", "--message-format=json-render-diagnostics")
+    # The stock binary has no embedded functions, so it has no panics to catch.
+    os.environ["CARGO_PROFILE_SHIPPED_PANIC"] = "abort"
+    options = ("--profile=shipped", "--locked", "--bin=fogfun", "--message-format=json-render-diagnostics")
     messages = map(json.loads, run("cargo", "build", *options).splitlines())
     return next(Path(message["executable"]) for message in messages if message.get("executable"))

@@ -80,4 +80,4 @@ class Binary:
         sysroot = Path(run("rustc", "--print", "sysroot").strip())
         for directory in (ROOT / "src", ROOT / "target", TARGET, cargo_home, sysroot):
             if bytes(directory) + b"/" in self.content:
-                fail(f"{self.path} names the builder's {directory}: remap it in cross/small-release")
+                fail(f"{self.path} names the builder's {directory}: remap it in cross/remap-paths")
