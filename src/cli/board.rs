@@ -71,8 +71,8 @@ const FOR_SERVICE: &str = "; for the service, set `FOGFUN_BOARD=auto` in /etc/de
 
 #[cfg(test)]
 mod tests {
-    use fogfun_core::store::Compression;
     use fogfun_module::Disk;
+    use fogfun_store::Compression;
 
     use super::*;
     use crate::cli::finding::Severity;

@@ -4,7 +4,7 @@
 //! a frame is the last entry of its append. So any entry of a node proves that the last frame or leader's
 //! first entry before it had been committed, and with that all earlier entries.
 
-use fogfun_core::store::Entry;
+use fogfun_store::Entry;
 
 /// The last index that is proven to be committed, in a log with these `entries` after the index `folded`.
 pub(super) fn proven_committed(folded: u64, entries: &[Entry]) -> u64 {

@@ -4,7 +4,7 @@
 //! disk gets few large writes.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::store::{Ballot, Entry};
+use fogfun_store::{Ballot, Entry};
 
 use super::log::Log;
 

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use fogfun_core::store::{ANY_END, Entry};
+use fogfun_store::{ANY_END, Entry};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 

@@ -27,7 +27,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
-use fogfun_core::store::StoreStatus;
+use fogfun_store::StoreStatus;
 
 pub use self::io::{MemberInput, MemberOutput, Notice, Refusal, Restart};
 use self::lag::Lag;

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::Exclusion;
-use fogfun_core::store::{Ballot, Entry, StoreCommand, StoreEvent};
+use fogfun_store::{Ballot, Entry, StoreCommand, StoreEvent};
 use waiting::Waiting;
 
 use super::founding::{Founding, MemberList};

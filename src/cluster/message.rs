@@ -12,7 +12,7 @@
 //! members can read it.
 
 use bytes::Bytes;
-use fogfun_core::store::Entry;
+use fogfun_store::Entry;
 use serde::{Deserialize, Serialize};
 
 use super::log::Position;

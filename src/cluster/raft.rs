@@ -36,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use election::Candidate;
 use embassy_time::{Duration, Instant};
 use fogfun_core::limits::Limit;
-use fogfun_core::store::{Ballot, Entry};
+use fogfun_store::{Ballot, Entry};
 use follower::Follower;
 use leader::Lead;
 

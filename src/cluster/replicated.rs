@@ -33,9 +33,7 @@ use fogfun_core::backoff::Backoff;
 use fogfun_core::limits::ENTRIES_UNDER_WAY;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::store::{
-    Degraded, Entry, LogEntry, LogFill, Recovered, SharedLog, StoreCommand, StoreEvent,
-};
+use fogfun_store::{Degraded, Entry, LogEntry, LogFill, Recovered, SharedLog, StoreCommand, StoreEvent};
 
 use super::checkpoint::Checkpoint;
 use super::committed::proven_committed;

@@ -31,7 +31,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ClockState, NodeStatus};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
-use fogfun_core::store::{LogEntry, LogFill, StoreCommand, StoreEvent};
+use fogfun_store::{LogEntry, LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::io::{Activity, Broadcast, ConnectorIndex, QUICK_CALL, WorkerIndex};
 pub use io::{CoordinatorInput, CoordinatorOutput};
 pub use pace::Pacing;

@@ -1,7 +1,7 @@
 //! Routes each output to its receiver: a state machine of this node, the store, or the shell.
 
-use fogfun_core::store::StoreCommand;
 use fogfun_core::value::key_group::WorkerIndex;
+use fogfun_store::StoreCommand;
 use fogfun_worker::io::{Broadcast, ShellRequest, WorkerInput, WorkerOutput};
 
 use crate::coordinator::{CoordinatorInput, CoordinatorOutput};

@@ -25,7 +25,7 @@ pub mod time;
 
 pub use delivery::Delivery;
 use embassy_time::Instant;
-use fogfun_core::store::BaseRead;
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_worker::io::WorkerInput;
 use fogfun_worker::{Notes, Worker};

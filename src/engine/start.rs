@@ -15,12 +15,13 @@ use fogfun_core::compute::Mode;
 use fogfun_core::connector::io::SessionStart;
 use fogfun_core::connector::moving::is_phase_key;
 use fogfun_core::limits::WorkerLimits;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame;
 use fogfun_core::state::key::group_of;
 use fogfun_core::state::migration::is_migration_key;
-use fogfun_core::store::{BaseError, BaseRead, LogFill, Recovered, StoreEvent, StoreFailure};
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_core::wiring::Wiring;
+use fogfun_store::{LogFill, Recovered, StoreEvent, StoreFailure};
 use fogfun_worker::{Notes, Suspect, Worker, WorkerConfig, WorkerStart};
 
 use super::coordinator::{CoordinatorConfig, CoordinatorInput, EpochCoordinator, Pacing};
@@ -58,7 +59,7 @@ impl Replay {
         Self { placement, records: vec![Chunks::default(); placement.worker_count()] }
     }
 
-    /// Takes an entry that [`Store::open`](fogfun_core::store::Store::open) hands out.
+    /// Takes an entry that [`Store::open`](fogfun_store::Store::open) hands out.
     pub fn take(&mut self, key: &[u8], value: Option<&[u8]>) {
         if is_phase_key(key) || is_migration_key(key) {
             self.records.iter_mut().for_each(|records| records.push(key, value));

@@ -10,7 +10,7 @@ use fogfun_core::limits::{
     DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_MAX, PUBLISH_RESERVE_BYTES, VALUE_BYTES_MAX,
     WORKERS_MAX, WorkerLimits, channel_bytes_max,
 };
-use fogfun_core::store::Compression;
+use fogfun_store::Compression;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{LoadErrors, Report, Source, Span};

@@ -3,13 +3,14 @@
 use std::ops::ControlFlow;
 
 use fogfun_core::connector::moving::PHASE_KEY;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::{Key, Kind, kind_prefix};
 use fogfun_core::state::value::{decode_counter, encode_counter};
-use fogfun_core::store::part::Part;
-use fogfun_core::store::{Base, BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::client::session;
+use fogfun_store::Base;
+use fogfun_store::part::Part;
 
 /// Advances the message ids of key groups that went back in time, far beyond any that may have been used
 /// since, and further each time. Also makes their sessions start clean, and ends those of the listener's

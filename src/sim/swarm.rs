@@ -10,8 +10,8 @@ use std::time::Duration as StdDuration;
 use embassy_time::Duration;
 use fogfun_core::compute::Mode;
 use fogfun_core::limits::{WorkerLimits, channel_bytes_max};
-use fogfun_core::store::{Compression, StoreLimits};
 use fogfun_mqtt::fake_broker::BrokerSettings;
+use fogfun_store::{Compression, StoreLimits};
 
 use super::simulation::sabotage::Sabotage;
 use super::simulation::{Faults, Plan, below};

@@ -4,9 +4,9 @@ mod late_cuts;
 mod replays;
 
 use fogfun_core::compute::Mode;
-use fogfun_core::fake::disk::Lie;
 use fogfun_core::state::key::Kind;
 use fogfun_kafka::fake_broker::Mistake;
+use fogfun_store::fake::disk::Lie;
 
 use super::hunt::attempt;
 use super::simulation::Counts;

@@ -11,9 +11,9 @@ use bytes::{Bytes, BytesMut};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::read_sections;
 use fogfun_core::state::key::Key;
-use fogfun_core::store::LogEntry;
 use fogfun_mqtt::codec::{Packet, read};
 use fogfun_mqtt::config::{Protocol, Qos};
+use fogfun_store::LogEntry;
 use fogfun_worker::io::ConnectorIndex;
 
 /// Tracks the durable entries that acknowledgements and records depend on, and collects violations.

@@ -15,9 +15,9 @@ use fogfun_core::admin::{
 };
 use fogfun_core::function::effects::{Change, Mutation};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, Message};
 use fogfun_core::value::payload::Payload;

@@ -8,9 +8,9 @@ use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::io::{ConnectorInput, Notice, WallClock};
 use fogfun_core::connector::moving::Phase;
 use fogfun_core::remote::method::pass_token;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
-use fogfun_core::store::{BaseError, BaseRead};
 
 use super::catch_up::{self, CatchUp};
 use super::channels::{credit_of, join};

@@ -6,8 +6,8 @@ use embassy_time::Instant;
 use fogfun_core::admin::intake::words;
 use fogfun_core::admin::{AlarmKind, Counter, IntakeClosed, IntakeLimit};
 use fogfun_core::connector::MemoryUse;
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::store::BaseRead;
 
 use super::instances::{InstanceIndex, Instances};
 use super::io::WorkerOutput;

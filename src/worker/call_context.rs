@@ -6,7 +6,7 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{Context, FunctionError};
-use fogfun_core::store::BaseRead;
+use fogfun_core::state::base::BaseRead;
 
 use super::delayed::Timers;
 use super::functions::Functions;

@@ -7,7 +7,7 @@ use fogfun_core::compute::response::steps;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::call::{CallNumber, CallOutcome};
-use fogfun_core::store::BaseRead;
+use fogfun_core::state::base::BaseRead;
 
 use super::call_context::{CallContext, Next, Unapplied};
 use super::functions::RemoteIndex;

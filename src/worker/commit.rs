@@ -14,9 +14,9 @@
 use embassy_time::Instant;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::io::ConnectorInput;
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::encode_envelope;
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::message::Message;
 
 use super::channels::{credit_of, split};

@@ -18,9 +18,9 @@
 
 use std::ops::ControlFlow;
 
+use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
-use fogfun_core::store::audit::Visit;
-use fogfun_core::store::{BaseError, BaseRead};
 
 /// The base as a start reads it: without checks.
 pub(super) struct Peek<'b, B>(pub(super) &'b B);

@@ -20,11 +20,11 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, DeadLetterSummary, EventText, FullGroup, NewestDeadLetter};
 use fogfun_core::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_MAX};
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, group_of, kind_prefix};
 use fogfun_core::state::value::{
     DeadLetter, decode_counter, decode_dead_letter, encode_counter, encode_dead_letter,
 };
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::wiring::WhenFull;

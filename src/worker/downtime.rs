@@ -19,9 +19,9 @@ use std::ops::ControlFlow;
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::limits::Limit;
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Key, address_of};
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::Address;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

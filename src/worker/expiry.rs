@@ -15,12 +15,12 @@ use std::ops::ControlFlow;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::limits::Limit;
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::base::{bounds_of, group_in};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, Kind, PREFIX_BYTES, address_of, kind_prefix};
 use fogfun_core::state::value::{decode_remembered, expires_at_ms};
-use fogfun_core::store::audit::{bounds_of, group_in};
-use fogfun_core::store::{BaseError, BaseRead};
 
 use super::damage::unless_damaged;
 use super::instances::Instances;

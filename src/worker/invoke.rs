@@ -13,9 +13,9 @@ use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::{REPLY_TYPE, Reason};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
 use fogfun_core::function::{CallClock, Context, FunctionError, StatefulFunction, panicked};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{DeadLetter, Envelope, TimerMark};
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::message::{EgressRecord, METHOD, QUEUED};
 use fogfun_core::value::{Address, TypedValue};
 

@@ -91,10 +91,10 @@ use fogfun_core::connector::io::{ConnectorInput, SessionStart};
 use fogfun_core::function::OperationOutcome;
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::limits::WorkerLimits;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 pub use fogfun_core::state::key::SESSION_TYPE;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
 use fogfun_core::value::message::Message;
 use fogfun_core::wiring::Wiring;
@@ -148,7 +148,7 @@ pub struct WorkerStart {
     pub epoch: Epoch,
     /// The data directory's identity, part of message ids.
     pub identity: u64,
-    /// A further component of message ids: see [`Recovered`](fogfun_core::store::Recovered).
+    /// A further component of message ids: see the store's `Recovered`.
     pub ids: u64,
     /// How sessions start. With `None` the worker is at rest: it only answers admin requests.
     pub sessions: Option<SessionStart>,

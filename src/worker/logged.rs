@@ -13,8 +13,8 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::group_of;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use foldhash::fast::FixedState;
 
@@ -174,10 +174,10 @@ const SLOT_BYTES: usize = 10;
 mod tests {
     use std::collections::BTreeMap;
 
-    use fogfun_core::fake::base::SimBase;
-    use fogfun_core::fake::disk::SimDisk;
     use fogfun_core::state::key::Key;
-    use fogfun_core::store::Base;
+    use fogfun_store::Base;
+    use fogfun_store::fake::base::SimBase;
+    use fogfun_store::fake::disk::SimDisk;
 
     use super::*;
 

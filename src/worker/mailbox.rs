@@ -12,11 +12,11 @@ mod timers;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, Kind, address_prefix};
 use fogfun_core::state::value::{Envelope, TimerMark, decode_envelope, encode_marked_envelope};
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 use timers::OwnTimers;
 

@@ -37,12 +37,12 @@ use std::collections::{BTreeMap, VecDeque};
 use coordinator::{Coordinator, Decision};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, MIGRATION_ID, Migration, MigrationStatus, NameCheck, RenameStatus};
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 use fogfun_core::state::migration::{
     FORMER_NAMES_KEY, MIGRATION_KEY, Stage, decode_former_names, decode_migration, encode_former_names,
     encode_migration, is_migration_key,
 };
-use fogfun_core::store::{BaseError, BaseRead};
 use plan::Plan;
 use renames::Renames;
 pub(super) use sweep::Parts;

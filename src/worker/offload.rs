@@ -27,7 +27,7 @@ use fogfun_core::compute::response::Step;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::limits::Limit;
-use fogfun_core::store::{BaseError, BaseRead};
+use fogfun_core::state::base::{BaseError, BaseRead};
 use reads::{MessageReads, TypeReads};
 
 use super::call_context::{CallContext, Next};

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
+use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
-use fogfun_core::store::audit::Visit;
-use fogfun_core::store::{BaseError, BaseRead};
 
 use super::{REPLAYED, WORKING};
 

@@ -10,8 +10,8 @@ use fogfun_core::journal::{
     Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, Sent,
 };
 use fogfun_core::limits::Limit;
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::{EgressRecord, Message};
 

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::moving::FENCE_KEY;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, address_of, group_of, kind_prefix};
 use fogfun_core::state::migration::{FORMER_NAMES_KEY, MIGRATION_KEY};
 use fogfun_core::state::value::{
     decode_counter, decode_envelope, decode_operation, decode_timer_mark, decode_unsent,
 };
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;

@@ -7,9 +7,9 @@
 use embassy_time::Instant;
 use fogfun_core::connector::RENEWAL_MS;
 use fogfun_core::limits::REMEMBERED_MS;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
-use fogfun_core::store::{BaseError, BaseRead};
 
 use super::storage::Storage;
 

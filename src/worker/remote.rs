@@ -45,7 +45,7 @@ use fogfun_core::remote::request::{Recipient, encode_request, encode_request_for
 use fogfun_core::remote::size::{BatchSize, Split};
 use fogfun_core::remote::specs::Specs;
 use fogfun_core::remote::url::Url;
-use fogfun_core::store::{BaseError, BaseRead};
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::Wiring;
 use methods::{Methods, SkippedRecord};

@@ -31,8 +31,8 @@ use fogfun_core::admin::{Rename, windows};
 use fogfun_core::journal::{Baseline, Call, Entry, Event, Gap, GapCause, Outcome, Refusal};
 use fogfun_core::limits::Limit;
 use fogfun_core::remote::call::{self, CallOutcome};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::Address;
 
 use self::past::{Past, States, Timer};

@@ -5,11 +5,11 @@
 
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Mutation, StateAccess, StateValue};
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, Kind, address_prefix};
 use fogfun_core::state::value::encode_state;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 use fogfun_core::value::payload::Payload;
 use smol_str::SmolStr;

@@ -10,11 +10,11 @@
 //! - A group with [damage](super::damage) stays stopped.
 
 use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::group_of;
-use fogfun_core::store::audit::Visit;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 

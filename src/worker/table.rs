@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{StateValue, decode_state};
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::payload::Payload;
 
 use super::WORKING;

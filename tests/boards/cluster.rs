@@ -12,8 +12,9 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
 use fogfun::host::storage::base::LmdbBase;
+use fogfun::state::base::BaseRead;
 use fogfun::state::key::Key;
-use fogfun::store::{Base, BaseRead};
+use fogfun::store::Base;
 
 use crate::support;
 use crate::support::boards::{self, serving, wait_for_equal_copies};

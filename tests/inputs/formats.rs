@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fogfun::fake::base::SimBase;
-use fogfun::fake::disk::SimDisk;
 use fogfun::host::node::snapshot::Incoming;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, take_record};
@@ -12,6 +10,8 @@ use fogfun::state::key::{Direction, Key};
 use fogfun::store::part::Part;
 use fogfun::store::{Compression, LogEntry, Store, StoreLimits};
 use fogfun::store::{LogFill, StoreCommand, StoreEvent};
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
 
 const LIMITS: StoreLimits =
     StoreLimits { segment_bytes: 8192, log_bytes_max: 100_000, fold_keys: 10, compression: Compression::Lz4 };

@@ -10,7 +10,6 @@ use std::path::Path;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, Status};
-use fogfun_core::store::io::WITHOUT_LOG;
 use fogfun_host::commands::examine;
 use fogfun_host::commands::launch::as_node;
 use fogfun_host::commands::repair::{self, Condition};
@@ -22,6 +21,7 @@ use fogfun_host::process::platform::platform;
 use fogfun_host::process::{clock, sensors};
 use fogfun_http::egress::{EgressConfig, REQUESTS_MAX};
 use fogfun_module::{BoardProfile, Specification};
+use fogfun_store::io::WITHOUT_LOG;
 
 use super::arguments::Doctor;
 use super::data::with_data;

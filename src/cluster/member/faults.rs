@@ -2,7 +2,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
-use fogfun_core::store::{StoreFailure, StoreStatus};
+use fogfun_store::{StoreFailure, StoreStatus};
 
 use crate::peer_info::Fault;
 use crate::replicated::MemberStatus;

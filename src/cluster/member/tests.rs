@@ -1,6 +1,6 @@
 //! Tests one member, whose peers the test plays.
 
-use fogfun_core::store::{Ballot, LogFill};
+use fogfun_store::{Ballot, LogFill};
 
 use super::*;
 use crate::founding::MemberList;

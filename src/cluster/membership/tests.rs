@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::store::{LogEntry, LogFill, StoreFailure};
+use fogfun_store::{LogEntry, LogFill, StoreFailure};
 
 use super::*;
 use crate::{Folded, Members, RaftEvent, RaftStart};

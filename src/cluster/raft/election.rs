@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::store::{Ballot, Entry};
+use fogfun_store::{Ballot, Entry};
 
 use super::follower::Follower;
 use super::{BallotKind, ELECTION_TIMEOUT, Raft, Role};

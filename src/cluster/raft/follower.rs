@@ -1,7 +1,7 @@
 //! The follower: accepts the leader's entries, and acknowledges what is durable.
 
 use embassy_time::Instant;
-use fogfun_core::store::Entry;
+use fogfun_store::Entry;
 
 use super::{BallotKind, Raft, RaftEvent, RaftOutput, Role};
 use crate::log::{Folded, Log, Position};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::limits::Limit;
-use fogfun_core::store::Entry;
+use fogfun_store::Entry;
 
 use super::{ELECTION_TIMEOUT, HEARTBEAT_EVERY, Raft, RaftEvent, RaftOutput, Role};
 use crate::members::{BoardId, Members, Step};

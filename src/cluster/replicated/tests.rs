@@ -1,6 +1,6 @@
 mod losses;
 
-use fogfun_core::store::{Ballot, StoreFailure};
+use fogfun_store::{Ballot, StoreFailure};
 
 use super::*;
 use crate::log::Position;

@@ -16,8 +16,8 @@ use super::response::{Effect, MALFORMED, Step};
 use crate::function::effects::{Change, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{CallClock, Context, Directory, FunctionError, StatefulFunction, panicked};
 use crate::limits::TABLE_KEY_BYTES_MAX;
+use crate::state::base::BaseError;
 use crate::state::value::{Envelope, decode_envelope, decode_state, encode};
-use crate::store::BaseError;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName};
 

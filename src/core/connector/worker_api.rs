@@ -11,10 +11,10 @@ use super::id::RepeatKey;
 use super::io::{ConnectorIndex, IdQuery, Notice, Parcel, SocketRequest};
 use super::moving::Query;
 use crate::admin::{AlarmKind, Counter, DeadLetterKind};
+use crate::state::base::BaseError;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;
 use crate::state::value::Envelope;
-use crate::store::BaseError;
 use crate::value::message::{Headers, Message};
 use crate::value::{Address, TypeName, TypedValue};
 

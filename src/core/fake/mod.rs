@@ -1,5 +1,3 @@
-//! A disk, a base and an endpoint in memory, with their faults. Unit tests and the simulator share them.
+//! An endpoint in memory, with its faults. Unit tests and the simulator share it.
 
-pub mod base;
-pub mod disk;
 pub mod endpoint;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use smol_str::SmolStr;
 
 use crate::function::FunctionError;
+use crate::state::base::BaseError;
 pub use crate::state::value::StateValue;
-use crate::store::BaseError;
 use crate::value::TypeName;
 use crate::value::TypedValue;
 use crate::value::message::{EgressRecord, Message};

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::error::Error;
 use std::fmt;
 
-use crate::store::BaseError;
+use crate::state::base::BaseError;
 use crate::value::NameError;
 use crate::value::ValueError;
 

@@ -16,7 +16,7 @@ use crate::function::{
     CallClock, Context, Directory, FunctionError, IntoFunction, StatefulFunction, TableKey, WithKinds, tick,
     windows,
 };
-use crate::store::BaseError;
+use crate::state::base::BaseError;
 use crate::value::message::Message;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName, TypedValue, Value, ValueError};

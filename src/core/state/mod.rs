@@ -5,6 +5,7 @@
 //!
 //! Invariants: the limits keep every key within LMDB's 511 bytes; applying a frame is idempotent.
 
+pub mod base;
 pub mod epoch;
 pub mod frame;
 pub mod key;

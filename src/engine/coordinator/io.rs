@@ -3,7 +3,7 @@
 use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::store::{StoreCommand, StoreEvent};
+use fogfun_store::{StoreCommand, StoreEvent};
 use fogfun_worker::io::{Activity, Broadcast, ConnectorIndex, WorkerIndex};
 
 #[derive(Debug)]

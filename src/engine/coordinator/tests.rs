@@ -1,4 +1,4 @@
-use fogfun_core::store::{LogFill, StoreCommand, StoreFailure};
+use fogfun_store::{LogFill, StoreCommand, StoreFailure};
 
 use super::*;
 

@@ -23,8 +23,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fogfun_cluster::repair::Repairs;
 use fogfun_core::limits::Limit;
-use fogfun_core::store::part::{Copy, PART_BYTES, Part};
-use fogfun_core::store::{Base, BaseError, Disk, Store};
+use fogfun_core::state::base::BaseError;
+use fogfun_store::part::{Copy, PART_BYTES, Part};
+use fogfun_store::{Base, Disk, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::process::spawn_thread;
@@ -279,7 +280,8 @@ const PAUSE: Limit<Duration> = Limit { real: Duration::from_secs(60), tiny: Dura
 mod tests {
     use std::ops::ControlFlow;
 
-    use fogfun_core::store::{BaseRead, Mark};
+    use fogfun_core::state::base::BaseRead;
+    use fogfun_store::Mark;
 
     use super::*;
 

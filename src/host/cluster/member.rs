@@ -24,7 +24,7 @@ use fogfun_cluster::{
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind};
 use fogfun_core::compute::message::Message as ComputeMessage;
-use fogfun_core::store::StoreStatus;
+use fogfun_store::StoreStatus;
 pub use names::Names;
 use view::View;
 

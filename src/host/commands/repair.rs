@@ -14,10 +14,10 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use fogfun_core::store::{Base, Store, give_up_log};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::BoardProfile;
 use fogfun_module::renew;
+use fogfun_store::{Base, Store, give_up_log};
 
 use crate::node::error::NoData;
 use crate::node::{start, threads};

@@ -15,7 +15,7 @@ use std::io;
 use std::path::Path;
 
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::store::{self, Disk};
+use fogfun_store::Disk;
 
 use crate::cluster::outside::LEFT_BEHIND;
 use crate::process::clock::{utc, wall_ms};
@@ -42,7 +42,7 @@ pub(super) fn settle(data: &Path, log: &mut FileDisk) -> io::Result<()> {
         let text = format!(
             "other boards have lost at least {entries} committed log entries; the last state with them is in {name}"
         );
-        store::note_given_up(log, entries, text.clone()).map_err(io::Error::other)?;
+        fogfun_store::note_given_up(log, entries, text.clone()).map_err(io::Error::other)?;
         log::error!("{}: {text}, in {}", AlarmKind::CopyNeeded, data.display());
     }
     fs::remove_file(data.join(GIVES_UP))?;
@@ -107,7 +107,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let data = data.path();
         let mut log = FileDisk::open(&data.join("log")).unwrap();
-        store::found(&mut log, 77, None).unwrap();
+        fogfun_store::found(&mut log, 77, None).unwrap();
         fs::create_dir(data.join("base")).unwrap();
         let files = ["base/data.mdb", "log/log-0000000000000002"];
         files.iter().for_each(|file| fs::write(data.join(file), file).unwrap());
@@ -125,7 +125,7 @@ mod tests {
             assert!(!data.join(file).exists());
         }
         assert!(is_outside(&aside) && !is_outside(data) && !data.join(GIVES_UP).exists());
-        assert_eq!(store::identity(&mut log).unwrap(), 77);
-        assert_eq!(store::identity(&mut FileDisk::open(&aside.join("log")).unwrap()).unwrap(), 77);
+        assert_eq!(fogfun_store::identity(&mut log).unwrap(), 77);
+        assert_eq!(fogfun_store::identity(&mut FileDisk::open(&aside.join("log")).unwrap()).unwrap(), 77);
     }
 }

@@ -4,8 +4,9 @@ use std::io;
 use std::path::PathBuf;
 
 use fogfun_core::admin::wording::with_data_in;
-use fogfun_core::store::part::NotTruncated;
-use fogfun_core::store::{BaseError, OpenError};
+use fogfun_core::state::base::BaseError;
+use fogfun_store::OpenError;
+use fogfun_store::part::NotTruncated;
 
 use crate::process::NoThread;
 use crate::process::platform::platform;

@@ -23,9 +23,9 @@ use fogfun_cluster::{
     BoardId, Handoff, Member, MemberInput, MemberSettings, RaftInput, ReplicatedInput, membership,
 };
 use fogfun_core::backoff::ticks;
-use fogfun_core::store::{Recovered, Store};
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::Application;
+use fogfun_store::{Recovered, Store};
 use fogfun_worker::Suspect;
 use smol::LocalExecutor;
 use smol::future::or;

@@ -19,12 +19,13 @@ use std::time::{Duration, Instant};
 use fogfun_cluster::Members;
 use fogfun_core::admin::AdminReply;
 use fogfun_core::limits::{EFFECTS_BYTES_MAX, KEY_GROUPS};
+use fogfun_core::state::base::BaseError;
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::group_number;
-use fogfun_core::store::audit::{self, weight};
-use fogfun_core::store::part::{PART_BYTES, Part};
-use fogfun_core::store::{BaseError, Mark, StoreStatus, sealed};
 use fogfun_core::value::key_group::named;
+use fogfun_store::audit::{self, weight};
+use fogfun_store::part::{PART_BYTES, Part};
+use fogfun_store::{Mark, StoreStatus, sealed};
 
 use super::kept::Kept;
 use super::threads::{StoreJob, StorePath};
@@ -323,7 +324,7 @@ pub enum ReadError {
 
 #[cfg(test)]
 mod tests {
-    use fogfun_core::store::StoreLimits;
+    use fogfun_store::StoreLimits;
 
     use super::*;
     use crate::storage::base::LmdbBase;
@@ -347,7 +348,7 @@ mod tests {
     #[test]
     fn a_view_with_a_pending_fold_reads_as_the_base_does_after_that_fold() {
         use fogfun_core::state::key::Key;
-        use fogfun_core::store::{LogEntry, Store, StoreCommand};
+        use fogfun_store::{LogEntry, Store, StoreCommand};
 
         use crate::storage::files::FileDisk;
         let directory = tempfile::tempdir().unwrap();

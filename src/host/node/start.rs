@@ -22,13 +22,14 @@ use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_core::admin::status::HostStatus;
 use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
-use fogfun_core::store::{BaseError, OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun_core::state::base::BaseError;
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::start::{Blueprint, Replay};
 use fogfun_engine::time::Readings;
 use fogfun_engine::{Delivery, Engine};
 use fogfun_module::Application;
+use fogfun_store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::error::{NoData, RunError};
 use super::kept::Kept;

@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use embassy_time::{Duration as Ticks, Instant};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AlarmKind, EventText};
-use fogfun_core::store::{Base, BaseError, Disk, Recovered, Store, StoreCommand, StoreEvent, StoreStatus};
+use fogfun_core::state::base::BaseError;
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::Delivery;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::start::Replay;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
+use fogfun_store::{Base, Disk, Recovered, Store, StoreCommand, StoreEvent, StoreStatus};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 

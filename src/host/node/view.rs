@@ -7,11 +7,13 @@
 use std::ops::ControlFlow;
 
 use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::group_number;
-use fogfun_core::store::audit::{Audit, Visit, seal};
-use fogfun_core::store::part::{PART_BYTES, Part};
-use fogfun_core::store::{BaseError, BaseRead, PendingFold};
+use fogfun_store::PendingFold;
+use fogfun_store::audit::{Audit, seal};
+use fogfun_store::part::{PART_BYTES, Part};
 
 use crate::storage::base::{LmdbReader, encode_mark};
 

@@ -20,10 +20,11 @@ use fogfun_cluster::BoardId;
 use fogfun_cluster::peer_info::{Fault, SnapshotsInfo, StoredSnapshot};
 use fogfun_core::admin::{AdminRequest, Status};
 use fogfun_core::connector::moving::{PHASE_KEY, Phase};
-use fogfun_core::store::audit::Audit;
-use fogfun_core::store::{self, Base, BaseError, BaseRead, Disk, Mark, OpenError, found, set_aside};
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::renew;
+use fogfun_store::audit::Audit;
+use fogfun_store::{Base, Disk, Mark, OpenError, found, set_aside};
 
 use self::place::{Destination, PlaceError, name_end};
 use self::writers::delay_in;
@@ -225,7 +226,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
     // Another process may have used the directory before this one had the lock.
     require_no_state(data, Some(&mut disk))?;
     unless_missing(std::fs::remove_dir_all(&base)).map_err(failed)?;
-    let is_set_aside = matches!(store::identity(&mut disk), Err(OpenError::RestoreUnfinished));
+    let is_set_aside = matches!(fogfun_store::identity(&mut disk), Err(OpenError::RestoreUnfinished));
     let reserved = if is_set_aside { Ok(()) } else { set_aside(&mut disk, identity) };
     let done =
         reserved.map_err(failed).and_then(|()| fill(incoming, file, &base, &mark)).and_then(|restored| {
@@ -245,7 +246,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
 /// Fails unless the directory has at most the remains of an interrupted restore. `log` is its locked log, or
 /// `None` if that does not open.
 fn require_no_state(data: &Path, log: Option<&mut FileDisk>) -> Result<(), RestoreError> {
-    let has_none = log.is_some_and(|log| match store::identity(log) {
+    let has_none = log.is_some_and(|log| match fogfun_store::identity(log) {
         Err(OpenError::RestoreUnfinished) => true,
         // The restore has ended before its first manifest.
         Err(OpenError::ManifestLost) => {

@@ -3,7 +3,7 @@
 //! - `values`: key → the value, then the CRC32C of key and value (u32 LE). LMDB has no checksums, so a bit
 //!   flip on the disk would otherwise be returned as state.
 //! - `meta`: `mark` → CBOR map (0 entry, 1 epoch, 2 view, 3 runtime ms, 4 proven pair, 5 term, 6 members, 7
-//!   later), and `sums` → the sum of each key group ([`audit`](fogfun_core::store::audit)). Both end with a
+//!   later), and `sums` → the sum of each key group ([`audit`](fogfun_store::audit)). Both end with a
 //!   checksum too. After damage it also takes the diverted changes.
 //!
 //! LMDB trusts its pages, so it follows only those that have been checked.
@@ -19,10 +19,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::base::{bounds_of, group_in};
 use fogfun_core::state::value::encode;
-use fogfun_core::store::audit::{Audit, bounds_of, group_in, seal, unseal};
-use fogfun_core::store::{Base, BaseError, Mark};
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_store::audit::{Audit, seal, unseal};
+use fogfun_store::{Base, Mark};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use rustix::fs::{StatVfs, statvfs};

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use embassy_time::Instant;
-use fogfun_core::store::sealed::{seal, unseal};
 use fogfun_engine::time::Readings;
+use fogfun_store::sealed::{seal, unseal};
 
 use super::files::{private, read_small};
 use crate::process::clock::{Clock, boot_name};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::wording::without_error_number;
 use fogfun_core::limits::MODULE_BYTES_MAX;
-use fogfun_core::store::Disk;
+use fogfun_store::Disk;
 use rustix::fs::{CWD, Gid, RenameFlags, Uid, renameat_with};
 
 use crate::process::failpoint::{self, Point};

@@ -15,13 +15,14 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use fogfun_core::limits::{FOLD_TRANSACTION_BYTES, KEY_GROUPS};
+use fogfun_core::state::base::BaseError;
 use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::{Key, describe, group_number};
-use fogfun_core::store::audit::{Damage, SUM_DIFFERS, unseal};
-use fogfun_core::store::part::Part;
-use fogfun_core::store::reach::Reach;
-use fogfun_core::store::{Base, BaseError, Disk, Mark, OpenError};
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_store::audit::{Damage, SUM_DIFFERS, unseal};
+use fogfun_store::part::Part;
+use fogfun_store::reach::Reach;
+use fogfun_store::{Base, Disk, Mark, OpenError};
 
 use self::pages::{Entries, Pages};
 use self::plan::Plan;

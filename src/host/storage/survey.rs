@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use fogfun_core::store::Degraded;
-use fogfun_core::store::reach::Reach;
+use fogfun_store::Degraded;
+use fogfun_store::reach::Reach;
 
 use super::base::DATA;
 use super::files::FileDisk;

@@ -6,14 +6,13 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::Command;
 
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
-use fogfun_core::store::{
-    Base, BaseError, BaseRead, Compression, LogEntry, Mark, Recovered, Store, StoreLimits,
-};
-use fogfun_core::store::{StoreCommand, StoreEvent};
 use fogfun_kafka::values::{position_of, topic_number};
+use fogfun_store::{Base, Compression, LogEntry, Mark, Recovered, Store, StoreLimits};
+use fogfun_store::{StoreCommand, StoreEvent};
 
 use super::base::{LmdbBase, LmdbReader};
 use super::files::{DirectoryError, FileDisk};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::{BoardId, Frame, MemberInput, RaftInput};
-use fogfun_core::fake::disk::Crash;
+use fogfun_store::fake::disk::Crash;
 
 use super::event::PeerMessage;
 use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};

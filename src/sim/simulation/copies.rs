@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use fogfun_cluster::checkpoint::Checkpoint;
 use fogfun_cluster::{BoardId, Members, Position};
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
-use fogfun_core::store::{Base, Store};
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
+use fogfun_store::{Base, Store};
 
 use super::Simulation;
 use super::event::BoardIndex;

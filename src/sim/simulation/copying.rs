@@ -4,9 +4,9 @@
 
 use embassy_time::Duration;
 use fogfun_cluster::{BoardId, MemberInput};
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::store::part::{Copy, Part};
-use fogfun_core::store::{Base, Mark};
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::part::{Copy, Part};
+use fogfun_store::{Base, Mark};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
 use super::sabotage::Sabotage;

@@ -3,9 +3,9 @@
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_cluster::{BoardId, Handoff, MemberInput};
 use fogfun_core::compute::message::Message;
-use fogfun_core::store::part::Part;
-use fogfun_core::store::{Mark, StoreCommand};
 use fogfun_engine::coordinator::CoordinatorInput;
+use fogfun_store::part::Part;
+use fogfun_store::{Mark, StoreCommand};
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 /// The index of a board in the simulation.

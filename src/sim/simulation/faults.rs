@@ -5,12 +5,12 @@ use std::io;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::ReplicatedInput;
-use fogfun_core::fake::disk::Fault;
 use fogfun_core::fake::endpoint::{answered, messages_in};
 use fogfun_core::remote::call::{Call, CallFailure, CallOutcome};
-use fogfun_core::store::{LogFill, StoreCommand, StoreEvent};
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerSettings};
+use fogfun_store::fake::disk::Fault;
+use fogfun_store::{LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 

@@ -8,7 +8,7 @@
 //! No other fault begins meanwhile, because a second lost disk would be more than three boards can bear.
 
 use embassy_time::Duration;
-use fogfun_core::store::Base;
+use fogfun_store::Base;
 
 use super::event::BoardIndex;
 use super::{Event, Simulation, below};

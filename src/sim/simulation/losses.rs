@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use embassy_time::Duration;
 use fogfun_cluster::{BoardId, Members};
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
-use fogfun_core::store::{Entry, Store};
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
+use fogfun_store::{Entry, Store};
 
 use super::boards::Read;
 use super::event::BoardIndex;

@@ -18,14 +18,14 @@ use fogfun_cluster::{
     RaftEvent, RaftInput, ReplicatedInput, ReplicatedOutput, Restart,
 };
 use fogfun_core::admin::reasons::Exclusion;
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
-use fogfun_core::store::part::truncate_contradicted;
-use fogfun_core::store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::leadership_check::LeadershipCheck;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
+use fogfun_store::part::truncate_contradicted;
+use fogfun_store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun_worker::io::{ConnectorIndex, OperationNumber, WorkerIndex, WorkerInput};
 
 use super::copying::Download;

@@ -7,8 +7,8 @@ use fogfun_cluster::message::Rpc;
 use fogfun_cluster::{
     Frame, MemberInput, MemberOutput, MemberStart, Message, ReplicatedInput, ReplicatedOutput, Restart,
 };
-use fogfun_core::store::{Ballot, Base, LogFill, StoreCommand, StoreEvent};
 use fogfun_engine::coordinator::CoordinatorInput;
+use fogfun_store::{Ballot, Base, LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::io::WorkerInput;
 
 use super::Simulation;

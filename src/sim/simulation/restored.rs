@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use embassy_time::Duration;
 use fogfun_cluster::{BoardId, Members};
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
-use fogfun_core::store::{Base, Mark, Recovered, Store, found, set_aside};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::renew;
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
+use fogfun_store::{Base, Mark, Recovered, Store, found, set_aside};
 
 use super::copies::Digests;
 use super::event::BoardIndex;

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::connector::io::Hold;
-use fogfun_core::fake::disk::Lie;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::key::{Key, Kind};
 use fogfun_core::state::value::{TimerMark, decode_timer_mark};
 use fogfun_kafka::fake_broker::Mistake;
+use fogfun_store::fake::disk::Lie;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
 use crate::web_server::Mistake as HttpMistake;

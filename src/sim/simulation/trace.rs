@@ -11,11 +11,11 @@ use std::rc::Rc;
 
 use embassy_time::Instant;
 use fogfun_cluster::{MemberInput, RaftInput, ReplicatedInput};
-use fogfun_core::store::{StoreCommand, StoreEvent};
 use fogfun_core::value::message::Message;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_mqtt::client::session::ConnectorInput;
 use fogfun_mqtt::fake_broker::BrokerInput;
+use fogfun_store::{StoreCommand, StoreEvent};
 use fogfun_worker::io::{Broadcast, ChannelItem, WorkerInput};
 
 use super::{BoardEvent, BoardIndex, Event};

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::compute::Mode;
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::function::{Context, Expiration, FunctionError, Handlers, PersistedValue, Window, Windows};
 use fogfun_core::journal::{Entry, Event, Outcome};
 use fogfun_core::remote::call::{Call, CallOutcome};
@@ -14,6 +12,8 @@ use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_core::value::{Address, TypeName};
 use fogfun_module::{Application, BoardProfile, Module};
 use fogfun_mqtt::config::Qos;
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
 use fogfun_worker::replay::{Replay, ReplayShell, Report};
 use fogfun_worker::{NoNotes, Worker, WorkerConfig};
 

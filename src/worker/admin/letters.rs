@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use fogfun_core::admin::{AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Key, Kind, group_of, kind_prefix};
 use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
 use xxhash_rust::xxh3::xxh3_64_with_seed;

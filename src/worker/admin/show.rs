@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::{AdminReply, AdminValue, IdCalls, TimerEntry, WaitingEntry};
 use fogfun_core::limits::Limit;
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::{Address, TypedValue};
 
 use crate::REPLAYED;

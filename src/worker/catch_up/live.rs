@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::store::BaseRead;
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::Headers;
 use foldhash::quality::FixedState;

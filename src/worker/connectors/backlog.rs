@@ -19,9 +19,9 @@
 
 use std::ops::{ControlFlow, Range};
 
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, address_prefix};
 use fogfun_core::state::value::{Envelope, decode_envelope, encode_envelope};
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 
 use super::growth::Growth;

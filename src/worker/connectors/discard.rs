@@ -3,8 +3,8 @@
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::ConnectorRole;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 

@@ -6,9 +6,9 @@ use fogfun_core::connector::io::{ConnectorInput, Intake, Notice, SessionStart, S
 use fogfun_core::connector::{
     Connector, MessageId, Opening, Outgoing, Reason, SendError, Stored, UNDECODED_TYPENAME, WorkerApi,
 };
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::group_of;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypedValue};

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::{ConnectorIndex, IdPage, IdQuery, Ids};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Kind, group_of, kind_prefix};
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
 

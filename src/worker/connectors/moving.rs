@@ -18,11 +18,11 @@ use fogfun_core::connector::moving::{
 };
 use fogfun_core::function::Directory;
 use fogfun_core::function::effects::{Effects, OperationEffect};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Kind, SESSION_TYPE, group_of, kind_prefix};
 use fogfun_core::state::value::{
     DeadLetter, Envelope, decode_dead_letter, decode_operation, encode_delayed, encode_unsent,
 };
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypedValue};

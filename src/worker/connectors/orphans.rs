@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::Retired;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 
 use super::StoredConnectors;

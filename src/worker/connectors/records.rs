@@ -21,11 +21,11 @@ use fogfun_core::connector::{
 use fogfun_core::function::router::Downstream;
 use fogfun_core::function::{Directory, FunctionError, panic_text};
 use fogfun_core::journal::Refusal;
+use fogfun_core::state::base::Visit;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, decode_remembered};
-use fogfun_core::store::audit::Visit;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, IngressRecord, Message};
 use fogfun_core::value::{Address, TypedValue};

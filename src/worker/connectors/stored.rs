@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use fogfun_core::connector::Stored;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, SESSION_TYPE, id_prefix, kind_prefix, lasting_prefix};
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 

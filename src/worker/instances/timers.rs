@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use fogfun_core::function::effects::DelayedEffect;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::TimerMark;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::message::Message;
 
 use super::pause::with_type;

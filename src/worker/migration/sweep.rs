@@ -19,11 +19,11 @@ use embassy_time::Instant;
 use fogfun_core::admin::Action;
 use fogfun_core::connector::moving::{IS_MOVING, Phase};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::migration::Stage;
 use fogfun_core::state::value::TimerMark;
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName};
 

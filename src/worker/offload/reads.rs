@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use fogfun_core::compute::request::{Read, Request};
 use fogfun_core::function::effects::StateAccess;
 use fogfun_core::limits::Limit;
-use fogfun_core::store::BaseError;
+use fogfun_core::state::base::BaseError;
 
 use crate::states::StateView;
 

@@ -13,7 +13,7 @@ use fogfun_core::remote::config::{EndpointConfig, OnFailure};
 use fogfun_core::remote::outcome::AttemptResult;
 use fogfun_core::remote::permits::Pace;
 use fogfun_core::remote::quarantine::Hang;
-use fogfun_core::store::BaseRead;
+use fogfun_core::state::base::BaseRead;
 
 use super::Remote;
 use crate::call_context::{CallContext, Next};

@@ -8,7 +8,7 @@ use fogfun_core::remote::extension::{Skip, Stop, StopCause, elapsed_us, skipped,
 use fogfun_core::remote::reply::{Reply, ReplyError, apply_reply, read_result, results_by_message};
 use fogfun_core::remote::size::TimedSize;
 use fogfun_core::remote::specs::Specs;
-use fogfun_core::store::BaseRead;
+use fogfun_core::state::base::BaseRead;
 
 use super::failures::Failure;
 use super::{Batch, Remote, SLOW};

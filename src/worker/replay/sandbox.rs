@@ -10,9 +10,9 @@ use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::journal::Entry;
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::store::BaseRead;
 use fogfun_core::value::Address;
 
 use super::past::{self, States, Timer};

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use fogfun_advice::judgement::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest};
-use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::{Key, SESSION_TYPE};
 use fogfun_core::value::TypeName;
 use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
+use fogfun_store::fake::disk::SimDisk;
 
 use super::bench::*;
 use crate::io::{Broadcast, WorkerInput};

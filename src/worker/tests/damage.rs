@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter};
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::function::PersistedValue;
 use fogfun_core::state::key::{Key, group_of};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::client::session::ReceivedPublish;
 use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
 
 use super::bench::*;
 use crate::effort::quick_or_thorough;

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use fogfun_core::admin::{AdminRequest, AdminValue};
 use fogfun_core::compute::Mode;
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::function::{Context, FunctionError, PersistedTable, PersistedValue};
 use fogfun_core::journal::{Busy, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS};
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::value::Value;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_module::Module;
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
 
 use super::bench::*;
 use crate::replay::{Replay, ReplayError, ReplayShell, Report, Side};

@@ -8,8 +8,8 @@ use std::time::Duration;
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::function::{Expiration, PersistedAppendingBuffer, PersistedTable};
 use fogfun_core::limits::WorkerLimits;
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
-use fogfun_core::store::{BaseError, BaseRead};
 
 use super::bench::*;
 use crate::effort::quick_or_thorough;

@@ -12,13 +12,12 @@ use std::sync::Arc;
 
 use fogfun::host::storage::base::{LmdbBase, LmdbReader};
 use fogfun::host::storage::files::FileDisk;
+use fogfun::state::base::BaseRead as _;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, read_records, read_sections};
 use fogfun::state::key::{Key, Kind};
 use fogfun::state::value::decode_state;
-use fogfun::store::{
-    BaseRead as _, Compression, LogEntry, Recovered, Store, StoreCommand, StoreEvent, StoreLimits,
-};
+use fogfun::store::{Compression, LogEntry, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::disk::Disk;
 use super::trace::Event;

@@ -7,12 +7,12 @@ use std::sync::{Arc, OnceLock};
 
 use fogfun::admin::CallQuery;
 use fogfun::compute::Mode;
-use fogfun::fake::base::SimBase;
-use fogfun::fake::disk::SimDisk;
 use fogfun::host::journal::stretch::Stretch;
 use fogfun::journal::Entry;
 use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::remote::call::{Call, CallOutcome};
+use fogfun::store::fake::base::SimBase;
+use fogfun::store::fake::disk::SimDisk;
 use fogfun::value::key_group::{Placement, WorkerIndex};
 use fogfun::worker::replay::{Replay, ReplayShell};
 use fogfun::worker::{NoNotes, Worker, WorkerConfig};

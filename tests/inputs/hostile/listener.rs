@@ -14,8 +14,8 @@ use fogfun::connector::{
 };
 use fogfun::mqtt::listener::ListenerConfig;
 use fogfun::mqtt::listener::io::{Input, Output, Reached};
+use fogfun::state::base::BaseError;
 use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
-use fogfun::store::BaseError;
 use fogfun_core::admin::{AlarmKind, Counter};
 
 /// The input has parts between `FE FF`. The first byte of each has the client in its two lowest bits, then a

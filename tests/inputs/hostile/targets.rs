@@ -35,13 +35,12 @@ use fogfun::remote::reply::{Reply, apply_reply, read_result, results_by_message}
 use fogfun::remote::request::encode_request;
 use fogfun::remote::server::Request;
 use fogfun::remote::specs::{Spec, Specs, UNSET};
+use fogfun::state::base::BaseError;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::FrameBuilder;
 use fogfun::state::{key::Key, value};
 use fogfun::store::sealed::{HEAD_BYTES, length};
-use fogfun::store::{
-    Base, BaseError, Compression, Disk, LogEntry, Mark, Store, StoreCommand, StoreEvent, StoreLimits,
-};
+use fogfun::store::{Base, Compression, Disk, LogEntry, Mark, Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
 pub use journal::run as journal;
 pub use listener::run as mqtt_listener;

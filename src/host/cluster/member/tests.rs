@@ -6,7 +6,7 @@ use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::repair::Repairs;
 use fogfun_cluster::{Folded, MemberSettings, MemberStart, Position, RaftStart, ReplicatedInput, membership};
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
-use fogfun_core::store::{Ballot, Entry, LogEntry, LogFill, StoreCommand, StoreEvent};
+use fogfun_store::{Ballot, Entry, LogEntry, LogFill, StoreCommand, StoreEvent};
 
 use super::*;
 use crate::cluster::key::ClusterKey;

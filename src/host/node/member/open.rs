@@ -8,9 +8,9 @@ use fogfun_cluster::{BoardId, MemberStart, Members};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::backoff::ticks;
-use fogfun_core::store::part::truncate_contradicted;
-use fogfun_core::store::reach::Reach;
-use fogfun_core::store::{self, Base, Recovered, Store};
+use fogfun_store::part::truncate_contradicted;
+use fogfun_store::reach::Reach;
+use fogfun_store::{Base, Recovered, Store};
 
 use super::ClusterOptions;
 use crate::cluster::copy;
@@ -112,7 +112,7 @@ fn replace_lost_log(
     why: RunError,
 ) -> Result<(), RunError> {
     let mut locked = FileDisk::open(&start.data.join("log"))?;
-    if store::identity(&mut locked).is_ok() {
+    if fogfun_store::identity(&mut locked).is_ok() {
         log::warn!("{}: this board has no log, and asks the other boards for a copy", AlarmKind::LogDamaged);
         return fetch_copy(start, others, supervisor, &mut locked)
             .map_err(|error| RunError::NoCopyForLog(Box::new(error)));
@@ -136,7 +136,7 @@ fn fetch_copy(
     supervisor: &Supervisor,
     locked: &mut FileDisk,
 ) -> Result<(), RunError> {
-    let own = BoardId(store::identity(locked).map_err(RunError::Log)?);
+    let own = BoardId(fogfun_store::identity(locked).map_err(RunError::Log)?);
     let links = Links::open(&others.key, entropy()?, entropy()?, others.port, &others.peers)
         .map_err(RunError::Part)?;
     let begins = Reach::read(locked).and_then(|mut log| log.beginning());

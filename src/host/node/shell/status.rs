@@ -7,9 +7,9 @@ use embassy_time::Instant;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, StoreSummary};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Status, WorkerStatus};
 use fogfun_core::connector::io::Notice;
-use fogfun_core::store::StoreStatus;
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::Delivery;
+use fogfun_store::StoreStatus;
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::{PendingAction, Question, Shell};

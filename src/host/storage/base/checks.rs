@@ -6,7 +6,7 @@
 //!     ▲──── time, or a takeover ───┘
 //! ```
 //! A check walks a key group's [pages](super::pages), verifies each entry's checksum, and compares the
-//! group's sum ([`audit`](fogfun_core::store::audit)).
+//! group's sum ([`audit`](fogfun_store::audit)).
 //!
 //! Invariants:
 //! - A reader uses LMDB only in a trusted group. Only a reader's own check makes a group trusted.
@@ -23,9 +23,10 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::limits::KEY_GROUPS;
-use fogfun_core::store::BaseError;
-use fogfun_core::store::audit::{Damage, Tally, Visit, bounds_of};
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::base::{Visit, bounds_of};
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_store::audit::{Damage, Tally};
 use heed::{RoTxn, WithoutTls};
 
 use super::guard::Guard;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::Key;
-use fogfun_core::store::BaseRead;
 
 use super::*;
 

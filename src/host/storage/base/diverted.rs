@@ -10,7 +10,8 @@
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::Ordering;
 
-use fogfun_core::store::audit::{Audit, Visit, group_in, seal};
+use fogfun_core::state::base::{Visit, group_in};
+use fogfun_store::audit::{Audit, seal};
 use heed::{RoTxn, RwTxn};
 
 use super::pages::Keys;

@@ -1,7 +1,7 @@
 //! The mark as the base stores it.
 
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
-use fogfun_core::store::Mark;
+use fogfun_store::Mark;
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]

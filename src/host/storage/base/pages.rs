@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 
-use fogfun_core::store::audit::Visit;
+use fogfun_core::state::base::Visit;
 
 use crate::storage::page::{Database, FIRST_PAGE, HEAD_BYTES, Kind, Page, Value, database_name, free_pages};
 

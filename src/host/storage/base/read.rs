@@ -3,10 +3,11 @@
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::Ordering;
 
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::base::{Visit, group_in};
 use fogfun_core::state::key::PREFIX_BYTES;
-use fogfun_core::store::audit::{Visit, fails_checksum, group_in, seek_checked, unseal};
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_store::audit::{fails_checksum, seek_checked, unseal};
 
 use super::guard::Guard;
 use super::pages::Keys;

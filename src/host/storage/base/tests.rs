@@ -8,7 +8,7 @@
 
 use std::path::PathBuf;
 
-use fogfun_core::store::BaseRead;
+use fogfun_core::state::base::BaseRead;
 
 use super::*;
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use fogfun_core::limits::READ_ATTEMPTS_MAX;
-use fogfun_core::store::audit::unseal;
+use fogfun_store::audit::unseal;
 
 use crate::storage::page::{HEAD_BYTES, Header, Kind, NODE_HEAD_BYTES, Page, PageEntry, SIGNED_BYTES, Value};
 

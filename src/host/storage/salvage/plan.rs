@@ -13,8 +13,8 @@
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
-use fogfun_core::store::reach::Reach;
-use fogfun_core::store::{Disk, Mark, OpenError};
+use fogfun_store::reach::Reach;
+use fogfun_store::{Disk, Mark, OpenError};
 
 use super::pages::Pages;
 use super::tree::{Hidden, Keys, Leaf, Meta, NO_SUMS, Record, Roots, Sums, Tree, Version, add_up};
@@ -218,7 +218,7 @@ impl Found {
     }
 }
 
-/// The digest of a base with these sums ([`Base::digest`](fogfun_core::store::Base::digest)).
+/// The digest of a base with these sums ([`Base::digest`](fogfun_store::Base::digest)).
 fn digest(sums: &Sums) -> u64 {
     xxhash_rust::xxh3::xxh3_64(sums.map(u64::to_le_bytes).as_flattened())
 }

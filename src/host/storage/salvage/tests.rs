@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
-use fogfun_core::store::{Compression, LogEntry, Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun_core::value::key_group::named;
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
+use fogfun_store::{Compression, LogEntry, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::*;
 use crate::storage::base::LmdbBase;

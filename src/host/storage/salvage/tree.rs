@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
-use fogfun_core::store::Mark;
-use fogfun_core::store::audit::{unseal, weight};
+use fogfun_store::Mark;
+use fogfun_store::audit::{unseal, weight};
 
 use super::pages::{Block, Entries, Pages, Sealed, is_delete};
 use crate::storage::base::decode_mark;

@@ -4,8 +4,8 @@
 use embassy_time::Instant;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};
 use fogfun_core::connector::moving::{Census, HAS_MOVED, NO_GATEWAY, Phase, Query, Report};
+use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::SESSION_TYPE;
-use fogfun_core::store::{BaseError, BaseRead};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::message::Message;
 

@@ -3,9 +3,9 @@
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::SessionStart;
 use fogfun_core::state::key::{Key, Kind};
-use fogfun_core::store::Base;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::listener::HOME_ID;
+use fogfun_store::Base;
 
 use super::*;
 

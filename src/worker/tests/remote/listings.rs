@@ -1,12 +1,12 @@
 //! A schedule's tick for all ids: the list moves at the speed of the function, and passes over damage.
 
 use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::state::key::group_of;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Specification;
 use fogfun_schedule::SchedulesConfig;
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
 
 use super::*;
 

@@ -6,11 +6,11 @@ use embassy_time::Instant;
 use fogfun_core::compute::Mode;
 use fogfun_core::connector::io::SessionStart;
 use fogfun_core::connector::moving::{NO_GATEWAY, PHASE_KEY, Phase};
-use fogfun_core::fake::base::SimBase;
-use fogfun_core::fake::disk::SimDisk;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_module::Application;
+use fogfun_store::fake::base::SimBase;
+use fogfun_store::fake::disk::SimDisk;
 use fogfun_worker::NoNotes;
 use fogfun_worker::{Worker, WorkerConfig, WorkerStart};
 

@@ -19,10 +19,11 @@
 use std::io;
 use std::ops::Range;
 
+use fogfun_core::limits::READ_ATTEMPTS_MAX;
+
 use super::entry::{ENTRY_HEADER_BYTES, Stored, encode_ballot};
 use super::sealed::{seal, unseal};
 use super::{Ballot, Disk};
-use crate::limits::READ_ATTEMPTS_MAX;
 
 /// The format of manifest, segments and entries, together.
 pub(super) const FORMAT: u32 = 1;

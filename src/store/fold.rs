@@ -20,14 +20,15 @@ use std::collections::{HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use fogfun_core::limits::Limit;
+use fogfun_core::limits::{FOLD_TRANSACTION_BYTES, KEY_GROUPS, UNFOLDED_BYTES_KEPT};
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::base::group_in;
+use fogfun_core::state::frame::{encode_record, take_record, take_section};
 use foldhash::fast::FixedState;
 
-use super::audit::group_in;
 use super::entry::Content;
-use super::{Base, BaseError, Entry, Mark};
-use crate::limits::Limit;
-use crate::limits::{FOLD_TRANSACTION_BYTES, KEY_GROUPS, UNFOLDED_BYTES_KEPT};
-use crate::state::frame::{encode_record, take_record, take_section};
+use super::{Base, Entry, Mark};
 
 /// Changes that are not in the base yet: the records of each key group, oldest first.
 pub(super) struct Changes {
@@ -349,10 +350,11 @@ const DELETES_MIN: Limit<usize> = Limit { real: 4096, tiny: 4 };
 mod tests {
     use std::collections::BTreeMap;
 
+    use fogfun_core::state::key::Key;
+
     use super::*;
     use crate::fake::base::SimBase;
     use crate::fake::disk::SimDisk;
-    use crate::state::key::Key;
 
     fn key(id: u64) -> Vec<u8> {
         Key::Seen { id: &format!("id-{}", id % 7), scope: &id.to_be_bytes() }.to_vec()

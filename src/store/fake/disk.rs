@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
-use crate::store::Disk;
+use crate::Disk;
 
 /// The unit of atomic writes.
 pub const SECTOR_BYTES: usize = 512;

@@ -6,9 +6,8 @@
 //! Type names and key prefixes repeat in each record, so a frame of counters shrinks to about a quarter. Only
 //! the segment holds the compressed form: the store, Raft and other boards see the frame.
 
+use fogfun_core::state::frame::MalformedFrame;
 use lz4_flex::block;
-
-use crate::state::frame::MalformedFrame;
 
 /// How the log writes large frames. It reads both forms, so the choice may change at any start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

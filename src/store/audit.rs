@@ -13,13 +13,10 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use super::{BaseError, BaseRead};
-use crate::limits::KEY_GROUPS;
-use crate::state::key::describe;
-use crate::value::key_group::{KeyGroup, named};
-
-/// Takes a key and its value.
-pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
+use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::base::{BaseError, BaseRead, Visit, group_in};
+use fogfun_core::state::key::describe;
+use fogfun_core::value::key_group::{KeyGroup, named};
 
 /// Appends the checksum of key and value to the value.
 pub fn seal(key: &[u8], value: &mut Vec<u8>) {
@@ -214,21 +211,6 @@ pub fn weight(key: &[u8], sealed: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(key, u64::from(checksum))
 }
 
-/// The group in a key's first two bytes, clamped to the last group so that every key belongs to one.
-pub fn group_in(key: &[u8]) -> KeyGroup {
-    let number = u16::from_be_bytes([0, 1].map(|at| key.get(at).copied().unwrap_or(0)));
-    let Some(group) = KeyGroup::from_number(number.min(KEY_GROUPS - 1)) else {
-        unreachable!("it is clamped")
-    };
-    group
-}
-
-/// The least key that [`group_in`] assigns to a group, and to the next one.
-pub fn bounds_of(group: KeyGroup) -> (Vec<u8>, Option<Vec<u8>>) {
-    let least = |number: u16| if number == 0 { vec![0] } else { number.to_be_bytes().to_vec() };
-    (least(group.number()), KeyGroup::from_number(group.number() + 1).map(|next| least(next.number())))
-}
-
 /// What a wrong sum says about its key group.
 pub const SUM_DIFFERS: &str = "entries are missing or outdated";
 const GROUPS: usize = KEY_GROUPS as usize;
@@ -248,8 +230,9 @@ pub enum Mismatch {
 
 #[cfg(test)]
 mod tests {
+    use fogfun_core::state::key::Key;
+
     use super::*;
-    use crate::state::key::Key;
 
     type Entries = std::collections::BTreeMap<Vec<u8>, Vec<u8>>;
 

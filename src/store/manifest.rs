@@ -21,11 +21,12 @@
 use std::cmp::Ordering;
 use std::{fmt, io};
 
+use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::epoch::{Epoch, TimeStamp, utc};
+
 use super::sealed::{seal, unseal};
 use super::segment::{FORMAT, Listing, MANIFEST_NEW, Name, PAGE_BYTES, SegmentBytes, SegmentHeader};
 use super::{Ballot, Disk, Mark, OpenError};
-use crate::limits::KEY_GROUPS;
-use crate::state::epoch::{Epoch, TimeStamp, utc};
 
 /// Epochs that were committed and that the storage lost.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]

@@ -11,6 +11,9 @@
 use std::collections::VecDeque;
 use std::io;
 
+use fogfun_core::limits::AUDIT_BYTES;
+use fogfun_core::state::epoch::Epoch;
+
 pub use self::start::Recovered;
 use super::commit_note::CommitNote;
 use super::fold::{Changes, Fold, PendingFold};
@@ -19,8 +22,6 @@ use super::manifest::{Degraded, Manifest, SharedEnd, Stopped, manifest_name};
 use super::recovery::{Replay, Scan, scan};
 use super::segment::MANIFEST_NEW;
 use super::{Ballot, Base, Disk, Entry, LogEntry, Mark, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
-use crate::limits::AUDIT_BYTES;
-use crate::state::epoch::Epoch;
 
 mod start;
 

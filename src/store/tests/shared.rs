@@ -3,8 +3,8 @@
 mod ends;
 
 use super::*;
-use crate::store::audit::{Audit, seal};
-use crate::store::{Ballot, Entry, SharedLog};
+use crate::audit::{Audit, seal};
+use crate::{Ballot, Entry, SharedLog};
 
 /// A model of what a cluster member expects on its disk.
 #[derive(Clone, Default, Debug)]

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
 
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::base::{Visit, bounds_of, group_in};
+use fogfun_core::value::key_group::KeyGroup;
+
 use super::disk::{Fault, SimDisk};
-use crate::store::audit::{
-    Audit, Damage, Tally, Visit, bounds_of, fails_checksum, group_in, seal, seek_checked, unseal,
-};
-use crate::store::{Base, BaseError, BaseRead, Mark};
-use crate::value::key_group::KeyGroup;
+use crate::audit::{Audit, Damage, Tally, fails_checksum, seal, seek_checked, unseal};
+use crate::{Base, Mark};
 
 /// An in-memory base. Clones share their content, as the writer and its readers do.
 ///

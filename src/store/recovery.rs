@@ -13,11 +13,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use fogfun_core::state::epoch::Epoch;
+use fogfun_core::state::frame::MalformedFrame;
+
 use super::entry::{Content, ENTRY_ALIGNMENT, ENTRY_HEADER_BYTES, Stored, payload_length, size_of_payload};
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, SegmentBytes, SegmentHeader, log_name};
 use super::{Ballot, Degraded, Disk, Entry, Mark, OpenError};
-use crate::state::epoch::Epoch;
-use crate::state::frame::MalformedFrame;
 
 /// Takes a key and its value; `None` is a delete.
 pub(super) type Replay<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;

@@ -9,10 +9,15 @@
 //! - After a failed sync, nothing that is read back counts as durable.
 //! - An unreadable entry is corruption only if a later write proves that it had been synced.
 
+#![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
+
+fogfun_core::tiny_limits_in_tests!();
+
 pub mod audit;
 mod commit_note;
 mod compression;
 mod entry;
+pub mod fake;
 mod fold;
 pub mod io;
 mod log;
@@ -25,9 +30,10 @@ mod segment;
 mod writer;
 
 use std::io::Result as IoResult;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::epoch::{Epoch, TimeStamp};
 pub use manifest::{Degraded, found, give_up_log, identity, note_given_up, set_aside};
 pub use writer::{ANY_END, Recovered, SharedLog, Store, StoreStatus};
 
@@ -35,8 +41,6 @@ pub use self::compression::Compression;
 pub use self::entry::{Ballot, Entry};
 pub use self::fold::PendingFold;
 pub use self::io::{LogFill, OpenError, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
-use crate::state::epoch::{Epoch, TimeStamp};
-use crate::value::key_group::KeyGroup;
 
 /// The flat directory that holds the log's segments.
 ///
@@ -62,46 +66,6 @@ pub trait Disk {
     fn remove(&mut self, name: &str) -> IoResult<()>;
     /// Returns when creations, renames and removals are durable.
     fn sync_directory(&mut self) -> IoResult<()>;
-}
-
-/// A worker's read access to the base: committed state, without the changes that are still in the log.
-///
-/// From the worker's point of view, the results change only when the node notifies it of a fold. A read
-/// returns what was committed or fails: it first [checks](Self::check) each key group that it enters, and a
-/// group with any damage fails every read with [`BaseError::GroupDamaged`].
-pub trait BaseRead {
-    /// Clears `value`, copies the value of `key` into it, and returns whether the key exists.
-    fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError>;
-
-    /// Visits entries in order, from the first key not below `from`, until `visit` breaks or the base ends.
-    ///
-    /// When the seek comes to a later key group that is damaged, `visit` sees the group's number as a key,
-    /// with an empty value. The seek fails only if `visit` then continues.
-    fn seek(
-        &self,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), BaseError>;
-
-    /// Compares a key group with its sum, unless that was done recently. This reads the whole group.
-    fn check(&self, _group: KeyGroup) -> Result<(), BaseError> {
-        Ok(())
-    }
-
-    /// Whether any check or read has found damage in the group. Reads nothing.
-    fn is_damaged(&self, _group: KeyGroup) -> bool {
-        false
-    }
-
-    /// Like [`seek`](Self::seek), but may omit the check, and may end with the group and kind of `from`. So
-    /// entries may be missing or old: the caller must not act on them before the group has passed its check.
-    fn peek(&self, from: &[u8], visit: &mut audit::Visit<'_>) -> Result<(), BaseError> {
-        self.seek(from, visit)
-    }
-
-    /// Visits the entries with this prefix that can still be read in a damaged key group. They may be
-    /// incomplete or old, so they serve only to count.
-    fn read_surviving(&self, _prefix: &[u8], _visit: &mut audit::Visit<'_>) {}
 }
 
 /// Write access to the base. Each call is one transaction, which is durable when the call returns.
@@ -160,30 +124,11 @@ pub struct Mark {
 #[derive(Clone, Debug)]
 pub enum LogEntry {
     /// The changes of all workers in one epoch. The view is 1 on a single node; `time` is the time of the
-    /// cut. The sections ([`frame`](crate::state::frame)) are in ascending order of groups across all pieces.
+    /// cut. The sections ([`frame`](fogfun_core::state::frame)) are in ascending order of groups across all pieces.
     Frame { view: u64, epoch: Epoch, time: TimeStamp, sections: Vec<Vec<u8>> },
     /// Brokers' responses about committed records: keys of kind `Session` and `Progress`, with values. An
     /// empty value deletes the key of an incarnation that has ended.
     SessionEntries { records: Vec<(Vec<u8>, Vec<u8>)> },
-}
-
-/// An operation on the base failed because of the storage, and changed nothing.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum BaseError {
-    #[error("the base is damaged: the value of key {key} fails its checksum")]
-    Damaged { key: String },
-    /// Nothing can be read from a key group until the base is repaired.
-    #[error("the base is damaged: key group {group}: {why}")]
-    GroupDamaged { group: u16, why: String },
-    /// The map or the disk is full. A transaction that only deletes may still fit.
-    #[error("the base is full: {0}")]
-    Full(String),
-    #[error("the base failed: {0}")]
-    Failed(String),
-    /// What is stored is sound, but the module cannot start on it.
-    #[error("{0}")]
-    Conflict(String),
 }
 
 #[cfg(test)]

@@ -15,10 +15,11 @@
 
 use std::io;
 
+use fogfun_core::limits::{APPEND_BUFFER_KEPT_BYTES, ZERO_AHEAD_BYTES};
+
 use super::entry::{encode_ballot, encode_entries};
 use super::segment::{FORMAT, PAGE_BYTES, Segment, SegmentHeader, log_name, spare_name};
 use super::{Ballot, Disk, Entry, StoreLimits};
-use crate::limits::{APPEND_BUFFER_KEPT_BYTES, ZERO_AHEAD_BYTES};
 
 pub(super) struct Log<D: Disk> {
     pub(super) disk: D,

@@ -7,7 +7,7 @@
 //! 16  CBOR
 //! ```
 
-use crate::state::value::encode;
+use fogfun_core::state::value::encode;
 
 /// Bytes of the head before the CBOR.
 pub const HEAD_BYTES: usize = 16;

@@ -2,8 +2,10 @@
 
 use std::io::ErrorKind;
 
-use super::{Ballot, BaseError, Compression, Entry, LogEntry};
-use crate::state::epoch::Epoch;
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::epoch::Epoch;
+
+use super::{Ballot, Compression, Entry, LogEntry};
 
 #[derive(Debug)]
 pub enum StoreCommand {

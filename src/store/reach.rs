@@ -3,12 +3,13 @@
 //! A base is usable if the log still has every entry behind its mark. So an older version of the base is as
 //! good as the newest, for as long as the log reaches back to it.
 
+use fogfun_core::state::epoch::Epoch;
+
 use super::entry::Content;
 use super::manifest::{Manifest, Stopped};
 use super::recovery::{Scan, Visit, scan};
 use super::segment::{Listing, SegmentHeader};
 use super::{Ballot, Degraded, Disk, Mark, OpenError};
-use crate::state::epoch::Epoch;
 
 /// A log that is read without its base. Nothing is written.
 pub struct Reach<'d, D> {

@@ -7,6 +7,10 @@ mod shared;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
+use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::frame::FrameBuilder;
+use fogfun_core::state::key::{Direction, Key};
+use fogfun_core::value::key_group::KeyGroup;
 use proptest::prelude::*;
 
 use super::entry::{ENTRY_HEADER_BYTES, Stored};
@@ -15,9 +19,6 @@ use super::segment::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::*;
 use crate::fake::base::SimBase;
 use crate::fake::disk::{Crash, Fault, SimDisk};
-use crate::state::frame::FrameBuilder;
-use crate::state::key::{Direction, Key};
-use crate::value::key_group::KeyGroup;
 
 type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 type SimStore = Store<SimDisk, SimBase>;
@@ -102,7 +103,7 @@ fn model(epoch: u64) -> Values {
                 None => values.remove(key),
             };
         };
-        crate::state::frame::read_sections(&sections[0], visit).unwrap();
+        fogfun_core::state::frame::read_sections(&sections[0], visit).unwrap();
     }
     values
 }

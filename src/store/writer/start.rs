@@ -11,17 +11,18 @@ use std::collections::VecDeque;
 use std::io;
 
 use bytes::Bytes;
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::epoch::{Epoch, TimeStamp};
 
 use super::{Kept, Store, TERM_ALONE, Unfolded};
-use crate::state::epoch::{Epoch, TimeStamp};
-use crate::store::commit_note::CommitNote;
-use crate::store::fold::Changes;
-use crate::store::log::Log;
-use crate::store::manifest::{Degraded, Manifest};
-use crate::store::recovery::{Replay, Scan, scan};
-use crate::store::segment::Listing;
-use crate::store::{
-    Base, BaseError, Disk, Entry, LogEntry, LogFill, Mark, OpenError, StoreCommand, StoreEvent, StoreFailure,
+use crate::commit_note::CommitNote;
+use crate::fold::Changes;
+use crate::log::Log;
+use crate::manifest::{Degraded, Manifest};
+use crate::recovery::{Replay, Scan, scan};
+use crate::segment::Listing;
+use crate::{
+    Base, Disk, Entry, LogEntry, LogFill, Mark, OpenError, StoreCommand, StoreEvent, StoreFailure,
     StoreLimits,
 };
 

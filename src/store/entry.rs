@@ -16,15 +16,15 @@
 //! term, and the vote (u64 LE) as payload. More payload may follow the vote.
 //!
 //! A frame's payload is its head in postcard (view, epoch, runtime ms, proven pair), followed by its sections
-//! ([`frame`](crate::state::frame)). Session entries are encoded like a frame's records, without sections.
+//! ([`frame`](fogfun_core::state::frame)). Session entries are encoded like a frame's records, without sections.
 
 use bytes::Bytes;
+use fogfun_core::state::epoch::{Epoch, TimeStamp};
+use fogfun_core::state::frame::{MalformedFrame, encode_record, read_records, read_sections};
 use serde::{Deserialize, Serialize};
 
 use super::compression::{Compression, compress, decompress};
 use super::{LogEntry, Mark};
-use crate::state::epoch::{Epoch, TimeStamp};
-use crate::state::frame::{MalformedFrame, encode_record, read_records, read_sections};
 
 pub(super) const ENTRY_HEADER_BYTES: usize = 40;
 /// Entries begin at multiples of this many bytes of the file.

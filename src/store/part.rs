@@ -2,9 +2,11 @@
 
 use std::ops::ControlFlow;
 
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::frame::{encode_record, take_record};
+
 use super::sealed::{seal, unseal};
-use super::{Base, BaseError, BaseRead, Disk, Mark, Store, StoreCommand, StoreEvent, StoreFailure};
-use crate::state::frame::{encode_record, take_record};
+use super::{Base, Disk, Mark, Store, StoreCommand, StoreEvent, StoreFailure};
 
 #[derive(Clone, Debug, minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]

@@ -2,7 +2,7 @@
 //! log's end.
 
 use super::*;
-use crate::store::segment::PAGE_BYTES;
+use crate::segment::PAGE_BYTES;
 
 fn names(disk: &SimDisk, prefix: &str) -> Vec<String> {
     disk.names().into_iter().filter(|name| name.starts_with(prefix)).collect()

@@ -1,0 +1,83 @@
+//! How a worker reads the base. The store writes it.
+
+use std::ops::ControlFlow;
+
+use crate::limits::KEY_GROUPS;
+use crate::value::key_group::KeyGroup;
+
+/// A worker's read access to the base: committed state, without the changes that are still in the log.
+///
+/// From the worker's point of view, the results change only when the node notifies it of a fold. A read
+/// returns what was committed or fails: it first [checks](Self::check) each key group that it enters, and a
+/// group with any damage fails every read with [`BaseError::GroupDamaged`].
+pub trait BaseRead {
+    /// Clears `value`, copies the value of `key` into it, and returns whether the key exists.
+    fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError>;
+
+    /// Visits entries in order, from the first key not below `from`, until `visit` breaks or the base ends.
+    ///
+    /// When the seek comes to a later key group that is damaged, `visit` sees the group's number as a key,
+    /// with an empty value. The seek fails only if `visit` then continues.
+    fn seek(
+        &self,
+        from: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) -> Result<(), BaseError>;
+
+    /// Compares a key group with its sum, unless that was done recently. This reads the whole group.
+    fn check(&self, _group: KeyGroup) -> Result<(), BaseError> {
+        Ok(())
+    }
+
+    /// Whether any check or read has found damage in the group. Reads nothing.
+    fn is_damaged(&self, _group: KeyGroup) -> bool {
+        false
+    }
+
+    /// Like [`seek`](Self::seek), but may omit the check, and may end with the group and kind of `from`. So
+    /// entries may be missing or old: the caller must not act on them before the group has passed its check.
+    fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
+        self.seek(from, visit)
+    }
+
+    /// Visits the entries with this prefix that can still be read in a damaged key group. They may be
+    /// incomplete or old, so they serve only to count.
+    fn read_surviving(&self, _prefix: &[u8], _visit: &mut Visit<'_>) {}
+}
+
+/// Takes a key and its value.
+pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
+
+/// An operation on the base failed because of the storage, and changed nothing.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BaseError {
+    #[error("the base is damaged: the value of key {key} fails its checksum")]
+    Damaged { key: String },
+    /// Nothing can be read from a key group until the base is repaired.
+    #[error("the base is damaged: key group {group}: {why}")]
+    GroupDamaged { group: u16, why: String },
+    /// The map or the disk is full. A transaction that only deletes may still fit.
+    #[error("the base is full: {0}")]
+    Full(String),
+    #[error("the base failed: {0}")]
+    Failed(String),
+    /// What is stored is sound, but the module cannot start on it.
+    #[error("{0}")]
+    Conflict(String),
+}
+
+/// The group in a key's first two bytes, clamped to the last group so that every key belongs to one.
+pub fn group_in(key: &[u8]) -> KeyGroup {
+    let number = u16::from_be_bytes([0, 1].map(|at| key.get(at).copied().unwrap_or(0)));
+    let Some(group) = KeyGroup::from_number(number.min(KEY_GROUPS - 1)) else {
+        unreachable!("it is clamped")
+    };
+    group
+}
+
+/// The least key that [`group_in`] assigns to a group, and to the next one.
+pub fn bounds_of(group: KeyGroup) -> (Vec<u8>, Option<Vec<u8>>) {
+    let least = |number: u16| if number == 0 { vec![0] } else { number.to_be_bytes().to_vec() };
+    (least(group.number()), KeyGroup::from_number(group.number() + 1).map(|next| least(next.number())))
+}
