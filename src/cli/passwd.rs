@@ -3,9 +3,9 @@
 use std::io::{self, BufRead, IsTerminal};
 use std::process::{Command, Stdio};
 
-use fogfun_core::value::users::Strength;
 use fogfun_host::operator::page;
 use fogfun_host::storage::users;
+use fogfun_module::users::Strength;
 
 use super::arguments::Passwd;
 use super::{Exit, Failure, print, print_error};

@@ -65,7 +65,7 @@ impl Decorrelated {
     }
 }
 
-pub(crate) const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+pub const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 #[cfg(test)]
 mod tests {

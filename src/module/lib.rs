@@ -32,6 +32,7 @@ mod pasted;
 mod renew;
 mod specification;
 mod translate;
+pub mod users;
 mod yaml;
 
 pub use application::{Application, Module, UnfitForFlink};

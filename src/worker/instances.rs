@@ -16,7 +16,6 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
-use fogfun_core::remote::permits::Pace;
 use fogfun_core::remote::size::TimedSize;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -29,6 +28,7 @@ use pause::{Detours, Pause};
 use super::mailbox::{Mailbox, Waiting};
 use super::states::States;
 use super::{FunctionIndex, GroupSet, WORKING};
+use crate::remote::permits::Pace;
 
 #[derive(Debug)]
 pub(crate) struct Instance {

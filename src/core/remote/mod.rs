@@ -13,7 +13,6 @@
 //! Pure: no socket, no clock. Source: StateFun 3.3, `sdk/request-reply.proto`, `RequestReplyFunction`.
 
 pub mod blame;
-pub mod breaker;
 pub mod call;
 pub mod config;
 pub mod declaration;
@@ -23,9 +22,7 @@ pub mod hangs;
 pub mod health;
 pub mod method;
 pub mod outcome;
-pub mod permits;
 pub mod program;
-pub mod quarantine;
 pub mod reply;
 pub mod request;
 pub mod server;

@@ -46,8 +46,6 @@ pub mod text;
 #[doc(hidden)]
 pub mod time_text;
 mod typed;
-#[doc(hidden)]
-pub mod users;
 
 pub use address::{Address, NameError, TypeName};
 #[doc(hidden)]

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-use fogfun_core::value::users::{InvalidLogin, InvalidUsers, SALT_BYTES, Strength, Users};
+use fogfun_module::users::{InvalidLogin, InvalidUsers, SALT_BYTES, Strength, Users};
 
 use super::files::{self, PathError};
 

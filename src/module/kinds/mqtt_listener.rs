@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::value::users::Users;
 use fogfun_mqtt::config::Role;
 use fogfun_mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, TlsConfig};
 
@@ -14,6 +13,7 @@ use crate::board::BoardProfile;
 use crate::declared::{Declared, FileUse, NamedFile};
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::users::Users;
 use crate::yaml::{Value, Yaml};
 
 pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {

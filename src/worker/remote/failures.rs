@@ -11,12 +11,12 @@ use fogfun_core::backoff::{Backoff, ticks};
 use fogfun_core::remote::blame::{self, Caller, Cause, Fault};
 use fogfun_core::remote::config::{EndpointConfig, OnFailure};
 use fogfun_core::remote::outcome::AttemptResult;
-use fogfun_core::remote::permits::Pace;
-use fogfun_core::remote::quarantine::Hang;
 use fogfun_core::state::base::BaseRead;
 
 use super::Remote;
 use crate::call_context::{CallContext, Next};
+use crate::remote::permits::Pace;
+use crate::remote::quarantine::Hang;
 
 /// A failure whose cause may be the messages or the endpoint.
 #[derive(Debug)]

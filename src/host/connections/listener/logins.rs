@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::{ConnectionNumber, Parcel};
-use fogfun_core::value::users::{AdmittedUsers, Users};
+use fogfun_module::users::{AdmittedUsers, Users};
 use fogfun_mqtt::listener::io::Login;
 use fogfun_worker::io::ConnectorIndex;
 use ring::hmac;
@@ -181,7 +181,7 @@ const REFUSED_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use fogfun_core::value::users::Strength;
+    use fogfun_module::users::Strength;
 
     use super::*;
 

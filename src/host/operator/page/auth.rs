@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use fogfun_core::value::users::{Users, credentials};
 use fogfun_http::server::request::Refusal;
+use fogfun_module::users::{Users, credentials};
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
@@ -154,7 +154,7 @@ pub(super) fn token() -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use base64::prelude::{BASE64_STANDARD, Engine};
-    use fogfun_core::value::users::Strength;
+    use fogfun_module::users::Strength;
     use smol::block_on;
     use smol::future::poll_once;
 

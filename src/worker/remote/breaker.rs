@@ -23,12 +23,11 @@
 use std::collections::VecDeque;
 
 use embassy_time::{Duration, Instant};
-
-use crate::backoff::Backoff;
+use fogfun_core::backoff::Backoff;
 
 /// The circuit breaker of one URL. `T` identifies a caller, which asks again only after its call has ended.
 #[derive(Clone, Debug)]
-pub struct CircuitBreaker<T> {
+pub(crate) struct CircuitBreaker<T> {
     window: usize,
     backoff: Backoff,
     mode: Mode,
@@ -39,7 +38,7 @@ pub struct CircuitBreaker<T> {
 
 /// What the end of a call shows about its URL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ended {
+pub(crate) enum Ended {
     /// The endpoint responded, possibly with an error.
     Answered,
     Down,
@@ -62,7 +61,11 @@ enum Mode {
 impl<T> CircuitBreaker<T> {
     /// Creates a closed breaker that admits `window` calls at a time. The wait after a Down starts at
     /// `backoff_first` and doubles up to `backoff_max`; jitter shortens it by up to half.
-    pub fn new(window: usize, backoff_first: std::time::Duration, backoff_max: std::time::Duration) -> Self {
+    pub(crate) fn new(
+        window: usize,
+        backoff_first: std::time::Duration,
+        backoff_max: std::time::Duration,
+    ) -> Self {
         assert!(window > 0, "the window must admit a call");
         Self {
             window,
@@ -76,7 +79,7 @@ impl<T> CircuitBreaker<T> {
 
     /// Returns true if `who` may call now; the call then counts as in flight. Otherwise queues `who`.
     #[must_use]
-    pub fn ask(&mut self, now: Instant, who: T) -> bool {
+    pub(crate) fn ask(&mut self, now: Instant, who: T) -> bool {
         if self.waiting.is_empty() && self.admits(now) {
             self.begin(now);
             return true;
@@ -87,7 +90,7 @@ impl<T> CircuitBreaker<T> {
 
     /// Records the end of a call. `began` is the `now` of the [`ask`](Self::ask) or
     /// [`released`](Self::released) that admitted it, and `jitter` is random. Drain `released` afterwards.
-    pub fn ended(&mut self, now: Instant, result: Ended, began: Instant, jitter: u64) {
+    pub(crate) fn ended(&mut self, now: Instant, result: Ended, began: Instant, jitter: u64) {
         assert!(self.in_flight > 0, "a call ended that never began");
         self.in_flight -= 1;
         match result {
@@ -109,7 +112,7 @@ impl<T> CircuitBreaker<T> {
     /// Admits the next waiting caller, whose call then counts as in flight. Call this until it returns
     /// `None`.
     #[must_use]
-    pub fn released(&mut self, now: Instant) -> Option<T> {
+    pub(crate) fn released(&mut self, now: Instant) -> Option<T> {
         if self.waiting.is_empty() || !self.admits(now) {
             return None;
         }
@@ -118,7 +121,7 @@ impl<T> CircuitBreaker<T> {
     }
 
     /// Returns when to call [`released`](Self::released) even if no call ends.
-    pub fn poll_timeout(&self) -> Option<Instant> {
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         match self.mode {
             Mode::Open { until, probe: None, .. } if !self.waiting.is_empty() => Some(until),
             Mode::Open { .. } | Mode::Closed => None,
@@ -127,22 +130,22 @@ impl<T> CircuitBreaker<T> {
 
     /// Allows the next probe at once, because the URL is known to be back. Drain [`released`](Self::released)
     /// afterwards.
-    pub fn hasten(&mut self, now: Instant) {
+    pub(crate) fn hasten(&mut self, now: Instant) {
         if let Mode::Open { until, .. } = &mut self.mode {
             *until = now.min(*until);
         }
     }
 
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    pub fn in_flight(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.in_flight
     }
 
     /// If the breaker is open, returns the number of consecutive failures and the time of the next probe.
-    pub fn is_down(&self) -> Option<(u32, Instant)> {
+    pub(crate) fn is_down(&self) -> Option<(u32, Instant)> {
         match self.mode {
             Mode::Open { failures, until, .. } => Some((failures, until)),
             Mode::Closed => None,
@@ -320,7 +323,7 @@ mod tests {
         for failures in [1, 2, 64, 65, u32::MAX] {
             for jitter in [0, 1, u64::MAX] {
                 let wait = breaker.wait(failures, jitter).as_micros();
-                let year = crate::backoff::YEAR.as_micros();
+                let year = fogfun_core::backoff::YEAR.as_micros();
                 assert!((year / 2..=year).contains(&wait));
             }
         }

@@ -13,7 +13,7 @@ use embassy_time::{Duration, Instant};
 
 /// The quarantine of one function.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Quarantine {
+pub(crate) struct Quarantine {
     /// The messages that have hung since the function last answered.
     messages: u32,
     /// The pauses since an offender was last answered.
@@ -23,7 +23,7 @@ pub struct Quarantine {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub enum Pause {
+pub(crate) enum Pause {
     #[default]
     None,
     /// The pause lasts until the program serves, and then for this time.
@@ -34,20 +34,20 @@ pub enum Pause {
 
 /// A call that has hung its program.
 #[derive(Clone, Copy, Debug)]
-pub struct Hang {
-    pub is_first_of_message: bool,
-    pub is_of_offender: bool,
+pub(crate) struct Hang {
+    pub(crate) is_first_of_message: bool,
+    pub(crate) is_of_offender: bool,
     /// The call's timeout, times the number of workers that share the program.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Quarantine {
     /// Notes that a call with this timeout has made the node replace the program.
-    pub fn replaced(&mut self, timeout: Duration) {
+    pub(crate) fn replaced(&mut self, timeout: Duration) {
         self.of_prime_suspects = Pause::AfterStart(timeout.min(REST_MAX));
     }
 
-    pub fn hung(&mut self, hang: Hang) {
+    pub(crate) fn hung(&mut self, hang: Hang) {
         self.messages = self.messages.saturating_add(hang.is_first_of_message.into());
         if hang.is_of_offender || self.covers_all() {
             self.pauses = (self.pauses + 1).min(DOUBLINGS_MAX);
@@ -56,7 +56,7 @@ impl Quarantine {
     }
 
     /// Notes that the program has begun to serve.
-    pub fn on_serving(&mut self, now: Instant) {
+    pub(crate) fn on_serving(&mut self, now: Instant) {
         for pause in [&mut self.of_offenders, &mut self.of_prime_suspects] {
             if let Pause::AfterStart(length) = *pause {
                 *pause = Pause::Until(now + length);
@@ -64,7 +64,7 @@ impl Quarantine {
         }
     }
 
-    pub fn answered(&mut self, is_offender: bool) {
+    pub(crate) fn answered(&mut self, is_offender: bool) {
         self.messages = 0;
         if is_offender {
             self.pauses = 0;
@@ -73,26 +73,26 @@ impl Quarantine {
     }
 
     /// Whether every address of the function is an offender.
-    pub fn covers_all(&self) -> bool {
+    pub(crate) fn covers_all(&self) -> bool {
         self.messages >= 2
     }
 
-    pub fn of_offenders(&self) -> Pause {
+    pub(crate) fn of_offenders(&self) -> Pause {
         self.of_offenders
     }
 
-    pub fn of_prime_suspects(&self) -> Pause {
+    pub(crate) fn of_prime_suspects(&self) -> Pause {
         self.of_prime_suspects
     }
 }
 
 impl Pause {
-    pub fn is_over(self, now: Instant) -> bool {
+    pub(crate) fn is_over(self, now: Instant) -> bool {
         self == Self::None || self.end().is_some_and(|end| now >= end)
     }
 
     /// Returns `None` unless the pause has begun.
-    pub fn end(self) -> Option<Instant> {
+    pub(crate) fn end(self) -> Option<Instant> {
         if let Self::Until(end) = self { Some(end) } else { None }
     }
 }

@@ -17,18 +17,18 @@ use super::quarantine::Quarantine;
 
 /// The permits of one function. `T` identifies an address, which holds at most one permit.
 #[derive(Clone, Debug)]
-pub struct Permits<T> {
+pub(crate) struct Permits<T> {
     most: usize,
     taken: usize,
     /// The permits held by addresses that are not known to be quick.
     taken_unproven: usize,
     has_suspect: bool,
-    pub quarantine: Quarantine,
+    pub(crate) quarantine: Quarantine,
     waiting: VecDeque<(T, Pace)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum Pace {
+pub(crate) enum Pace {
     /// The address's last call was slow, or it has made none.
     #[default]
     Unproven,
@@ -52,7 +52,7 @@ impl Pace {
 
 impl<T: Copy> Permits<T> {
     /// Creates a function's share of the URL's `of_url` permits.
-    pub fn new(of_url: usize) -> Self {
+    pub(crate) fn new(of_url: usize) -> Self {
         Self {
             most: most_of(of_url),
             taken: 0,
@@ -65,7 +65,7 @@ impl<T: Copy> Permits<T> {
 
     /// Takes a permit and returns its pace, or queues `who` until [`released`](Self::released) returns it.
     #[must_use]
-    pub fn ask(&mut self, now: Instant, who: T, pace: Pace) -> Option<Pace> {
+    pub(crate) fn ask(&mut self, now: Instant, who: T, pace: Pace) -> Option<Pace> {
         if !self.has_room(now, pace) {
             self.waiting.push_back((who, pace));
             return None;
@@ -74,7 +74,7 @@ impl<T: Copy> Permits<T> {
     }
 
     /// Returns a permit taken with this pace. Drain [`released`](Self::released) afterwards.
-    pub fn leave(&mut self, pace: Pace) {
+    pub(crate) fn leave(&mut self, pace: Pace) {
         assert!(self.taken > 0, "more permits returned than taken");
         self.taken -= 1;
         self.taken_unproven -= usize::from(pace == Pace::Unproven);
@@ -83,7 +83,7 @@ impl<T: Copy> Permits<T> {
 
     /// Gives a permit to the first waiting address that may have one.
     #[must_use]
-    pub fn released(&mut self, now: Instant) -> Option<(T, Pace)> {
+    pub(crate) fn released(&mut self, now: Instant) -> Option<(T, Pace)> {
         if self.taken == self.most {
             return None;
         }
@@ -93,13 +93,13 @@ impl<T: Copy> Permits<T> {
     }
 
     /// Returns when to call [`released`](Self::released) even if no call ends.
-    pub fn poll_timeout(&self) -> Option<Instant> {
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let ends = [self.quarantine.of_prime_suspects().end(), self.quarantine.of_offenders().end()];
         let admits_one = |end: &Instant| self.waiting.iter().any(|&(_, pace)| self.has_room(*end, pace));
         ends.into_iter().flatten().filter(admits_one).min()
     }
 
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
