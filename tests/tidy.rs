@@ -399,7 +399,8 @@ fn is_word(letter: char) -> bool {
 /// The sources of the library and the binary, without build scripts, tests and comments.
 fn sources() -> impl Iterator<Item = (PathBuf, String)> {
     let is_test = |path: &PathBuf| {
-        path.ends_with("tests.rs") || path.components().any(|component| component.as_os_str() == "tests")
+        let is_in_tests = path.components().any(|component| component.as_os_str() == "tests");
+        is_in_tests || path.ends_with("tests.rs") || path.ends_with("advice/explanations.rs")
     };
     files_under(&root().join("src"), "rs")
         .filter(move |path| !is_test(path) && !path.ends_with("build.rs"))

@@ -14,3 +14,6 @@ pub mod methods;
 pub mod metrics;
 pub mod probes;
 pub mod referral;
+
+#[cfg(test)]
+mod explanations;

@@ -1,31 +1,25 @@
-//! Defines the enums whose keywords docs/reference/alarms.md explains.
-//!
-//! A variant cannot be declared without its explanation. Only the test below compiles that prose, and
-//! compares the page with it. `BLESS=1 cargo test --lib catalogue` rewrites the page.
+//! Defines the enums whose keywords docs/reference/alarms.md explains. The explanations are in
+//! `src/advice/explanations.rs`.
 
-/// Defines an enum from sections of the form `"heading": "remedy" { Variant = "keyword" => "meaning"; }`.
-/// Several variants, separated by commas, may share a meaning.
+/// Defines an enum from a list of variants and their keywords.
 macro_rules! catalogue {
-    (
-        $(#[$doc:meta])* pub enum $name:ident;
-        $($heading:literal: $remedy:literal { $($($variant:ident = $word:literal),+ => $meaning:literal;)+ })+
-    ) => {
+    ($(#[$doc:meta])* pub enum $name:ident { $($variant:ident = $word:literal,)+ }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum $name {
-            $($($($variant,)+)+)+
+            $($variant,)+
         }
 
         impl $name {
             #[inline]
             pub fn as_str(self) -> &'static str {
-                static KEYWORDS: &[&str] = &[$($($($word,)+)+)+];
+                static KEYWORDS: &[&str] = &[$($word,)+];
                 KEYWORDS[self as usize]
             }
 
             /// Returns `None` for a keyword of another version.
             pub fn from_keyword(word: &str) -> Option<Self> {
-                [$($($(Self::$variant,)+)+)+].into_iter().find(|kind| kind.as_str() == word)
+                [$(Self::$variant,)+].into_iter().find(|kind| kind.as_str() == word)
             }
         }
 
@@ -54,14 +48,6 @@ macro_rules! catalogue {
                 self.as_str() == *word
             }
         }
-
-        #[cfg(test)]
-        impl $name {
-            pub(super) const MARKDOWN: &str = concat!($(
-                "\n## ", $heading, "\n\n", $remedy, "\n\n| keyword | meaning |\n|---|---|\n",
-                $("|", $(" `", $word, "`",)+ " | ", $meaning, " |\n",)+
-            )+);
-        }
     };
 }
 
@@ -71,25 +57,7 @@ pub(super) use catalogue;
 mod tests {
     use serde_json::json;
 
-    use crate::admin::{AlarmKeyword, AlarmKind, Counter, DeadLetterKind};
-
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/alarms.md");
-    const BEGIN: &str = "<!-- Generated: see src/core/admin/catalogue.rs. -->\n";
-    const END: &str = "\n<!-- End of the generated part. -->";
-
-    #[test]
-    fn the_page_of_alarms_has_the_tables_of_the_code() {
-        let page = std::fs::read_to_string(PAGE).unwrap();
-        let (head, rest) = page.split_once(BEGIN).unwrap();
-        let (written, tail) = rest.split_once(END).unwrap();
-        let tables = [AlarmKind::MARKDOWN, DeadLetterKind::MARKDOWN, Counter::MARKDOWN].concat();
-        let tables = tables.replace("` `", "`, `");
-        if std::env::var_os("BLESS").is_some() {
-            std::fs::write(PAGE, [head, BEGIN, &tables, END, tail].concat()).unwrap();
-        } else {
-            assert!(written == tables, "alarms.md is outdated: run `BLESS=1 cargo test --lib catalogue`");
-        }
-    }
+    use crate::admin::{AlarmKeyword, AlarmKind};
 
     #[test]
     fn a_status_keeps_the_alarm_of_another_version() {

@@ -1,0 +1,506 @@
+//! What each alarm, event, dead letter and counter means, under its remedy. These tables are the source of
+//! docs/reference/alarms.md, and only its test compiles them. With `BLESS=1`, that test rewrites the page.
+
+use std::fmt::Write as _;
+
+use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind};
+
+/// Defines a function that returns the Markdown of sections `"heading": "remedy" { Variant => "meaning"; }`.
+/// Several variants may share a meaning. A variant without one does not compile.
+macro_rules! explain {
+    (
+        $function:ident: $kind:ident;
+        $($heading:literal: $remedy:literal { $($($variant:ident),+ => $meaning:literal;)+ })+
+    ) => {
+        fn $function() -> String {
+            let _is_exhaustive = |kind| match kind {
+                $($($($kind::$variant)|+ => {})+)+
+            };
+            let mut page = String::new();
+            $(
+                write!(page, "\n## {}\n\n{}\n\n| keyword | meaning |\n|---|---|\n", $heading, $remedy).unwrap();
+                $(
+                    let keywords = [$($kind::$variant.as_str()),+].join("`, `");
+                    writeln!(page, "| `{keywords}` | {} |", $meaning).unwrap();
+                )+
+            )+
+            page
+        }
+    };
+}
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/alarms.md");
+const BEGIN: &str = "<!-- Generated: see src/advice/explanations.rs. -->\n";
+const END: &str = "\n<!-- End of the generated part. -->";
+
+#[test]
+fn the_page_of_alarms_has_the_tables_of_the_code() {
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    let (head, rest) = page.split_once(BEGIN).unwrap();
+    let (written, tail) = rest.split_once(END).unwrap();
+    let tables = [alarm_kinds(), dead_letter_kinds(), counters()].concat();
+    if std::env::var_os("BLESS").is_some() {
+        std::fs::write(PAGE, [head, BEGIN, &tables, END, tail].concat()).unwrap();
+    } else {
+        assert!(written == tables, "alarms.md is outdated: run `BLESS=1 cargo test -p fogfun-advice alarms`");
+    }
+}
+
+explain! {
+    alarm_kinds: AlarmKind;
+
+    "Make room on the disk":
+    "Free some space on the board that `status` names. If its base has reached `base_bytes`, raise that \
+     limit in the board file and restart, or use `fogfun state delete`." {
+        Latched =>
+            "A write or a sync has failed, so the node acknowledges nothing until a retry succeeds. If the \
+             disk has room, [check the storage](#check-the-storage).";
+        DiskFull => "A board's disk is full, so it keeps no copy.";
+        BaseFull => "A board's base is full, so it keeps no copy.";
+        NotFolded, FoldFailed =>
+            "The node cannot compact its log. Nothing is lost, but the log grows.";
+        LogFull, LogFilled =>
+            "The log has reached twice `log_bytes_max`, so all work waits for a compaction. Without \
+             `not_folded`, the storage is only slow.";
+        CopyFailed => "A board could not read or write a part of a copy.";
+        SnapshotFailed =>
+            "A periodic [snapshot](snapshots.md) fails or hangs. Check its destination.";
+        RetainedFull =>
+            "The listener has no room to retain a value, and has removed the topic's older one.";
+    }
+
+    "Check the storage":
+    "Run `fogfun doctor`, and read the kernel's log (`journalctl -k`). Replace a disk that is slow or has \
+     errors." {
+        CommitHangs =>
+            "A write, or its confirmation by the other boards, has taken more than 10 s.";
+        ReadOnly, WriteFailed, DiskHangs =>
+            "A board cannot write, so it keeps no copy.";
+        ListenerSlow =>
+            "More than 1 % of the commits take over a second, so devices may repeat records. A `messageId` \
+             recognises those.";
+        RetainedUnwritten =>
+            "Storage was too slow to retain a value, and the topic's older one is removed.";
+        BacklogUnread,
+        IdsUnread,
+        TimersUnread,
+        ListenerUnread => "A read has failed, and the node tries again.";
+        LogDamaged =>
+            "A part of the log is unreadable, but its values are still in memory or on other boards.";
+        BacklogDamaged,
+        TimerDamaged,
+        SessionValueUnreadable =>
+            "Stored results, delayed messages or values of a session are unusable. They are damaged, or a \
+             newer version wrote them.";
+        TickIncomplete =>
+            "Some ids have missed a tick, because their key group is damaged or the schedule has changed.";
+        CopiesDiffer =>
+            "A board's data differs from the majority's, so it fetches a copy. Without a majority, [choose \
+             the right copy](cluster.md#do-they-hold-the-same).";
+    }
+
+    "Restore or accept lost data":
+    "Replace the storage that has failed. Then restore a [snapshot](snapshots.md), or run `fogfun doctor \
+     --accept` and correct values with `fogfun state set`. A damaged board of a cluster needs neither, \
+     because it gets a copy from the others." {
+        Degraded =>
+            "Storage has [lost data](faults.md), and the text says which. After lost epochs, any id may lack \
+             changes, and records may repeat. A lost manifest alone costs no state.";
+        BaseDamaged =>
+            "Old entries have changed or vanished. See [the repair](#repair-a-damaged-base).";
+        KeyGroupsStopped =>
+            "The ids, ingresses and egresses of [damaged key groups](faults.md#a-damaged-base) wait.";
+        StateDoubtful =>
+            "Functions may have read wrong state since the time in the text. No repair undoes the effects.";
+        CopyNeeded =>
+            "The cluster has lost acknowledged records that only this board had. Compare the state in \
+             `given-up-TIME`, and accept the loss on this board.";
+        KafkaGap =>
+            "Kafka has deleted unread records. Let it keep them longer, and accept the loss while the node \
+             runs.";
+        KafkaShrunk =>
+            "Kafka has lost records that the node had counted. Give the topic replicas, or read a recreated \
+             topic under [a new id](kafka.md#a-new-id).";
+    }
+
+    "Raise a limit":
+    "Raise the limit that the row names, or send less." {
+        NothingComesIn =>
+            "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
+             wait. Mend other alarms first.";
+        Qos0Dropped =>
+            "Records with QoS 0 were dropped for lack of room or of a connection. Use QoS 1 or 2 for what \
+             must arrive.";
+        ListenerMemory, ClientTooSlow =>
+            "The listener has refused a request or disconnected a slow reader to stay within `memory_bytes`.";
+        ListenerFull, AcceptFailed =>
+            "A connection exceeds `connectionsMax` or the service's `LimitNOFILE`.";
+        ListenerSessionsFull =>
+            "A persistent session was refused. Raise `connectionsMax`, lower `sessionExpiry`, or find the \
+             device that keeps changing its client id.";
+        ClientQueueFull =>
+            "A subscriber's queue has reached `queueBytesMax`, and has lost its oldest records.";
+        PacketTooLarge =>
+            "A packet exceeds `packetBytesMax` or [another limit](listener.md#limits). Under MQTT 3.1.1, \
+             such a record is acknowledged and dropped.";
+        CatchUpIncomplete =>
+            "Timers have [waited for records](schedules.md#after-a-downtime) as long as `catchUp` allows, so \
+             a function may report a false timeout.";
+        KafkaBatch =>
+            "A batch is damaged or too large for `memory_bytes`, so its partition waits. You can [skip \
+             it](kafka.md#a-batch-that-cannot-be-read).";
+        KafkaQuota => "The node is over its [quota](kafka.md#quotas) at Kafka.";
+        RequestTooLarge =>
+            "Flink keeps sending a batch that exceeds `--request-mib` of `serve`.";
+    }
+
+    "Fix the function":
+    "Read the reason in the text and in the log, and correct the function or start its endpoint. Its \
+     messages wait meanwhile, unless they become dead letters." {
+        InvocationFailed, BatchFailed =>
+            "A function has failed, and the node tries again.";
+        EndpointFailing => "A remote function fails on every message.";
+        EndpointDown =>
+            "An endpoint does not answer, or answers 408, 429, 502, 503 or 504.";
+        EndpointSlow =>
+            "A call has been unanswered for 10 s. If several ids wait and a program has answered none for \
+             30 s, the node is [stalled](module-yaml.md#programs).";
+        FunctionBehind =>
+            "A function needs 30 s or more for its waiting messages. This is normal after an outage.";
+        ProgramEnded, ProgramKeepsEnding =>
+            "A [program](module-yaml.md#programs) has ended, once or repeatedly, and the node restarts it.";
+        ProgramFailing =>
+            "A program ends on every message. A board without this problem takes over.";
+        ProgramHung =>
+            "A program did not start or answer in time, and was replaced. The timeout for an answer is \
+             `call`.";
+        ProgramSilent => "A program does not listen on the socket in `FOGFUN_SOCKET`.";
+        HelperEnded =>
+            "A function has aborted its [helper process](compute.md), or exceeded `invocation_max_ms` there.";
+        HelperFailed =>
+            "A board's helpers do not start. `main` must reach `fogfun::run` in a second process too.";
+    }
+
+    "Retry or drop dead letters":
+    "Inspect the [dead letters](#functions-and-dead-letters) with `fogfun dlq list`, and remove their cause. \
+     Then run `dlq retry` or `dlq drop`." {
+        DeadLetter => "A message or record has become a dead letter.";
+        DeadLettersDropped =>
+            "A worker has 1,000 letters, or 4 MiB, of one function type, or of one ingress or egress and \
+             kind. It keeps the first 10 and the newest.";
+        DeadLettersFull =>
+            "That limit is reached under `whenFull: wait`, so the ingresses are closed.";
+        ClientLettersDropped =>
+            "A client has caused 100 letters in one ingress. Further ones are only counted, except under \
+             `whenFull: wait`.";
+    }
+
+    "Finish a change of the module":
+    "Stored data belongs to something that the module no longer names. Put that back, or [rename or delete \
+     the data](commands.md#renaming-and-deleting-for-all-ids)." {
+        MessagesUnbound =>
+            "Messages wait for a function type that is not bound. `fogfun messages drop TYPE` deletes them.";
+        StatesUnused =>
+            "No function reads some stored states, or an attribute of a stored dataclass.";
+        MigrationUnfinished =>
+            "A rename or deletion cannot continue, so its function types are paused. `status` says why.";
+        EgressRemoved, OtherKind =>
+            "Results wait for an egress that was removed, or replaced by one of another kind.";
+        FormerSession, SessionNotEnded =>
+            "The node cannot end the session of a removed ingress, and gives up after a day. End it at the \
+             broker, if that still exists.";
+        KafkaNoOffsets =>
+            "`storedAs` names an id without offsets, so `startupPosition` applies.";
+        FlinkRenamed =>
+            "`name` has changed since the move to Flink. The node keeps the old one.";
+    }
+
+    "Check the connection":
+    "Check that the broker or server runs and can be reached, and read its log. `fogfun doctor module.yaml` \
+     tests the connections. The node tries again by itself." {
+        Disconnected,
+        BrokerDisconnects,
+        MetricsDisconnected =>
+            "A connection to an MQTT broker has failed or ended.";
+        ConnectTimeout, PingLost, BrokerSilent =>
+            "The broker does not answer.";
+        BrokerBrokeProtocol => "The broker has sent something that MQTT forbids.";
+        PeerAway, KafkaAway =>
+            "Kafka or an HTTP server is unreachable. Each Kafka broker must answer at its advertised \
+             address.";
+        KafkaTransaction =>
+            "Another producer's open transaction has blocked a partition for a minute.";
+        HttpRetry, HttpFailing =>
+            "Requests of an HTTP egress fail, so results wait. You can [set one \
+             aside](http.md#a-stuck-sender).";
+        BacklogFilling =>
+            "Waiting results fill an egress's storage, and the node stops accepting messages when it is \
+             full. `fogfun messages drop EGRESS` deletes them.";
+        ResultsStuck =>
+            "No waiting result has left an egress for 30 s. If the logs show no cause, restart the node.";
+        ClientsShutOut =>
+            "The listener has not started, or has answered no new client for 10 s. If the log shows no \
+             cause, restart the node.";
+        CannotServe =>
+            "A board [could not take over](cluster.md#could-they-serve), because its brokers or functions do \
+             not work.";
+    }
+
+    "Correct the login or the rights":
+    "Check the user, the password, the certificate and the access list, on both sides." {
+        ConnectRefused, SubscriptionRefused =>
+            "The broker refuses the connection or a topic filter.";
+        PublishRefused => "The broker refuses a record, which becomes a dead letter.";
+        HomeAssistantUnheard =>
+            "An egress may not read `homeassistant/status`, so deleted entities may not return.";
+        MetricsRefused =>
+            "The broker refuses the client for the metrics, or its topics under `$fogfun/`.";
+        KafkaWaits =>
+            "A topic, a partition's leader or a [right](kafka.md#rights) is missing.";
+        KafkaDoubt =>
+            "The node could not read whether Kafka has some results, so they may arrive twice.";
+        HttpHeld =>
+            "A server [refuses](http.md#answers) the login, the address or every result, so results wait.";
+        HttpSeeOther =>
+            "A result was answered with 303, and counts as delivered. If the target is a login page, it is \
+             lost.";
+        LoginRefused, TlsFailed =>
+            "A client of the listener has failed its login or its TLS handshake.";
+        ClientRevoked =>
+            "A client was disconnected, because its user was removed or has a new password.";
+        RecordForbidden =>
+            "The [access list](listener.md#access-lists) forbids a client's record or will, which is \
+             dropped.";
+        UsersUnread,
+        AccessUnread,
+        CertificateUnread =>
+            "A changed file is unusable. The previous one still applies, but the next start would fail.";
+    }
+
+    "Configure the broker":
+    "Compare the broker's settings with those for [Mosquitto](mosquitto.md), or see what [other \
+     brokers](brokers.md) support." {
+        SessionLost =>
+            "The broker has forgotten the session. Its queued records are lost, and others may repeat.";
+        SessionExpiryLowered =>
+            "The broker keeps the session for less than `sessionExpiry`.";
+        QosGrantedLower,
+        QosLowered,
+        SubscribeUnanswered =>
+            "The broker lowers the QoS, ignores a subscription, or cannot tell overlapping filters apart. \
+             So records are not delivered exactly once.";
+        RetainUnavailable =>
+            "The broker retains nothing, so records leave without that flag.";
+        RepeatSuspected =>
+            "The node has ignored a record as a repeat, because the broker seems to have restored an older \
+             save. If it was new, it is lost.";
+        ReleaseUnproven =>
+            "After an interruption, the broker does not say whether it still had a result, which may be \
+             lost. This is harmless if the broker stayed up.";
+    }
+
+    "Correct the client":
+    "Check the settings, the power and the network of the client that the text names." {
+        TakenOver, SessionTakenOver =>
+            "Another client uses the node's `clientId`, perhaps from a copied data directory.";
+        ClientIdShared => "Two clients of the listener have the same client id.";
+        ClientRefused =>
+            "A client has sent something that MQTT forbids or the listener lacks, such as WebSocket.";
+        TopicRefused, FilterRefused =>
+            "A topic is invalid or begins with `$`, or a filter is invalid or shared.";
+        ConnectLate, ClientSilent =>
+            "A client has sent no CONNECT in time, or has missed its keep-alive.";
+        RecordUnacknowledged =>
+            "A client has skipped an acknowledgement. The record may exceed its buffer.";
+        ClientSessionReplaced =>
+            "A client has returned with a clean start or as another user, so its queue is dropped.";
+        ResultsNotKept =>
+            "A client without a persistent session may miss [results after a \
+             restart](listener.md#results-after-a-restart).";
+        ResultsHeld, ResultsUnheard =>
+            "After a switch from a broker to the listener, results wait or are dropped for lack of a \
+             subscriber with QoS 1 or 2. They wait at most five minutes.";
+        HttpRefused =>
+            "An HTTP ingress has [refused](http.md#status-codes) a request or a connection.";
+        FetchableDropped =>
+            "A record for clients to fetch over HTTP is dropped, because too many wait, or its type or topic \
+             is wrong.";
+    }
+
+    "Set the clock":
+    "Check the clock with `timedatectl`, and configure a time server." {
+        ClockNotSet =>
+            "[Schedules](schedules.md#the-clock) with a time of day wait. If the clock is right without a \
+             server, write `clock: trusted`.";
+        ClockSetBack =>
+            "A schedule waits until the clock has passed its last tick. If that tick was wrong, give the \
+             schedule a new `name`.";
+        DowntimeNotCounted =>
+            "The clock was set late, so some timers and states last longer. Enable `systemd-time-wait-sync`.";
+        KafkaClock =>
+            "Kafka refuses the board's time, so results have no timestamp until a restart.";
+    }
+
+    "Bring the boards together":
+    "Start the boards that `status` names, and repair the network between them. It must carry large packets: \
+     `ping -s 1472 BOARD`." {
+        NoMajority =>
+            "No board is active. If the others are lost for good, run `fogfun cluster recover`.";
+        BoardAway, LinkCut =>
+            "A board is unreachable for all others, or for one.";
+        BoardStuck =>
+            "A connected board is behind, and has stored nothing for 10 s. It may be fetching a copy.";
+        TakeoversRepeat =>
+            "The active board keeps changing, so few records get through.";
+        BoardsMissing, Joins =>
+            "The cluster waits for new boards, which join two at a time. There is no copy yet.";
+        UnknownName => "No board answers to a name in `--peers`.";
+        RelayFailed =>
+            "A standby cannot pass clients on to the active board's port. Over IPv6, listen at `address: \
+             \"::\"`.";
+    }
+
+    "Make the boards alike":
+    "Give all boards the same version, files and options. Differences are expected while you update one \
+     board after another." {
+        TwoModules, TwoPrograms =>
+            "The boards have different modules, binaries or files of a program.";
+        TwoUsersFiles =>
+            "The `usersFile` or the `accessFile` differs. Copying it needs no restart.";
+        OtherKey, Stranger => "A board or a connection lacks the cluster's key.";
+        BoardsDisagree => "The boards have different values of `--boards`.";
+        LinkFull, MessageMalformed =>
+            "Another board does not read its messages, or sends unknown ones.";
+        ListenerWaits =>
+            "The listener cannot start for the first time while a board is away or too old.";
+    }
+
+    "Choose which state continues":
+    "Save what you need with `fogfun snapshot create`. Then start the board whose state you give up with an \
+     empty data directory." {
+        LeftOut => "This board was removed from the cluster.";
+        StateElsewhere =>
+            "Two boards have started from [the same \
+             state](cluster.md#a-board-that-ran-alone-brings-its-state).";
+        SecondCluster =>
+            "Another board has a state of its own, so neither joins the other.";
+        BoardTwice =>
+            "Two boards have one identity, because [a disk was copied](cluster.md#a-copied-disk).";
+        SetAside =>
+            "This board ran alone and has rejoined. Only inspect and remove the data that it has set aside.";
+    }
+
+    "Flink":
+    "Check that [the job](flink.md) runs, completes its checkpoints and reaches `serve`, and read the log of \
+     `serve`." {
+        FlinkSilent, FlinkBehind =>
+            "Flink does not answer, or is more than 20 s behind. Messages wait in Kafka.";
+        FlinkTrouble =>
+            "An endpoint or function fails, checkpoints are off, or the modules differ.";
+        FlinkRestarted =>
+            "The job has gone back in time, so its results are held until you \
+             [decide](flink.md#if-flink-restarts).";
+        FlinkOutdated =>
+            "The node's data has gone back in time, so nothing passes. Switch off devices that must not get \
+             old commands, and run `flink move --yes`.";
+        FlinkMovedOn =>
+            "The node runs on data from before a move. Restore a later snapshot, or stop the job and remove \
+             or rename the Flink document.";
+    }
+
+    "No action is needed":
+    "These keywords matter only if they surprise you, or appear often." {
+        EndpointUp => "An endpoint or function answers again.";
+        MessagesDropped,
+        StatesMigrated,
+        FlinkDecided => "The node has carried out your command.";
+        SpareBoard =>
+            "The cluster is complete. This board replaces one that is away for `--replace-after`.";
+        SessionRenewed, CleanStart =>
+            "The node has begun a new session at a broker. The text says what that means for records.";
+        GuardHit, GivenAgain, RetainedAgain =>
+            "The broker has repeated a record, and the node has not applied it twice.";
+        PacketIdReused,
+        UnknownPuback,
+        UnknownPubrec,
+        UnknownPubcomp,
+        UnknownSuback,
+        UnknownUnsuback =>
+            "The broker has used a packet id that the node did not expect.";
+        ClientExpired, ClientSessionsEnded =>
+            "Persistent sessions and their queues have ended, by expiry or after a restore or a loss of \
+             data.";
+        ClientSessionEvicted =>
+            "An absent client's empty session has made room for another.";
+        ConnectionOutdated =>
+            "The listener has closed a connection that [arrived \
+             late](listener.md#connections-that-arrive-late).";
+        MetricsMoved =>
+            "The broker refuses `$`, so the [metrics](metrics.md#over-mqtt) are under `fogfun/<node>/`.";
+        MetricsLeftOut =>
+            "Only 1,000 metrics are published over MQTT. The page for Prometheus has all.";
+        KafkaNewTopic => "A topic was created again, and is read from its beginning.";
+        KafkaLeftOut =>
+            "A partition has no given offset, and begins at `autoOffsetResetPosition`.";
+        KafkaSkipped => "The ingress has obeyed `skipTo`, which you can now remove.";
+    }
+}
+
+explain! {
+    dead_letter_kinds: DeadLetterKind;
+
+    "Functions and dead letters":
+    "A *dead letter* is a message or record that the node could not handle and keeps for you. Each has a \
+     kind of reason, which `fogfun dlq` takes as `--reason`." {
+        Failed => "The function has rejected the message, or has failed on it too often.";
+        NotUtf8, NotJson, NotNumber =>
+            "The payload is not in the topic's `format`.";
+        Id => "The id or the message id is missing or invalid.";
+        TooLong => "The payload, the id or the message id is longer than allowed.";
+        TooLarge =>
+            "The record exceeds `packetBytesMax`, or 256 KiB from Kafka. Its payload is not kept.";
+        Topic => "The record's topic matches none of the ingress's topics.";
+        NoValue => "The Kafka record is a tombstone. `ignoreTombstones` passes over those.";
+        NotParcel => "Another program has written to the topic of Flink's results.";
+        Router => "A router of the application has failed.";
+        Storage => "The node could not read the message ids that it remembers.";
+        Refused => "The broker or server has refused the result, or `dlq add` has set it aside.";
+        Expired => "The result has waited for longer than its egress's `giveUpAfter`.";
+        NotPublishable => "The value cannot be published as a record.";
+        NoSession => "The module no longer has this egress.";
+        Other => "An earlier version has stored the letter without a kind.";
+    }
+}
+
+explain! {
+    counters: Counter;
+
+    "Counters":
+    "These are counted in `fogfun_counted_total{counter}`, but not logged." {
+        Invocations => "A function has consumed a message.";
+        RecordsIn => "The node has accepted a record.";
+        RecordsRepeated => "A record was skipped, because its message id was known.";
+        RecordsEmpty =>
+            "An empty payload was skipped, because the `format` is `number` or `json`.";
+        RecordsRetainedIgnored =>
+            "A retained record was skipped because of the topic's settings.";
+        RecordsUnmatched =>
+            "A record was skipped, because its topic lacks the text around a capture, as in `{id}_motion`.";
+        RecordsSkipped =>
+            "A Python class has skipped a record that lacks a field of its method. `fogfun dev` names the \
+             field, and so does `status` if the method has skipped all its records.";
+        RecordsRefused, RepliesOverHttp =>
+            "A record that came over HTTP was refused, or got a reply.";
+        FieldsLeftOut => "A field of a point for InfluxDB was null, NaN or infinite.";
+        OperationsEnded => "An asynchronous operation has ended.";
+        IntakeClosed, IntakeOpened =>
+            "The ingresses have closed for lack of room, or opened again. If that is frequent, the board is \
+             too slow.";
+        EpochFull =>
+            "Work has waited for a commit at `epoch_bytes`. If that is frequent, the storage is slow.";
+        TooLargeForHelper =>
+            "An invocation ran in the node's own process because of its size.";
+        WaitedForMemory, FoldWanted =>
+            "A lack of memory has delayed an invocation, or caused a compaction.";
+    }
+}
