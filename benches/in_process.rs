@@ -23,8 +23,6 @@ use bed::{Bed, Plan, application, of_process, publish};
 use bytes::BytesMut;
 use embassy_time::Duration;
 use fogfun::function::effects::StateValue;
-use fogfun::host::storage::base::LmdbBase;
-use fogfun::host::storage::files::FileDisk;
 use fogfun::module::BoardProfile;
 use fogfun::mqtt::config::Qos;
 use fogfun::state::epoch::{Epoch, TimeStamp};
@@ -35,6 +33,8 @@ use fogfun::store::{LogEntry, Store, StoreCommand, StoreEvent};
 use fogfun::value::payload::Payload;
 use fogfun::value::{Address, TypeName};
 use fogfun::{Context, FunctionError, Module, PersistedValue, StatefulFunction, TypedValue};
+use fogfun_storage::base::LmdbBase;
+use fogfun_storage::files::FileDisk;
 
 const SOURCE: TypeName = TypeName::from_static("bench/source");
 const COUNT: TypeName = TypeName::from_static("bench/count");

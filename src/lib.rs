@@ -152,8 +152,8 @@ pub use {
     fogfun_advice as advice, fogfun_cluster as cluster,
     fogfun_core::{admin, compute, connector, fake, journal, limits, remote, state, wiring},
     fogfun_engine as engine, fogfun_flink as flink, fogfun_host as host, fogfun_http as http,
-    fogfun_kafka as kafka, fogfun_module as module, fogfun_mqtt as mqtt, fogfun_sim as sim,
-    fogfun_store as store, fogfun_worker as worker,
+    fogfun_journal as journal_files, fogfun_kafka as kafka, fogfun_module as module, fogfun_mqtt as mqtt,
+    fogfun_sim as sim, fogfun_store as store, fogfun_worker as worker,
 };
 
 /// Test tools for applications: [`Harness`](testing::Harness) tests one function, and [`Run`](testing::Run)

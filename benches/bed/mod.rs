@@ -22,8 +22,6 @@ use fogfun::connector::io::SocketRequest;
 use fogfun::engine::coordinator::CoordinatorInput;
 use fogfun::engine::start::{Blueprint, Replay};
 use fogfun::engine::{Delivery, Engine};
-use fogfun::host::storage::base::{LmdbBase, LmdbReader};
-use fogfun::host::storage::files::FileDisk;
 use fogfun::module::{self, Application, Specification};
 use fogfun::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun::mqtt::codec::{ConnAck, Packet, PublishRef, write, write_publish};
@@ -33,6 +31,8 @@ use fogfun::store::{Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun::value::key_group::Placement;
 use fogfun::worker::NoNotes;
 use fogfun::worker::io::{Broadcast, ConnectorIndex, ShellRequest, WorkerIndex, WorkerInput};
+use fogfun_storage::base::{LmdbBase, LmdbReader};
+use fogfun_storage::files::FileDisk;
 
 pub struct Plan {
     pub workers: usize,

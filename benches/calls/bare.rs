@@ -12,9 +12,9 @@ use fogfun::TypeName;
 use fogfun::engine::Delivery;
 use fogfun::host::event::Event;
 use fogfun::host::http::client::HttpClient;
-use fogfun::host::process::inbox::Inbox;
 use fogfun::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex, Trial};
 use fogfun::worker::io::{WorkerIndex, WorkerInput};
+use fogfun_process::inbox::Inbox;
 
 use super::endpoint::Endpoint;
 use super::{Figures, Load, Mark, document, endpoints};

@@ -12,11 +12,11 @@ use embassy_time::{Duration, Instant};
 use fogfun::engine::Delivery;
 use fogfun::host::event::Event;
 use fogfun::host::http::client::HttpClient;
-use fogfun::host::process::inbox::Inbox;
 use fogfun::mqtt::config::Qos;
 use fogfun::value::{Address, TypeName};
 use fogfun::worker::io::WorkerInput;
 use fogfun::{Context, FunctionError, Module, StatefulFunction, TypedValue, Value as _};
+use fogfun_process::inbox::Inbox;
 
 use super::endpoint::Endpoint;
 use super::{Figures, Load, Mark, document};

@@ -7,10 +7,10 @@ use fogfun_core::admin::{AdminReply, AdminRequest, Status};
 use fogfun_host::commands::repair;
 use fogfun_host::node::start;
 use fogfun_host::operator::admin;
-use fogfun_host::process::logger::printable;
-use fogfun_host::process::platform::platform;
-use fogfun_host::storage::base::under_way;
 use fogfun_module::BoardProfile;
+use fogfun_process::logger::printable;
+use fogfun_process::platform::platform;
+use fogfun_storage::base::under_way;
 
 use super::{Exit, Failure, print_error};
 
@@ -253,7 +253,7 @@ mod tests {
     fn a_question_waits_for_a_node_that_re_executes_itself() {
         use std::io::{BufRead, BufReader, Write};
         let data = tempfile::tempdir().unwrap();
-        let _locked = fogfun_host::storage::files::FileDisk::open(&data.path().join("log")).unwrap();
+        let _locked = fogfun_storage::files::FileDisk::open(&data.path().join("log")).unwrap();
         let path = admin::socket_path(data.path());
         let old = std::os::unix::net::UnixListener::bind(&path).unwrap();
         std::thread::spawn(move || {

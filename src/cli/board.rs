@@ -4,9 +4,9 @@ use std::path::Path;
 
 use argh::FromArgs;
 use fogfun_host::commands::launch::Launch;
-use fogfun_host::process::hardware;
-use fogfun_host::process::platform::platform;
+use fogfun_host::hardware;
 use fogfun_module::{AUTO_BOARD, BoardProfile, Hardware};
+use fogfun_process::platform::platform;
 
 use super::arguments::{Command, Doctor, Program};
 use super::finding::Finding;

@@ -10,7 +10,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::backups::{self, BackupStatus};
 use fogfun_core::admin::status::LinksStatus;
 use fogfun_host::cluster::key::ClusterKey;
-use fogfun_host::process::clock::wall_ms;
+use fogfun_process::clock::wall_ms;
 
 use super::arguments::ClusterCommand;
 use super::data::with_data;

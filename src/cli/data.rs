@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use fogfun_core::admin::wording;
-use fogfun_host::process::platform::platform;
+use fogfun_process::platform::platform;
 
 use super::arguments::{
     ClusterCommand, Command, DlqCommand, FlinkCommand, MessagesCommand, SnapshotCommand, StateCommand,

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_host::node::embedded::Embedded;
 use fogfun_host::node::start::Start;
-use fogfun_host::storage::base::is_of_first_version;
 use fogfun_module::{AUTO_BOARD, Module};
+use fogfun_storage::base::is_of_first_version;
 
 use super::board::fit_to_hardware;
 use super::module_file::ModuleFile;
@@ -117,7 +117,7 @@ impl NodeBuilder {
     fn load(self) -> Result<Start, Failure> {
         let Self { module, data, module_file, board, workers, page, metrics } = self;
         let board = fit_to_hardware(&board, load::board_with(&board, workers)?, &data);
-        let module = fogfun_host::process::panics::locate(module);
+        let module = fogfun_host::panics::locate(module);
         let ModuleFile { name, text, app } = ModuleFile::read(module.embedded(), module_file.as_deref())?;
         let mut application = load::link(module, &name, &text, &board, Some(&data))?;
         application.warnings.iter().for_each(|warning| log::warn!("{warning}"));

@@ -11,9 +11,9 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, FlinkStep, Status};
 use fogfun_core::connector::moving::GATEWAY;
 use fogfun_flink::order;
-use fogfun_host::process::clock::wall_ms;
-use fogfun_host::storage::files::read_small;
 use fogfun_module::{Application, Specification};
+use fogfun_process::clock::wall_ms;
+use fogfun_storage::files::read_small;
 
 use super::arguments::{FlinkCommand, FlinkMove, Serve};
 use super::load::{address, module_text};

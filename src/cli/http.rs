@@ -1,7 +1,7 @@
 //! What `status` says about the module's HTTP ports.
 
 use fogfun_core::admin::status::{HttpRelayStatus, HttpServerStatus};
-use fogfun_host::process::logger::printable;
+use fogfun_process::logger::printable;
 
 use super::words::{count, duration, grouped};
 

@@ -17,9 +17,9 @@ use fogfun_advice::judgement::{Judgement, judge};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording::quoted;
 use fogfun_core::admin::{ConnectorStatus, Status};
-use fogfun_host::process::clock::wall_ms;
-use fogfun_host::process::ram;
+use fogfun_host::ram;
 use fogfun_module::{LoadErrors, Specification};
+use fogfun_process::clock::wall_ms;
 
 use self::folder::{DROP_IN_PATH, VERSIONS_PATH};
 use super::arguments::{Install, Uninstall};

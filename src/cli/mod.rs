@@ -43,8 +43,8 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use fogfun_host::compute::helper::{self, HELPER_COMMAND};
-use fogfun_host::process::logger::printable;
 use fogfun_host::programs::shim::{SHIM_COMMAND, shim};
+use fogfun_process::logger::printable;
 
 use self::arguments::Command;
 use crate::Module;
@@ -84,8 +84,8 @@ impl<E: Into<Box<dyn Error>>> From<E> for Failure {
 /// `docs/reference/commands.md` lists the commands.
 #[must_use]
 pub fn run(module: Module) -> ExitCode {
-    fogfun_host::process::logger::install();
-    let module = fogfun_host::process::panics::locate(module);
+    fogfun_process::logger::install();
+    let module = fogfun_host::panics::locate(module);
     let arguments: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     ExitCode::from(main(module, &arguments) as u8)

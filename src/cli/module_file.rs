@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use fogfun_host::commands::wiring::{self, Review, WiringError};
-use fogfun_host::storage::files::read_small_text;
 use fogfun_module::App;
+use fogfun_storage::files::read_small_text;
 
 use super::{Failure, print_error};
 

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, IsTerminal};
 use std::process::{Command, Stdio};
 
 use fogfun_host::operator::page;
-use fogfun_host::storage::users;
+use fogfun_host::users;
 use fogfun_module::users::Strength;
 
 use super::arguments::Passwd;

@@ -10,9 +10,9 @@ use fogfun_core::connector::moving::{Phase, is_phase_key};
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::Key;
 use fogfun_host::node::snapshot::{Incoming, ReadError};
-use fogfun_host::process::clock::{LocalTime, wall_ms};
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::snapshots::{self, Restored};
+use fogfun_process::clock::{LocalTime, wall_ms};
 
 use super::arguments::{STANDARD_STREAM, SnapshotCommand};
 use super::ask::table;

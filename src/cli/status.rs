@@ -10,9 +10,9 @@ use fogfun_advice::methods::only_skipping;
 use fogfun_advice::probes::{Observation, readiness};
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
 use fogfun_core::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, MethodStatus, Status};
-use fogfun_host::process::clock::{LocalTime, wall_ms};
-use fogfun_host::process::logger::printable;
-use fogfun_host::process::ram;
+use fogfun_host::ram;
+use fogfun_process::clock::{LocalTime, wall_ms};
+use fogfun_process::logger::printable;
 use serde_json::Value;
 
 use super::data::with_data;

@@ -2,7 +2,7 @@
 
 use fogfun_core::admin::{AdminReply, AdminRequest, FlinkStatus, ScheduleStatus, Status, TimerEntry};
 use fogfun_host::operator::admin::to_line;
-use fogfun_host::process::clock::wall_ms;
+use fogfun_process::clock::wall_ms;
 
 use super::arguments::Timers;
 use super::words::duration;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use fogfun_advice::judgement::{Judgement, judge};
 use fogfun_advice::referral;
 use fogfun_core::admin::{AdminRequest, FunctionStatus, Status};
-use fogfun_host::process::clock::wall_ms;
+use fogfun_process::clock::wall_ms;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 

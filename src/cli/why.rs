@@ -5,7 +5,6 @@ mod screen;
 use std::path::Path;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdCalls, Period};
-use fogfun_host::journal;
 use fogfun_host::node::start::require_data;
 use fogfun_host::operator::admin::to_line;
 
@@ -137,7 +136,7 @@ fn erase_journal(data: &Path) -> Result<Exit, Failure> {
     require_data(data)?;
     // A standby refuses this, and has only the files.
     if !ask::journal_job(data, &AdminRequest::JournalErase)? {
-        journal::erase(data)?;
+        fogfun_journal::erase(data)?;
     }
     print("The journal is erased.");
     Ok(Exit::Done)

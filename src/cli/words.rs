@@ -1,7 +1,7 @@
 //! Formats times, counts and sizes for display.
 
 pub(super) use fogfun_core::admin::wording::{count, duration, grouped};
-use fogfun_host::process::clock::LocalTime;
+use fogfun_process::clock::LocalTime;
 
 /// `512 bytes`, `13 KB`, `1.2 MB`.
 pub(super) fn bytes(number: u64) -> String {

@@ -10,9 +10,8 @@ use fogfun_core::compute::message::Outcome;
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, Parcel};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_engine::Delivery;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
-
-use crate::process::inbox::Inbox;
 
 #[derive(Debug)]
 pub enum Event {

@@ -22,17 +22,21 @@
 
 fogfun_core::tiny_limits_in_tests!();
 
+pub mod clock_file;
 pub mod cluster;
 pub mod commands;
 pub mod compute;
 pub mod connections;
 pub mod dry_run;
 pub mod event;
+pub mod hardware;
 pub mod http;
-pub mod journal;
 pub mod node;
+pub mod notes;
 pub mod operator;
-pub mod process;
+pub mod panics;
 pub mod programs;
+pub mod ram;
+pub mod sensors;
 pub mod snapshots;
-pub mod storage;
+pub mod users;

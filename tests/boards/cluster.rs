@@ -11,10 +11,10 @@ use std::path::Path;
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
-use fogfun::host::storage::base::LmdbBase;
 use fogfun::state::base::BaseRead;
 use fogfun::state::key::Key;
 use fogfun::store::Base;
+use fogfun_storage::base::LmdbBase;
 
 use crate::support;
 use crate::support::boards::{self, serving, wait_for_equal_copies};

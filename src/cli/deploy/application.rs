@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use fogfun_host::commands::wiring::keep_declarations;
-use fogfun_host::storage::files::read_small;
 use fogfun_module::Specification;
+use fogfun_storage::files::read_small;
 
 use super::env_file::{VARIABLES_FILE, Variables, is_portable};
 use super::facts::{Facts, newest};

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use fogfun_host::cluster::key::ClusterKey;
-use fogfun_host::storage::users::random_password;
+use fogfun_host::users::random_password;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::application::Application;

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 
 use fogfun_advice::judgement::THIS_BOARD;
 use fogfun_core::admin::wording::quoted;
-use fogfun_host::process::clock::wall_ms;
+use fogfun_process::clock::wall_ms;
 
 use super::calls::Call;
 use super::facts::{Facts, Role};

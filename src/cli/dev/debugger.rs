@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use fogfun_host::process::logger::printable;
+use fogfun_process::logger::printable;
 
 use super::keyboard::TICK;
 use crate::cli::terminal::put;

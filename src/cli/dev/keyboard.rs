@@ -5,7 +5,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use async_signal::{Signal, Signals};
-use fogfun_host::process::{NoThread, spawn_thread};
+use fogfun_process::{NoThread, spawn_thread};
 use smol::stream::StreamExt;
 
 use crate::cli::Failure;

@@ -33,9 +33,9 @@ use std::time::Instant;
 
 use fogfun_core::admin::wording::with_data;
 use fogfun_host::commands::wiring::Review;
-use fogfun_host::storage::dev_mark;
 use fogfun_http::egress::EgressConfig;
 use fogfun_module::{BoardProfile, Module, Specification, without_origins};
+use fogfun_storage::dev_mark;
 
 use self::edits::Edits;
 use self::files::Files;

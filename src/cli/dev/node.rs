@@ -8,7 +8,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::status::Status;
 use fogfun_host::operator::admin;
 use fogfun_host::programs::DEV_VARIABLE;
-use fogfun_host::storage::dev_mark;
+use fogfun_storage::dev_mark;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::debugger::Debugger;

@@ -12,12 +12,12 @@ use fogfun_core::value::TypeName;
 use fogfun_host::commands::console::Console;
 use fogfun_host::connections::mqtt_client::as_client_of;
 use fogfun_host::dry_run::typed_record;
-use fogfun_host::process::{NoThread, spawn_thread};
 use fogfun_module::{Declared, Specification};
 use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::{Broker, Role, SessionConfig, Subscription};
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_mqtt::topic::check_topic_name;
+use fogfun_process::{NoThread, spawn_thread};
 use fogfun_schedule::SchedulesConfig;
 use smol::channel::Sender;
 

@@ -12,10 +12,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use fogfun_host::commands::console::end_session;
-use fogfun_host::storage::dev_mark;
-use fogfun_host::storage::files::FileDisk;
 use fogfun_module::Declared;
 use fogfun_mqtt::config::SessionConfig;
+use fogfun_storage::dev_mark;
+use fogfun_storage::files::FileDisk;
 
 use crate::cli::{print, print_error};
 

@@ -11,7 +11,7 @@ use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::moving::GATEWAY;
 use fogfun_host::commands::examine::{Broker, Storage};
 use fogfun_host::connections::mqtt_client::ClientError;
-use fogfun_host::process::ram;
+use fogfun_host::ram;
 use fogfun_http::egress::{BodyFormat, Cause, EgressConfig, Outcome};
 use fogfun_kafka::config::KafkaConfig;
 use fogfun_kafka::{Unusable, Usable};

@@ -17,10 +17,11 @@ use fogfun_host::connections::kafka_probe;
 use fogfun_host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
 use fogfun_host::http::egress;
 use fogfun_host::node::start;
-use fogfun_host::process::platform::platform;
-use fogfun_host::process::{clock, sensors};
+use fogfun_host::sensors;
 use fogfun_http::egress::{EgressConfig, REQUESTS_MAX};
 use fogfun_module::{BoardProfile, Specification};
+use fogfun_process::clock;
+use fogfun_process::platform::platform;
 use fogfun_store::io::WITHOUT_LOG;
 
 use super::arguments::Doctor;
@@ -155,7 +156,7 @@ fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
         judge::memory_groups(examine::has_memory_groups(), examine::command_line_file(), &platform),
         judge::temperature(sensors.temperature_milli),
         judge::power(&sensors),
-        judge::page_size(examine::page_bytes()),
+        judge::page_size(fogfun_process::page_bytes()),
     ];
     let connections = specification.map_or(0, connections);
     let config = specification.and_then(|it| it.listener.as_deref());

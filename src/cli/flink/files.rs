@@ -10,9 +10,9 @@ use fogfun_flink::files::{self, MODULE, Serving};
 use fogfun_flink::{Deployment, Edge, next_name, topics};
 use fogfun_host::commands::launch::{Launch, as_node};
 use fogfun_host::connections::kafka_probe::prepare_topic;
-use fogfun_host::process::clock::wall_ms;
-use fogfun_host::process::platform::platform;
-use fogfun_host::storage::files::read_small_text;
+use fogfun_process::clock::wall_ms;
+use fogfun_process::platform::platform;
+use fogfun_storage::files::read_small_text;
 
 use super::{active, gateway, link};
 use crate::Module;

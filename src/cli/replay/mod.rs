@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::journal::GapCause;
 use fogfun_host::commands;
-use fogfun_host::journal::excerpt::Excerpt;
-use fogfun_host::journal::stretch::{Checker, Stretch};
 use fogfun_host::node::start::require_data;
-use fogfun_host::process::clock::wall_ms;
-use fogfun_host::storage::files::{read_small, replace_file_with};
+use fogfun_journal::excerpt::Excerpt;
+use fogfun_journal::stretch::{Checker, Stretch};
 use fogfun_module::{Application, Specification};
+use fogfun_process::clock::wall_ms;
+use fogfun_storage::files::{read_small, replace_file_with};
 use fogfun_worker::replay::Side;
 
 use super::arguments::Replay;

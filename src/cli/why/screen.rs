@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, windows};
-use fogfun_host::process::clock::wall_ms;
+use fogfun_process::clock::wall_ms;
 
 use crate::cli::terminal::{BOLD, Colour, FAINT, RED, YELLOW, fit, paint};
 use crate::cli::words::{count, duration};

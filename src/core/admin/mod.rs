@@ -34,6 +34,7 @@ use crate::admin::reasons::FailedCall;
 
 mod alarm_kind;
 pub mod backups;
+pub mod busy;
 mod catalogue;
 mod counter;
 mod dead_letter_kind;

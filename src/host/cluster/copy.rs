@@ -24,13 +24,12 @@ use bytes::Bytes;
 use fogfun_cluster::repair::Repairs;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseError;
+use fogfun_process::spawn_thread;
+use fogfun_storage::base::{LmdbBase, LmdbReader, decode_mark};
+use fogfun_storage::files::{sync_directory, unless_missing};
 use fogfun_store::part::{Copy, PART_BYTES, Part};
 use fogfun_store::{Base, Disk, Store};
 use serde::{Deserialize, Serialize};
-
-use crate::process::spawn_thread;
-use crate::storage::base::{LmdbBase, LmdbReader, decode_mark};
-use crate::storage::files::{sync_directory, unless_missing};
 
 #[derive(Debug)]
 pub enum CopyJob {

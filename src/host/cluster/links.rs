@@ -31,6 +31,9 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::LinkFailure;
 use fogfun_core::admin::status::{LinkStatus, LinksStatus};
 use fogfun_core::limits::Limit;
+use fogfun_process::bell::Bell;
+use fogfun_process::clock;
+use fogfun_process::inbox::Inbox;
 pub use rivals::Rival;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConfig, ServerConfig};
@@ -39,9 +42,7 @@ use super::connection::{Connection, link_failure};
 use super::handshake::Handshake;
 use super::key::ClusterKey;
 use super::peers::{Peer, Resolved};
-use crate::process::bell::Bell;
-use crate::process::inbox::Inbox;
-use crate::process::{clock, sensors};
+use crate::sensors;
 
 /// The largest frame, which must hold a whole epoch. Memory is allocated only as the bytes arrive.
 pub const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -24,6 +24,8 @@ use fogfun_cluster::{
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind};
 use fogfun_core::compute::message::Message as ComputeMessage;
+use fogfun_process::clock::{monotonic_micros, now, wall_ms};
+use fogfun_process::inbox::Inbox;
 use fogfun_store::StoreStatus;
 pub use names::Names;
 use view::View;
@@ -32,8 +34,6 @@ use super::copy::{CopyJob, CopyOutput};
 use super::links::{LinkEvent, Links};
 use super::replace::{keep_failure, keep_served, keep_takeovers};
 use super::routes::Routes;
-use crate::process::clock::{monotonic_micros, now, wall_ms};
-use crate::process::inbox::Inbox;
 
 mod admission;
 mod boards;
@@ -63,8 +63,13 @@ pub enum Order {
     Stop,
 }
 
-impl Inbox<Order> {
-    pub fn input(&self, input: impl Into<MemberInput>) {
+/// The inbox of the member's thread.
+pub trait MemberInbox {
+    fn input(&self, input: impl Into<MemberInput>);
+}
+
+impl MemberInbox for Inbox<Order> {
+    fn input(&self, input: impl Into<MemberInput>) {
         self.push(Order::Member(input.into()));
     }
 }

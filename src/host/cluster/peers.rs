@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::reasons::LinkFailure;
 use fogfun_core::backoff::Backoff;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::last_addresses;
+use fogfun_process::spawn_thread;
 
 use super::CLUSTER_PORT;
-use crate::process::inbox::Inbox;
-use crate::process::last_addresses;
-use crate::process::spawn_thread;
 
 /// A name or address with a port. A name may resolve to several boards, including this one.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use crate::process::clock::monotonic_micros;
+use fogfun_process::clock::monotonic_micros;
 
 /// Set when a stop signal has arrived.
 static IS_TO_END: AtomicBool = AtomicBool::new(false);

@@ -20,12 +20,11 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::{Address, Builtin, TypedValue, Value};
 use fogfun_core::wiring::Wiring;
+use fogfun_journal::stretch::Stretch;
 use fogfun_kafka::config::{KafkaConfig, Topic};
 use fogfun_module::Application;
 use fogfun_mqtt::config::{Retained, SessionConfig, Subscription};
 use fogfun_mqtt::connector::recorded::decode_again;
-
-use crate::journal::stretch::Stretch;
 
 const NOTES_MAX: usize = 20;
 

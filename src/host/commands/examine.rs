@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 pub use broker::{Broker, broker};
 
-use crate::process::ram;
+use crate::ram;
 
 /// How long the storage test writes and syncs pages.
 pub const SYNC_TIME: Duration = Duration::from_secs(2);
@@ -81,12 +81,6 @@ pub fn free_bytes(directory: &Path) -> io::Result<u64> {
     Ok(status.f_bavail.saturating_mul(status.f_frsize))
 }
 
-pub fn page_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/smaps").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("KernelPageSize:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib * 1024)
-}
-
 /// The process's limit of open files; `None` if unlimited.
 pub fn descriptors_max() -> Option<u64> {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current
@@ -134,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_machine_says_something() {
-        assert!(page_bytes().is_some_and(|bytes| bytes.is_power_of_two() && bytes >= 4096));
+        assert!(fogfun_process::page_bytes().is_some_and(|bytes| bytes.is_power_of_two() && bytes >= 4096));
         let directory = tempfile::tempdir().unwrap();
         assert!(free_bytes(directory.path()).is_ok());
         assert_eq!(nearest(&directory.path().join("a/b")).as_deref(), Some(directory.path()));

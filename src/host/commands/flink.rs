@@ -18,6 +18,10 @@ use fogfun_flink::serve::{Endpoint, Exchange, Next};
 use fogfun_http::server::answer;
 use fogfun_http::server::request::{Refusal, refuse_pages};
 use fogfun_module::{Application, UnfitForFlink};
+use fogfun_process::inbox::Inbox;
+use fogfun_process::notify::Supervisor;
+use fogfun_process::{clock, signals};
+use fogfun_storage::files::PathError;
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use smol::lock::Semaphore;
@@ -28,10 +32,6 @@ use crate::event::Event;
 use crate::http::client::HttpClient;
 use crate::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use crate::operator::alarms::Alarms;
-use crate::process::inbox::Inbox;
-use crate::process::notify::Supervisor;
-use crate::process::{clock, signals};
-use crate::storage::files::PathError;
 
 /// Serves until SIGTERM or SIGINT. Flink repeats the requests that are under way then.
 pub fn serve(

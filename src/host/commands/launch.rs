@@ -7,10 +7,10 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+use fogfun_storage::files::become_owner;
 use rustix::net::sockopt::socket_peercred;
 
 use crate::operator::admin;
-use crate::storage::files::become_owner;
 
 /// The arguments, variables and working directory of a running node.
 pub struct Launch {

@@ -17,17 +17,17 @@ use std::time::{Duration, Instant};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::BoardProfile;
 use fogfun_module::renew;
+use fogfun_process::clock::{utc, wall_ms};
+use fogfun_storage::base::{DATA, LmdbBase};
+use fogfun_storage::files::{
+    self, DirectoryError, FileDisk, OwnerError, PathError, private, sync_directory, unless_missing,
+};
+use fogfun_storage::salvage::{Salvage, SalvageError};
+use fogfun_storage::survey::{Boards, Survey, survey};
 use fogfun_store::{Base, Store, give_up_log};
 
 use crate::node::error::NoData;
 use crate::node::{start, threads};
-use crate::process::clock::{utc, wall_ms};
-use crate::storage::base::{DATA, LmdbBase};
-use crate::storage::files::{
-    self, DirectoryError, FileDisk, OwnerError, PathError, private, sync_directory, unless_missing,
-};
-use crate::storage::salvage::{Salvage, SalvageError};
-use crate::storage::survey::{Boards, Survey, survey};
 
 /// What `doctor` finds in the base of a stopped node.
 pub enum Condition {

@@ -12,7 +12,9 @@ use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
+use fogfun_journal::stretch::Stretch;
 use fogfun_module::{Application, BoardProfile};
+use fogfun_storage::base::LmdbBase;
 use fogfun_worker::replay::{Replay, ReplayShell, Report};
 use fogfun_worker::{Worker, WorkerConfig};
 use smol::LocalExecutor;
@@ -20,10 +22,8 @@ use smol::LocalExecutor;
 use super::conversion::Conversion;
 use super::trial::with_programs_in;
 use crate::http::client::HttpClient;
-use crate::journal::stretch::Stretch;
+use crate::notes::NotesFile;
 use crate::programs::Programs;
-use crate::storage::base::LmdbBase;
-use crate::storage::notes::NotesFile;
 
 /// The worker cannot evict, so this bounds the states of all ids of a stretch.
 const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;

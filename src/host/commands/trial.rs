@@ -16,16 +16,16 @@ use fogfun_core::value::Address;
 use fogfun_core::wiring::Binding;
 use fogfun_core::wiring::Wiring;
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::runtime;
+use fogfun_storage::files::PathError;
 use smol::LocalExecutor;
 
 use crate::connections::timeout::timeout;
 use crate::event::Event;
 use crate::http::client::HttpClient;
 use crate::http::declaration::check_name;
-use crate::process::inbox::Inbox;
-use crate::process::runtime;
 use crate::programs::{NotStarted, Programs};
-use crate::storage::files::PathError;
 
 /// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -16,13 +16,13 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use fogfun_core::limits::MODULE_BYTES_MAX;
+use fogfun_process::spawn_thread;
+use fogfun_storage::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::process::spawn_thread;
 use crate::programs::interpreter;
 use crate::programs::shim::SHIM_COMMAND;
-use crate::storage::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
 
 const KEPT_NAME: &str = "wiring";
 const DECLARATIONS_NAME: &str = "declarations";

@@ -15,10 +15,9 @@ use std::os::unix::net::UnixStream;
 use fogfun_core::compute::helper::Helper;
 use fogfun_core::limits::EFFECTS_BYTES_MAX;
 use fogfun_module::{Application, Module, Specification};
+use fogfun_process::clock::monotonic_micros;
+use fogfun_storage::files::read_small;
 use rustix::process::{Signal, set_parent_process_death_signal};
-
-use crate::process::clock::monotonic_micros;
-use crate::storage::files::read_small;
 
 /// The hidden command that runs this program as a helper.
 pub const HELPER_COMMAND: &str = "compute-helper";

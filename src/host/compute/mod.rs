@@ -27,14 +27,13 @@ use fogfun_core::admin::status::{ComputeStatus, FunctionRate};
 use fogfun_core::compute::Mode;
 use fogfun_core::compute::message::{Message, Outcome};
 use fogfun_core::value::key_group::WorkerIndex;
+use fogfun_process::bell::Bell;
+use fogfun_process::clock::now;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::{AbortOnPanic, spawn_thread};
+use fogfun_storage::files;
 use process::Process;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-
-use crate::process::bell::Bell;
-use crate::process::clock::now;
-use crate::process::inbox::Inbox;
-use crate::process::{AbortOnPanic, spawn_thread};
-use crate::storage::files;
 
 /// The option `--compute`, and what a helper needs to link the application.
 #[derive(Default)]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::remote::url::Server;
+use fogfun_process::last_addresses;
 use rustix::net::sockopt;
 use rustls::ClientConfig;
 use smol::Async;
@@ -17,7 +18,6 @@ use smol::Async;
 use super::stream::Stream;
 use super::timeout::timeout;
 use super::tls;
-use crate::process::last_addresses;
 
 /// Connects to `server` within `time_max`, with TLS if `tls` yields a configuration.
 pub(crate) async fn open(

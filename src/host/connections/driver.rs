@@ -14,12 +14,12 @@ use fogfun_core::admin::status::HostStatus;
 use fogfun_core::connector::io::Parcel;
 use fogfun_core::value::TypedValue;
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
 use smol::LocalExecutor;
 
 use super::reactor::Reactor;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 /// What a driver is created with.
 pub struct DriverStart<'a> {

@@ -22,6 +22,7 @@ use fogfun_module::{Application, Specification};
 use fogfun_mqtt::client::farewell::Former;
 use fogfun_mqtt::config::Broker;
 use fogfun_mqtt::listener::ListenerConfig;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{Leaving, WorkerIndex, WorkerInput};
 use smol::{LocalExecutor, Task, Timer};
 
@@ -29,7 +30,6 @@ use super::dial;
 use super::listener::relay::Relay;
 use super::mqtt_client::{ClientError, Dialer};
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 /// The timeout from opening the socket to CONNACK.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);

@@ -9,6 +9,7 @@ pub mod kafka_probe;
 pub mod listener;
 pub mod mqtt_client;
 pub mod network;
+pub(crate) mod pubrec;
 pub mod reactor;
 pub(super) mod relay_probe;
 pub(super) mod relaying;

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use fogfun_core::connector::io::Peer;
 use fogfun_mqtt::client::session::ConnectionNumber;
 use fogfun_mqtt::config::Broker;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
 use smol::{LocalExecutor, Task};
 
@@ -28,7 +29,6 @@ use self::connection::{Connection, READ_BYTES, peer_of};
 pub(crate) use self::connection::{open, open_peer, read_password};
 use super::reactor::Reactor;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 /// The most bytes that may wait for a broker to read them. Beyond that, the connection is closed and counted.
 pub const OUTGOING_BYTES_MAX: usize = 8 * 1024 * 1024;

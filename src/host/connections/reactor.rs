@@ -24,9 +24,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
+use fogfun_process::bell::Bell;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-
-use crate::process::bell::Bell;
 
 /// How long a busy thread may go without a look at its sockets. Chosen: about one turn of the shell.
 const BUSY_TIME_MAX: Duration = Duration::from_micros(500);

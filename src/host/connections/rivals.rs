@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use fogfun_module::{Declared, Specification};
 use fogfun_mqtt::codec::Connect;
 use fogfun_mqtt::config::SessionConfig;
+use fogfun_process::spawn_thread;
 use smol::Timer;
 use smol::channel::{Receiver, Sender, TryRecvError};
 
 use super::mqtt_client::{ClientError, Dialer};
-use crate::process::spawn_thread;
 
 /// Holds each of the cluster's client ids on a thread of its own. Once this is dropped, none connects again.
 pub(crate) struct BrokerWatch {

@@ -24,14 +24,14 @@ use fogfun_core::connector::io::{ConnectorIndex, Parcel};
 use fogfun_http::config::HttpConfig;
 use fogfun_kafka::config::{KafkaConfig, LATEST, Role, Start};
 use fogfun_module::Application;
+use fogfun_process::logger::printable;
+use fogfun_process::{NoThread, spawn_thread};
 
 pub use self::stand_in::typed_record;
 use self::stand_in::{Line, StandInConfig};
 use self::subscriber::Subscriber;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::mqtt_client::as_client_of;
-use crate::process::logger::printable;
-use crate::process::{NoThread, spawn_thread};
 
 /// Changes `application` as the table above says.
 pub fn prepare(application: &mut Application) -> Result<(), NoFreePort> {

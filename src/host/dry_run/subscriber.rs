@@ -13,11 +13,11 @@ use fogfun_module::Declared;
 use fogfun_mqtt::codec::{ConnAck, Connect, Filter, Packet, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
 use fogfun_mqtt::routes::{self, WidestFilter};
+use fogfun_process::inbox::Inbox;
 
 use super::stand_in::Connection;
 use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// The codes of CONNACK for "bad user name or password" and "not authorized", in MQTT 3.1.1 and 5.

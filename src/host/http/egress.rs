@@ -26,6 +26,9 @@ use fogfun_http::client::{Failure, redirect};
 use fogfun_http::egress::{
     Answered, BodyFormat, Cause, EgressConfig, Filled, Mask, OWN_HEADERS, Outcome, REQUESTS_MAX, Request,
 };
+use fogfun_process::clock::wall_ms;
+use fogfun_process::inbox::Inbox;
+use fogfun_storage::files::read_small;
 use hyper::{Method, Response};
 use smol::LocalExecutor;
 
@@ -33,10 +36,7 @@ use super::client::{HttpClient, Route};
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::{dial, tls};
 use crate::event::Event;
-use crate::process::clock::wall_ms;
-use crate::process::inbox::Inbox;
 use crate::programs::is_under_dev;
-use crate::storage::files::read_small;
 
 pub(crate) fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     let configs = node.application.of_kind::<EgressConfig>().into_iter();

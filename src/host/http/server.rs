@@ -30,6 +30,7 @@ use fogfun_http::server::request::Refusal;
 use fogfun_http::server::{
     BODY_BYTES_MAX, CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, TOO_MANY_CONNECTIONS, Times,
 };
+use fogfun_process::inbox::Inbox;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::rt::Sleep;
 use hyper::server::conn::http1::Builder;
@@ -45,7 +46,6 @@ use crate::connections::accept::serve_clients;
 use crate::connections::stream::Stream;
 use crate::connections::timeout::timeout;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 /// A server for any number of ports, which share its bounds.
 pub(crate) struct HttpServer {

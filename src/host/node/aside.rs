@@ -15,11 +15,11 @@ use std::io;
 use std::path::Path;
 
 use fogfun_core::admin::AlarmKind;
+use fogfun_process::clock::{utc, wall_ms};
+use fogfun_storage::files::{FileDisk, create_directory, replace_file, sync_directory, unless_missing};
 use fogfun_store::Disk;
 
 use crate::cluster::outside::LEFT_BEHIND;
-use crate::process::clock::{utc, wall_ms};
-use crate::storage::files::{FileDisk, create_directory, replace_file, sync_directory, unless_missing};
 
 /// Tells the next start to give up at least this many committed entries. If the marker cannot be written, the
 /// member finds the contradiction again.

@@ -3,9 +3,10 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use fogfun_process::notify::Supervisor;
+
 use super::error::RunError;
 use super::pause::wait_at_most;
-use crate::process::notify::Supervisor;
 
 /// Waits for the store's thread, which has been told to end. Fails if the disk hangs.
 pub(super) fn wait_for_store(store: &JoinHandle<()>) -> Result<(), RunError> {

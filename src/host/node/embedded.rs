@@ -3,12 +3,13 @@
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
+use fogfun_process::inbox::Inbox;
+use fogfun_process::{AbortOnPanic, NoThread};
+
 use super::error::RunError;
 use super::start::{Purpose, Start, assemble};
 use super::threads::Teardown;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
-use crate::process::{AbortOnPanic, NoThread};
 
 #[derive(Debug)]
 pub struct Embedded {

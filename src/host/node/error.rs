@@ -5,12 +5,11 @@ use std::path::PathBuf;
 
 use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::state::base::BaseError;
+use fogfun_process::NoThread;
+use fogfun_process::platform::platform;
+use fogfun_storage::files::{DirectoryError, OwnerError, PathError};
 use fogfun_store::OpenError;
 use fogfun_store::part::NotTruncated;
-
-use crate::process::NoThread;
-use crate::process::platform::platform;
-use crate::storage::files::{DirectoryError, OwnerError, PathError};
 
 /// Why a node does not start, stops by itself, or does not stop cleanly.
 #[derive(Debug, thiserror::Error)]

@@ -25,6 +25,13 @@ use fogfun_cluster::{
 use fogfun_core::backoff::ticks;
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::Application;
+use fogfun_process::clock::{Clock, now, wall_ms};
+use fogfun_process::inbox::Inbox;
+use fogfun_process::notify::{StartProgress, Supervisor};
+use fogfun_process::signals::Reload;
+use fogfun_process::{AbortOnPanic, NoThread, last_addresses, spawn_thread};
+use fogfun_storage::base::{LmdbBase, LmdbReader};
+use fogfun_storage::files::FileDisk;
 use fogfun_store::{Recovered, Store};
 use fogfun_worker::Suspect;
 use smol::LocalExecutor;
@@ -39,8 +46,10 @@ use super::snapshot::Source;
 use super::start::{self, Services, Start};
 use super::threads::{self, StoreJob, StorePath};
 use super::{closing, readiness};
+use crate::clock_file;
 use crate::cluster::copy::{self, Copier};
 use crate::cluster::key::ClusterKey;
+use crate::cluster::member::MemberInbox;
 use crate::cluster::member::{MemberThread, Names, Order, Wiring};
 use crate::cluster::{outside, replace};
 use crate::compute;
@@ -49,15 +58,8 @@ use crate::connections::listener::relay::Relay;
 use crate::connections::relay_probe::{Relayed, probe};
 use crate::http::ingress::relay::HttpRelay;
 use crate::operator::{admin, page};
-use crate::process::clock::{Clock, now, wall_ms};
-use crate::process::inbox::Inbox;
-use crate::process::notify::{StartProgress, Supervisor};
-use crate::process::signals::Reload;
-use crate::process::{AbortOnPanic, NoThread, last_addresses, sensors, spawn_thread};
 use crate::programs::Programs;
-use crate::storage::base::{LmdbBase, LmdbReader};
-use crate::storage::clock_file;
-use crate::storage::files::FileDisk;
+use crate::sensors;
 
 /// The cluster options of this board.
 pub struct ClusterOptions {

@@ -7,6 +7,7 @@ use fogfun_core::admin::{AlarmKind, NameCheck};
 use fogfun_core::wiring::Wiring;
 use fogfun_engine::Delivery;
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
 use smol::channel::{Receiver, Sender};
 use smol::{LocalExecutor, Task};
@@ -15,7 +16,6 @@ use crate::connections::timeout::timeout;
 use crate::event::Event;
 use crate::http::client::HttpClient;
 use crate::http::declaration::check_name;
-use crate::process::inbox::Inbox;
 
 /// The handle of the task that asks the programs, which ends with it.
 pub(super) struct NameChecks {

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use fogfun_core::function::{AsyncOperation, panicked};
 use fogfun_core::value::TypedValue;
 use fogfun_engine::Delivery;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{OperationNumber, WorkerIndex, WorkerInput};
 use smol::LocalExecutor;
 
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 /// Starts an operation. Its result arrives as a [`WorkerInput::Operated`].
 pub(crate) fn begin(

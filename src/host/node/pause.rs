@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AdminReply;
+use fogfun_storage::files::FileDisk;
 
 use crate::cluster::replace;
-use crate::storage::files::FileDisk;
 
 /// What a running node with a damaged base answers to `doctor --accept`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,16 +19,17 @@ use fogfun_flink::{FlinkConfig, LaggingBoards};
 use fogfun_module::Application;
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_mqtt::listener::io::Input;
+use fogfun_process::inbox::Inbox;
+use fogfun_storage::files::hash;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
+use crate::cluster::member::MemberInbox;
 use crate::cluster::member::Order;
 use crate::connections::listener::input_event;
 use crate::event::Event;
 use crate::operator::admin;
-use crate::process::inbox::Inbox;
 use crate::programs::fingerprint::{of_binary, of_programs};
-use crate::storage::files::hash;
 
 /// Starts a task that outlasts this board's time as a standby.
 pub(super) fn watch(

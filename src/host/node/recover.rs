@@ -11,13 +11,13 @@ use fogfun_cluster::LifeWatch;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::{failpoint, spawn_thread};
 use smol::channel::Sender;
 
 use crate::cluster::member::Order;
 use crate::connections::rivals::{BrokerWatch, Finding};
 use crate::operator::admin;
-use crate::process::inbox::Inbox;
-use crate::process::{failpoint, spawn_thread};
 
 /// Begins the watch, and returns at once.
 pub(super) fn begin(orders: &Arc<Inbox<Order>>, application: &Arc<Application>, answer: Sender<AdminAnswer>) {

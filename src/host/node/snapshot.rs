@@ -23,6 +23,9 @@ use fogfun_core::state::base::BaseError;
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::group_number;
 use fogfun_core::value::key_group::named;
+use fogfun_process::clock::wall_ms;
+use fogfun_process::spawn_thread;
+use fogfun_storage::base::{LmdbReader, decode_mark};
 use fogfun_store::audit::{self, weight};
 use fogfun_store::part::{PART_BYTES, Part};
 use fogfun_store::{Mark, StoreStatus, sealed};
@@ -31,9 +34,6 @@ use super::kept::Kept;
 use super::threads::{StoreJob, StorePath};
 use super::view::View;
 use crate::operator::admin;
-use crate::process::clock::wall_ms;
-use crate::process::spawn_thread;
-use crate::storage::base::{LmdbReader, decode_mark};
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
@@ -324,10 +324,10 @@ pub enum ReadError {
 
 #[cfg(test)]
 mod tests {
+    use fogfun_storage::base::LmdbBase;
     use fogfun_store::StoreLimits;
 
     use super::*;
-    use crate::storage::base::LmdbBase;
 
     #[test]
     fn a_node_that_has_nothing_yet_has_a_snapshot() {
@@ -348,9 +348,8 @@ mod tests {
     #[test]
     fn a_view_with_a_pending_fold_reads_as_the_base_does_after_that_fold() {
         use fogfun_core::state::key::Key;
+        use fogfun_storage::files::FileDisk;
         use fogfun_store::{LogEntry, Store, StoreCommand};
-
-        use crate::storage::files::FileDisk;
         let directory = tempfile::tempdir().unwrap();
         let disk = FileDisk::open(&directory.path().join("log")).unwrap();
         let (base, reader) = LmdbBase::open(&directory.path().join("base"), 1 << 26).unwrap();

@@ -28,7 +28,18 @@ use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::start::{Blueprint, Replay};
 use fogfun_engine::time::Readings;
 use fogfun_engine::{Delivery, Engine};
+use fogfun_journal::Journal;
 use fogfun_module::Application;
+use fogfun_process::clock::{Clock, proven_wall_ms};
+use fogfun_process::inbox::Inbox;
+use fogfun_process::notify::{StartProgress, Supervisor};
+use fogfun_process::platform::platform;
+use fogfun_process::signals::Reload;
+use fogfun_process::{NoThread, allocator, failpoint, runtime};
+use fogfun_storage::base::{DATA, LmdbBase, LmdbReader};
+use fogfun_storage::dev_mark;
+use fogfun_storage::files::{self, FileDisk, LOCK_WAIT_MAX, PathError, create_directory};
+use fogfun_storage::survey::{Boards, Survey, survey};
 use fogfun_store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::error::{NoData, RunError};
@@ -40,25 +51,16 @@ use super::threads::{self, StorePath, Teardown};
 use super::view::View;
 use super::watchdog::Watchdog;
 use super::{aside, closing};
+use crate::clock_file;
 use crate::cluster::{copy, outside};
 use crate::compute::{self, Compute, Report};
 use crate::connections::listener::Ports;
 use crate::event::{Event, Paths};
-use crate::journal::Journal;
+use crate::notes::NotesFile;
 use crate::operator::admin;
 use crate::operator::metrics::MetricsPort;
-use crate::process::clock::{Clock, proven_wall_ms};
-use crate::process::inbox::Inbox;
-use crate::process::notify::{StartProgress, Supervisor};
-use crate::process::platform::platform;
-use crate::process::signals::Reload;
-use crate::process::{NoThread, allocator, failpoint, ram, runtime};
 use crate::programs::is_under_dev;
-use crate::storage::base::{DATA, LmdbBase, LmdbReader};
-use crate::storage::files::{self, FileDisk, LOCK_WAIT_MAX, PathError, create_directory};
-use crate::storage::notes::NotesFile;
-use crate::storage::survey::{Boards, Survey, survey};
-use crate::storage::{clock_file, dev_mark};
+use crate::ram;
 
 pub struct Start {
     pub application: Arc<Application>,

@@ -17,6 +17,10 @@ use fogfun_engine::Delivery;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::start::Replay;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
+use fogfun_process::clock::Clock;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::{AbortOnPanic, allocator, spawn_thread};
+use fogfun_storage::base::LmdbReader;
 use fogfun_store::{Base, Disk, Recovered, Store, StoreCommand, StoreEvent, StoreStatus};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
@@ -25,11 +29,7 @@ use super::pause::{DamagedBaseReply, Pause};
 use super::view::View;
 use super::watchdog::Watchdog;
 use crate::event::{Event, Paths};
-use crate::process::clock::Clock;
-use crate::process::inbox::Inbox;
-use crate::process::{AbortOnPanic, allocator, spawn_thread};
-use crate::storage::base::LmdbReader;
-use crate::storage::notes::WorkerNotes;
+use crate::notes::WorkerNotes;
 
 /// The maximum number of invocations between two polls of the inbox. More starves the sockets; fewer wastes
 /// polls.

@@ -19,10 +19,10 @@ use fogfun_kafka::config::KafkaConfig;
 use fogfun_module::{Declared, Specification};
 use fogfun_mqtt::codec::Connect;
 use fogfun_mqtt::config::SessionConfig;
+use fogfun_process::detach;
 
 use crate::connections::mqtt_client::{ClientError, Dialer};
 use crate::connections::{dial, kafka_probe, network};
-use crate::process::detach;
 
 /// The brokers and endpoints that a board probes.
 pub(super) struct Prober {

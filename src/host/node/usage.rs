@@ -26,6 +26,7 @@ use fogfun_core::value::TypeName;
 use fogfun_core::wiring::Binding;
 use fogfun_core::wiring::Wiring;
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
 use smol::channel::{Receiver, Sender};
 use smol::{LocalExecutor, Task, Timer};
@@ -36,7 +37,6 @@ use crate::event::Event;
 use crate::http::client::HttpClient;
 use crate::http::declaration::declaration_call;
 use crate::operator::admin;
-use crate::process::inbox::Inbox;
 
 /// The shell's handle of the task, which ends with it.
 pub(super) struct Usage {

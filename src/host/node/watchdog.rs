@@ -13,10 +13,11 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::process::clock::monotonic_micros;
-use crate::process::notify::Supervisor;
-use crate::process::spawn_thread;
-use crate::storage::notes::NotesFile;
+use fogfun_process::clock::monotonic_micros;
+use fogfun_process::notify::Supervisor;
+use fogfun_process::spawn_thread;
+
+use crate::notes::NotesFile;
 
 /// Notifications per watchdog interval, so that the service manager may miss one or two.
 pub const FEEDS_PER_INTERVAL: u32 = 3;
@@ -220,7 +221,6 @@ impl Feeder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::notify::{heard, listen_in};
 
     fn mark(turns: u64) -> Mark {
         Mark { turns, is_invoking: false }
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_worker_that_does_not_turn_starves_the_service_manager() {
-        let supervisor = Supervisor::default().with_watchdog(Duration::from_secs(30));
+        let supervisor = Supervisor::at("/nowhere".as_ref(), Some(Duration::from_secs(30)));
         let mut feeder = Feeder::new(supervisor, 2).unwrap();
         assert!(feeder.is_every_worker_alive(|_| mark(0)), "both start");
         assert!(feeder.is_every_worker_alive(|worker| mark(7 + worker as u64)));
@@ -245,8 +245,10 @@ mod tests {
     fn it_is_fed_three_times_an_interval_and_idle_workers_are_roused() {
         let directory = tempfile::tempdir().unwrap();
         let notes = NotesFile::open(directory.path()).unwrap();
-        let (socket, supervisor) = listen_in(directory.path());
-        let supervisor = supervisor.with_watchdog(Duration::from_millis(60));
+        let path = directory.path().join("notify");
+        let socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        let supervisor = Supervisor::at(path.as_os_str(), Some(Duration::from_millis(60)));
         let woken = Arc::new(AtomicU64::new(0));
         let own = Arc::clone(&woken);
         let wake_up = move || {
@@ -256,7 +258,9 @@ mod tests {
         let (watchdog, _) = Watchdog::start(notes, 1, bound, supervisor, wake_up).unwrap();
         drop(watchdog.busy(0));
         for _ in 0..3 {
-            assert_eq!(heard(&socket), "WATCHDOG=1");
+            let mut heard = [0; 64];
+            let length = socket.recv(&mut heard).unwrap();
+            assert_eq!(&heard[..length], b"WATCHDOG=1");
             drop(watchdog.busy(0));
         }
         assert!(woken.load(Ordering::Relaxed) >= 2);

@@ -10,21 +10,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_cluster::LifeWatch;
+use fogfun_core::admin::busy::{BUSY, CLIENTS_MAX};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
+use fogfun_process::inbox::Inbox;
+use fogfun_storage::files::{DirectoryError, FileDisk, LOCK_POLL_INTERVAL, LOCK_WAIT_MAX, unless_missing};
 use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use smol::{Async, LocalExecutor};
 
 use crate::connections::accept::serve_clients;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
-use crate::storage::files::{DirectoryError, FileDisk, LOCK_POLL_INTERVAL, LOCK_WAIT_MAX, unless_missing};
 
 /// The longest request in bytes: twice the largest value in base64. A longer one is refused.
 pub const QUESTION_BYTES_MAX: u64 = 1024 * 1024;
-/// Concurrent clients. Further ones get the error [`BUSY`].
-pub const CLIENTS_MAX: usize = 16;
-/// The error for a request that the node has not carried out, and that may be repeated.
-pub(crate) const BUSY: &str = "the node is busy with other commands or searches: try again later";
 /// How long a command waits before it repeats such a request.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// The field of a reply that says why it has not waited for its commit.

@@ -9,12 +9,12 @@ use fogfun_advice::metrics::HostSensors;
 use fogfun_core::admin::{AdminAnswer, AdminRequest, Status};
 use fogfun_module::Application;
 use fogfun_mqtt::listener::ListenerConfig;
+use fogfun_process::inbox::Inbox;
 use smol::LocalExecutor;
 
 use super::admin;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
-use crate::process::sensors;
+use crate::sensors;
 
 mod listener;
 mod mqtt;

@@ -13,10 +13,10 @@ use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::hangs::Finding;
 use fogfun_core::remote::program::Program;
 use fogfun_http::client::Failure;
+use fogfun_process::clock;
 use smol::Timer;
 
 use super::{POLL_INTERVAL, Programs, Running, State};
-use crate::process::clock;
 
 /// How long after a start a suspect lets other calls go first, unless a quarter of its timeout is shorter.
 /// Chosen: the time for which a batch is sized.

@@ -10,9 +10,8 @@ use std::path::{Path, PathBuf};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::program::Program;
 use fogfun_module::Application;
+use fogfun_storage::files::hash;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use crate::storage::files::hash;
 
 /// Covers what a rollout changes: FogFun, the program's command, and the sources and settings in its folder.
 pub(super) fn of_application(program: &Program) -> u64 {

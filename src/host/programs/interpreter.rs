@@ -6,8 +6,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use fogfun_core::admin::Platform;
-
-use crate::process::platform::platform;
+use fogfun_process::platform::platform;
 
 /// Returns the `bin` directory of the virtual or conda environment that contains this binary, if any.
 ///

@@ -27,11 +27,11 @@ use fogfun_core::remote::call::{CallFailure, CallOutcome};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::frames::{FrameWriter, ReplyReader};
 use fogfun_http::client::Failure;
+use fogfun_process::clock::wall_us;
 use smol::io::AsyncWrite;
 use smol::{Async, Timer};
 
 use crate::connections::reactor::Reactor;
-use crate::process::clock::wall_us;
 
 /// The most bytes of one read. Chosen: more than the replies to a frame of small calls.
 const READ_BYTES: usize = 32 * 1024;

@@ -47,6 +47,9 @@ use fogfun_core::remote::hangs::Hangs;
 use fogfun_core::remote::program::{Program, SOCKET_VARIABLE};
 use fogfun_engine::Delivery;
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::runtime;
+use fogfun_storage::files::unless_missing;
 use fogfun_worker::io::Broadcast;
 use smol::channel::{Receiver, Sender};
 use smol::io::AsyncReadExt;
@@ -63,9 +66,6 @@ use crate::connections::reactor::Reactor;
 use crate::connections::stream::Stream;
 use crate::connections::timeout::timeout;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
-use crate::process::runtime;
-use crate::storage::files::unless_missing;
 
 /// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);

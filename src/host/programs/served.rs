@@ -16,11 +16,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fogfun_storage::files::{read_small_text, replace_file};
 use smol::{LocalExecutor, Timer};
 
 use super::fingerprint::of_application;
 use super::{Programs, Running};
-use crate::storage::files::{read_small_text, replace_file};
 
 /// Chosen: the programs of many versions, in one sector.
 const FINGERPRINTS_MAX: usize = 30;

@@ -19,6 +19,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use fogfun_process::children::{close_on_exec, kill_descendants};
 use rustix::io::retry_on_intr;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper,
@@ -27,7 +28,6 @@ use rustix::process::{
 
 use super::script::Script;
 use crate::cluster::replace::take_signals;
-use crate::process::children::{close_on_exec, kill_descendants};
 
 /// The hidden command that runs this binary as a shim: `program-shim WORD …`, with the node's socket as
 /// standard input.

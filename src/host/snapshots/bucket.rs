@@ -12,13 +12,13 @@ use fogfun_core::remote::url::{Url, UrlError};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::percent::percent_encoded;
 use fogfun_http::Whole;
+use fogfun_process::clock::{utc, wall_ms};
 use hyper::header::{ETAG, RANGE};
 use hyper::{Method, Request, Response, StatusCode};
 use md5::{Digest, Md5};
 use ring::{digest, hmac};
 
 use crate::http::client::ask_once;
-use crate::process::clock::{utc, wall_ms};
 
 pub struct Bucket {
     site: RefCell<Site>,

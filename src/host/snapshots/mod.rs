@@ -23,6 +23,12 @@ use fogfun_core::connector::moving::{PHASE_KEY, Phase};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::renew;
+use fogfun_process::platform::platform;
+use fogfun_process::spawn_thread;
+use fogfun_storage::base::LmdbBase;
+use fogfun_storage::files::{
+    self, DirectoryError, FileDisk, OwnerError, PathError, create_directory, unless_missing,
+};
 use fogfun_store::audit::Audit;
 use fogfun_store::{Base, Disk, Mark, OpenError, found, set_aside};
 
@@ -32,12 +38,6 @@ use crate::node::kept::Kept;
 use crate::node::snapshot::{Incoming, ReadError, WAIT_MAX, spawn};
 use crate::node::start;
 use crate::operator::admin;
-use crate::process::platform::platform;
-use crate::process::spawn_thread;
-use crate::storage::base::LmdbBase;
-use crate::storage::files::{
-    self, DirectoryError, FileDisk, OwnerError, PathError, create_directory, unless_missing,
-};
 
 /// Returns the stream of a new snapshot of a data directory, which its node writes if one runs.
 pub fn request(data: &Path) -> Result<UnixStream, RequestError> {

@@ -6,11 +6,12 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use fogfun_process::clock::utc;
+use fogfun_storage::files::{private, sync_directory, unless_missing};
+
 use super::bucket::Bucket;
 pub use super::bucket::BucketError;
 use crate::node::snapshot::{Head, Incoming};
-use crate::process::clock::utc;
-use crate::storage::files::{private, sync_directory, unless_missing};
 
 pub enum Destination {
     Directory(PathBuf),
@@ -185,9 +186,10 @@ mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
 
+    use fogfun_storage::base::LmdbBase;
+
     use super::*;
     use crate::node::snapshot;
-    use crate::storage::base::LmdbBase;
 
     /// A reader that calls `meanwhile` when only `left` bytes remain.
     struct Slow<'b, F> {

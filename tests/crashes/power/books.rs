@@ -10,14 +10,14 @@ use std::ops::{ControlFlow, Range};
 use std::path::Path;
 use std::sync::Arc;
 
-use fogfun::host::storage::base::{LmdbBase, LmdbReader};
-use fogfun::host::storage::files::FileDisk;
 use fogfun::state::base::BaseRead as _;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::{FrameBuilder, read_records, read_sections};
 use fogfun::state::key::{Key, Kind};
 use fogfun::state::value::decode_state;
 use fogfun::store::{Compression, LogEntry, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
+use fogfun_storage::base::{LmdbBase, LmdbReader};
+use fogfun_storage::files::FileDisk;
 
 use super::disk::Disk;
 use super::trace::Event;

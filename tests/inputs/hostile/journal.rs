@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use fogfun::admin::CallQuery;
 use fogfun::compute::Mode;
-use fogfun::host::journal::stretch::Stretch;
 use fogfun::journal::Entry;
+use fogfun::journal_files::stretch::Stretch;
 use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::remote::call::{Call, CallOutcome};
 use fogfun::store::fake::base::SimBase;

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 
 use fogfun_cluster::twins::Admission;
 use fogfun_core::admin::AlarmKind;
+use fogfun_process::clock;
 
 use super::{Contact, HANDSHAKE_TIME_MAX, KNOWN_MAX, LinkEvent, Links, Origin, Stage};
 use crate::cluster::handshake::Handshake;
-use crate::process::clock;
 
 /// Why a board must not run with its state.
 #[derive(Debug, PartialEq, Eq)]

@@ -6,12 +6,12 @@ use fogfun_advice::judgement::THIS_BOARD;
 use fogfun_advice::referral;
 use fogfun_cluster::{BoardId, LifeWatch, Member, Refusal};
 use fogfun_core::admin::{AdminReply, AdminRequest};
+use fogfun_process::clock::wall_ms;
+use fogfun_process::platform::platform;
 
 use super::view::View;
 use super::{Names, now};
 use crate::cluster::links::Links;
-use crate::process::clock::wall_ms;
-use crate::process::platform::platform;
 
 /// Answers with the number of boards affected.
 pub(super) fn change(

@@ -8,8 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fogfun_cluster::BoardId;
-
-use crate::process::detach;
+use fogfun_process::detach;
 
 pub struct Names {
     known: BTreeMap<BoardId, String>,

@@ -15,12 +15,12 @@ use fogfun_cluster::peer_info::{Fault, PeerInfo, Table};
 use fogfun_cluster::repair::source_for_lost_base;
 use fogfun_cluster::{BoardId, Frame};
 use fogfun_core::admin::FaultKind;
+use fogfun_process::inbox::Inbox;
+use fogfun_storage::base::LmdbBase;
 
 use super::now;
 use crate::cluster::copy::{Copier, CopyJob, CopyOutput};
 use crate::cluster::links::{LinkEvent, Links};
-use crate::process::inbox::Inbox;
-use crate::storage::base::LmdbBase;
 
 /// Copies the base of a board that has `own` as a voter. The next opening of the directory installs the copy.
 /// Calls `on_part` for each part. The caller must hold the directory's lock. `about.folded` is the entry that

@@ -12,12 +12,12 @@ use fogfun_cluster::{BoardId, Member, MemberStatus, Members, Membership};
 use fogfun_core::admin::backups::BackupStatus;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
+use fogfun_process::clock::wall_ms;
 
 use super::Names;
 use crate::cluster::links::Links;
 use crate::cluster::routes::{HttpRoute, Linked, ListenerRoutes, Route, Routes};
 use crate::compute::status_of;
-use crate::process::clock::wall_ms;
 
 /// Describes a member to the operator, with the names that its links know.
 pub(super) struct View<'m> {

@@ -11,9 +11,8 @@ use std::time::Duration;
 use fogfun_core::admin::AlarmKind;
 use fogfun_mqtt::listener::io::Input;
 use fogfun_mqtt::listener::{AccessList, ListenerConfig};
+use fogfun_storage::files::read_provided;
 use smol::Timer;
-
-use crate::storage::files::read_provided;
 
 /// The inode, size and time of a file. A renewal changes it, also behind a symbolic link.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -17,15 +17,16 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::{ConnectionNumber, Parcel};
 use fogfun_module::users::{AdmittedUsers, Users};
 use fogfun_mqtt::listener::io::Login;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::{NoThread, spawn_thread};
+use fogfun_storage::files;
 use fogfun_worker::io::ConnectorIndex;
 use ring::hmac;
 
 use super::admitted;
 use super::files::{Version, trouble, version_of};
 use crate::event::Event;
-use crate::process::inbox::Inbox;
-use crate::process::{NoThread, spawn_thread};
-use crate::storage::{files, users};
+use crate::users;
 
 /// Dropping it ends the thread.
 pub(super) struct Logins {

@@ -34,6 +34,8 @@ use fogfun_core::connector::io::{ConnectionNumber, Parcel};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_mqtt::listener::io::{Input, Output, Reached};
+use fogfun_process::clock::Clock;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
 use logins::Logins;
 use ports::{Accepted, Transport};
@@ -52,9 +54,7 @@ use super::age;
 use super::driver::{ConnectorDriver, DriverStart};
 use super::reactor::Reactor;
 use crate::event::Event;
-use crate::process::clock::Clock;
-use crate::process::inbox::Inbox;
-use crate::storage::users;
+use crate::users;
 
 /// Returns the server, if the module has the listener. `ports` are those that the start has bound already.
 /// Only a member of a cluster has a `relay`.

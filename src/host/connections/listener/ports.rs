@@ -6,12 +6,12 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use fogfun_mqtt::listener::ListenerConfig;
+use fogfun_process::platform::platform;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::connections::relaying::SEND_BUFFER_BYTES;
-use crate::process::platform::platform;
 
 pub struct Ports(Vec<(TcpListener, Transport)>);
 

@@ -28,6 +28,8 @@ use std::time::Duration;
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_mqtt::listener::TlsConfig;
+use fogfun_process::clock;
+use fogfun_process::inbox::Inbox;
 use smol::channel::{Receiver, Sender};
 use smol::future::{or, poll_fn, yield_now};
 use smol::{Async, LocalExecutor};
@@ -38,8 +40,6 @@ use crate::connections::age::established_at;
 use crate::connections::relaying::{DIAL_TIME_MAX, LEADERLESS_TIME_MAX, Waits, carry, dial, read};
 use crate::connections::timeout::timeout;
 use crate::event::Event;
-use crate::process::clock;
-use crate::process::inbox::Inbox;
 
 /// The routes and counts that the member thread, the relay and a leader's sockets share.
 pub struct Relay {

@@ -16,12 +16,12 @@ use fogfun_core::remote::url::Server;
 use fogfun_core::value::credentials::Secret;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_mqtt::config::Broker;
+use fogfun_process::failpoint::{self, Point};
+use fogfun_storage::files::read_provided;
 
 use crate::connections::reactor::Reactor;
 use crate::connections::stream::Stream;
 use crate::connections::{dial, tls};
-use crate::process::failpoint::{self, Point};
-use crate::storage::files::read_provided;
 
 /// The timeout for name resolution, TCP and TLS together. A shorter one fails on slow links; a longer one
 /// delays the next attempt.
@@ -170,7 +170,7 @@ impl Connection {
         };
         let mut outgoing = self.outgoing.borrow_mut();
         let pubrec = (failpoint::is_armed(Point::BeforePubrec) || failpoint::is_armed(Point::AfterPubrec))
-            && outgoing.iter().any(|bytes| failpoint::has_pubrec(bytes));
+            && outgoing.iter().any(|bytes| crate::connections::pubrec::has_pubrec(bytes));
         if pubrec {
             failpoint::pass(Point::BeforePubrec);
         }

@@ -42,6 +42,7 @@ use fogfun_engine::Delivery;
 use fogfun_http::Whole;
 use fogfun_http::client::{Failure, Headers, InvalidHeader};
 use fogfun_module::{Declared, Specification};
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 use hyper::{Request, Response};
 use rustls::ClientConfig;
@@ -51,7 +52,6 @@ pub(crate) use self::once::ask_once;
 use self::pool::Pool;
 pub(crate) use self::socket::{READ_BYTES, Scratch, Socket};
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 use crate::programs::Programs;
 
 /// TLS files are reread after this time, to pick up a renewed certificate. Reading them takes a board

@@ -35,6 +35,8 @@ use fogfun_http::connector::Committed;
 use fogfun_http::server::CONNECTIONS_MAX;
 use fogfun_http::server::queues::Queues;
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::platform::platform;
 use fogfun_worker::io::ConnectorIndex;
 use smol::{Async, LocalExecutor, Task};
 
@@ -42,8 +44,6 @@ use self::refusals::Refusals;
 use super::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::event::Event;
-use crate::process::inbox::Inbox;
-use crate::process::platform::platform;
 
 pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     let ports =

@@ -7,10 +7,10 @@ use std::time::Instant;
 use fogfun_core::admin::status::HttpServerStatus;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_http::server::request::Refusal;
+use fogfun_process::inbox::Inbox;
 use hyper::Request;
 
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 pub(super) struct Refusals {
     inbox: Arc<Inbox<Event>>,

@@ -26,6 +26,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::status::HttpRelayStatus;
 use fogfun_http::server::{CONNECTIONS_MAX, Times, answer};
+use fogfun_process::inbox::Inbox;
 use rustix::net::sockopt;
 use smol::channel::{Receiver, Sender};
 use smol::future::{or, yield_now};
@@ -38,7 +39,6 @@ use crate::connections::age::time_since_last_receive;
 use crate::connections::relaying::{LEADERLESS_TIME_MAX, SEND_BUFFER_BYTES, Waits, carry, dial, read};
 use crate::connections::timeout::timeout;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 /// The HTTP ports of a follower, on thread 0.
 pub(crate) struct HttpRelay {

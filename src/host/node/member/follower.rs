@@ -15,17 +15,19 @@ use fogfun_core::admin::status::{ClusterStatus, HostStatus};
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, AlarmKind, Status};
 use fogfun_engine::Delivery;
 use fogfun_engine::coordinator::CoordinatorInput;
+use fogfun_journal::Journal;
 use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::Suspect;
 
 use super::{Board, Lead};
+use crate::cluster::member::MemberInbox;
 use crate::cluster::member::Order;
 use crate::compute::Compute;
 use crate::connections::listener::relay::Relay;
 use crate::connections::timeout::timeout;
 use crate::event::{Event, Paths};
 use crate::http::ingress::relay::HttpRelay;
-use crate::journal::Journal;
 use crate::node::recover;
 use crate::node::shell::common_status;
 use crate::node::snapshot::{self, Source};
@@ -34,7 +36,6 @@ use crate::node::threads::StoreJob;
 use crate::node::watchdog::Watchdog;
 use crate::operator::admin;
 use crate::operator::alarms::Alarms;
-use crate::process::inbox::Inbox;
 use crate::programs::Programs;
 
 /// Thread 0 of a follower, which answers admin requests until this board is elected.

@@ -8,6 +8,10 @@ use fogfun_cluster::{BoardId, MemberStart, Members};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::backoff::ticks;
+use fogfun_process::clock::wall_ms;
+use fogfun_process::notify::Supervisor;
+use fogfun_storage::base::{DATA, LmdbBase, LmdbReader};
+use fogfun_storage::files::{FileDisk, PathError};
 use fogfun_store::part::truncate_contradicted;
 use fogfun_store::reach::Reach;
 use fogfun_store::{Base, Recovered, Store};
@@ -21,10 +25,6 @@ use crate::connections::listener::Ports;
 use crate::node::aside;
 use crate::node::error::RunError;
 use crate::node::start::{self, Start, entropy};
-use crate::process::clock::wall_ms;
-use crate::process::notify::Supervisor;
-use crate::storage::base::{DATA, LmdbBase, LmdbReader};
-use crate::storage::files::{FileDisk, PathError};
 
 pub(super) struct Opened {
     /// The listener's ports, if the module has the listener.

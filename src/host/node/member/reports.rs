@@ -5,9 +5,13 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 
 use fogfun_cluster::{MemberInput, MemberOutput, RaftEvent, ReplicatedOutput, Restart};
+use fogfun_process::inbox::Inbox;
+use fogfun_process::notify::Supervisor;
 
 use super::Board;
+use crate::clock_file;
 use crate::cluster::copy::{CopyJob, REPAIRED};
+use crate::cluster::member::MemberInbox;
 use crate::cluster::member::{Order, Report};
 use crate::cluster::outside::{self, GIVES_WAY, LEFT_BEHIND, TWIN};
 use crate::cluster::routes::HttpRoute;
@@ -19,10 +23,7 @@ use crate::node::start::Services;
 use crate::node::threads::StoreJob;
 use crate::node::trial::Prober;
 use crate::node::wall_clock::WallClockReader;
-use crate::process::inbox::Inbox;
-use crate::process::notify::Supervisor;
-use crate::storage::clock_file;
-use crate::storage::notes::NotesFile;
+use crate::notes::NotesFile;
 
 pub(super) struct ReportRouter {
     data: PathBuf,

@@ -10,11 +10,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use embassy_time::{Duration as Ticks, Instant};
+use fogfun_process::clock;
 
 use super::Shell;
 use crate::connections::reactor::Reactor;
 use crate::operator::ready::Attempt;
-use crate::process::clock;
 
 /// How long after the start of an append input may stay unread. Chosen: longer than a sync on an SSD. A sync
 /// on an SD card takes much longer, and the thread invokes functions meanwhile.

@@ -11,12 +11,12 @@ use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_mqtt::client::metrics::{Published, prefix, status_topic};
 use fogfun_mqtt::config::{MetricsConfig, MetricsRoot};
 use fogfun_mqtt::listener::io::Input;
+use fogfun_process::inbox::Inbox;
 use smol::{LocalExecutor, Timer};
 
 use super::mqtt::{left_out, node_name};
 use crate::connections::listener::input_event;
 use crate::event::Event;
-use crate::process::inbox::Inbox;
 
 /// Publishes until the executor is dropped. Fails if the node's name is not a valid topic level.
 pub(super) fn publish(

@@ -35,14 +35,14 @@ use fogfun_mqtt::client::metrics::{
 use fogfun_mqtt::client::reconnect::RECONNECT;
 use fogfun_mqtt::codec::{Packet, Publish, Will};
 use fogfun_mqtt::config::{MetricsConfig, MetricsRoot, Qos, SessionConfig};
+use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
 use super::topics::remember_plain;
 use crate::connections::mqtt_client::{Client, ClientError, Dialer};
 use crate::event::Event;
-use crate::process::inbox::Inbox;
-use crate::process::sensors;
+use crate::sensors;
 
 /// The timeout for CONNACK, and for the PUBACK of a test. A longer one tolerates an overloaded broker; a
 /// shorter one retries sooner.

@@ -18,6 +18,8 @@ use fogfun_advice::metrics;
 use fogfun_advice::probes::{self, Observation};
 use fogfun_core::admin::{AdminAnswer, AdminRequest, Status};
 use fogfun_http::server::answer;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::{AbortOnPanic, NoThread, spawn_thread};
 use hyper::{Method, Request, Response, StatusCode};
 use smol::channel::{Receiver, Sender};
 use smol::lock::Mutex;
@@ -26,8 +28,7 @@ use smol::{Async, LocalExecutor};
 use crate::connections::timeout::timeout;
 use crate::event::Event;
 use crate::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use crate::process::inbox::Inbox;
-use crate::process::{AbortOnPanic, NoThread, sensors, spawn_thread};
+use crate::sensors;
 
 /// Concurrent clients. Further connections get 503, so requests that wait for a busy node must leave room for
 /// `/healthz`.

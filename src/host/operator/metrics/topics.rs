@@ -9,8 +9,7 @@ use std::io::{self};
 use std::path::Path;
 
 use fogfun_mqtt::config::{Broker, MetricsRoot};
-
-use crate::storage::files::{replace_file, sync_directory};
+use fogfun_storage::files::{replace_file, sync_directory};
 
 /// Holds the broker's `host:port`, so that a different broker is tried with `$fogfun/…` again.
 const FILE: &str = "metrics-moved";

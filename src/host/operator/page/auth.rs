@@ -13,13 +13,13 @@ use std::{fs, thread};
 
 use fogfun_http::server::request::Refusal;
 use fogfun_module::users::{Users, credentials};
+use fogfun_storage::files::{OwnerError, PathError, become_owner, create_directory};
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
 use smol::lock::Semaphore;
 
-use crate::storage::files::{OwnerError, PathError, become_owner, create_directory};
-use crate::storage::users::{random_password, read};
+use crate::users::{random_password, read};
 
 /// The file's name in the data directory.
 pub(super) const USERS_FILE: &str = "users";
@@ -159,7 +159,7 @@ mod tests {
     use smol::future::poll_once;
 
     use super::*;
-    use crate::storage::users;
+    use crate::users;
 
     fn set_user(data: &Path, name: &str, password: &str) -> Result<(), users::UsersError> {
         users::set(&users_file(data).unwrap(), name, password, Strength::Chosen)

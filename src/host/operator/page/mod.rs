@@ -27,6 +27,9 @@ pub use auth::users_file;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, Status};
 use fogfun_http::server::request::Refusal;
 use fogfun_module::Application;
+use fogfun_process::clock::{self, Clock};
+use fogfun_process::inbox::Inbox;
+use fogfun_process::platform::platform;
 use fogfun_web::flow::{FlowBox, Flows, declared_flows, first_message, places};
 use fogfun_web::now::{self, History, HostFacts, SAMPLE_MS};
 use hyper::StatusCode;
@@ -38,10 +41,7 @@ use super::admin;
 use crate::connections::timeout::timeout;
 use crate::event::Event;
 use crate::http::server::{HttpServer, RequestsPerConnection};
-use crate::process::clock::{self, Clock};
-use crate::process::inbox::Inbox;
-use crate::process::platform::platform;
-use crate::process::sensors;
+use crate::sensors;
 
 /// The page's default address.
 pub const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8094);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use fogfun_advice::referral;
 use fogfun_core::admin::{AdminAnswer, AdminRequest};
 use fogfun_http::server::request::Refusal;
+use fogfun_process::inbox::Inbox;
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
 use smol::{Async, LocalExecutor};
@@ -21,7 +22,6 @@ use super::{CLIENTS_MAX, answer};
 use crate::event::Event;
 use crate::http::server::{HttpServer, RequestsPerConnection};
 use crate::operator::admin;
-use crate::process::inbox::Inbox;
 
 /// Answers at `address` until the future is dropped, which frees the port. A port in use is left alone.
 pub(crate) async fn serve(address: Option<SocketAddr>, data: &Path, inbox: &Arc<Inbox<Event>>) -> Infallible {

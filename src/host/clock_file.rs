@@ -1,0 +1,129 @@
+//! The file `clock` in the data directory, by which runtime time continues while no node runs.
+//!
+//! An idle node writes no frames, so the log does not know how far its time has come. The file has one
+//! reading of runtime time and the kernel's boot clock. Within the same boot, the present runtime time
+//! follows from it. After a reboot it says how far the time had come at the last clean stop.
+//!
+//! The file is never synced. If it is missing, damaged or of another node, the log's time counts.
+
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use embassy_time::Instant;
+use fogfun_engine::time::Readings;
+use fogfun_process::clock::{Clock, boot_name};
+use fogfun_process::spawn_thread;
+use fogfun_storage::files::{private, read_small};
+use fogfun_store::sealed::{seal, unseal};
+
+#[derive(minicbor::Encode, minicbor::Decode)]
+#[cbor(map)]
+struct Saved {
+    /// The identity of the data directory, or of its cluster.
+    #[n(0)]
+    identity: u64,
+    #[n(1)]
+    boot: Option<String>,
+    #[n(2)]
+    clock: Clock,
+}
+
+impl Saved {
+    fn load(data: &Path) -> Option<Self> {
+        unseal(&read_small(&data.join(NAME)).ok()?, MAGIC)
+    }
+
+    /// The present runtime time, if the file is from this boot.
+    fn now(&self) -> Option<Instant> {
+        (self.boot.is_some() && self.boot == boot_name()).then(|| self.clock.now())
+    }
+}
+
+/// What the file knows about the runtime time of the node `identity`.
+pub fn read(data: &Path, identity: u64) -> Readings {
+    let Some(saved) = Saved::load(data).filter(|saved| saved.identity == identity) else {
+        return Readings::default();
+    };
+    Readings { continued: saved.now(), reached_ms: saved.clock.started().as_millis(), wall_ms: None }
+}
+
+pub fn save(data: &Path, identity: u64, clock: Clock) {
+    let path = data.join(NAME);
+    let mut bytes = Vec::new();
+    seal(&mut bytes, MAGIC, &Saved { identity, boot: boot_name(), clock });
+    // Overwriting needs no free space.
+    let opened = private().create(true).truncate(false).open(&path);
+    if let Err(error) = opened.and_then(|file| file.write_all_at(&bytes, 0)) {
+        log::warn!("{}: {error}; after a restart, timers may fire late", path.display());
+    }
+}
+
+/// Records how far the time has come, for the start after a reboot.
+pub fn note_stop(data: &Path) {
+    if let Some(saved) = Saved::load(data)
+        && let Some(now) = saved.now()
+    {
+        save(data, saved.identity, Clock::start(now));
+    }
+}
+
+/// Keeps a standby's file at the leader's time, because any board may lead after a restart of all.
+pub struct Follower {
+    data: PathBuf,
+    saved: Mutex<Option<Clock>>,
+}
+
+impl Follower {
+    pub fn new(data: &Path) -> Self {
+        Self { data: data.to_owned(), saved: Mutex::default() }
+    }
+
+    /// Saves the time if it differs from the file's. A thread does that, because the disk may hang.
+    pub fn follow(&self, identity: u64, runtime: Instant) {
+        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        if saved.is_none_or(|saved| saved.now().as_millis().abs_diff(runtime.as_millis()) > DRIFT_MS_MAX) {
+            let data = self.data.clone();
+            let clock = Clock::start(runtime);
+            *saved = spawn_thread(NAME, move || save(&data, identity, clock)).ok().map(|_| clock);
+        }
+    }
+}
+
+const NAME: &str = "clock";
+const MAGIC: [u8; 8] = *b"FOGFUNCK";
+/// How far a standby's file may be from the leader's time. Chosen: more than a heartbeat's usual delay.
+const DRIFT_MS_MAX: u64 = 250;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Instant = Instant::from_secs(3_600);
+
+    #[test]
+    fn time_continues_within_a_boot_and_only_for_the_same_node() {
+        let data = tempfile::tempdir().unwrap();
+        let clock = Clock::start(HOUR);
+        save(data.path(), 7, clock);
+        let before = clock.now();
+        let continued = read(data.path(), 7).continued.unwrap();
+        assert!(before <= continued && continued <= clock.now());
+        let other = read(data.path(), 8);
+        assert_eq!((other.continued, other.reached_ms), (None, 0));
+    }
+
+    #[test]
+    fn after_a_reboot_the_file_says_what_was_reached_unless_it_is_damaged() {
+        let data = tempfile::tempdir().unwrap();
+        let mut bytes = Vec::new();
+        let boot = Some("an earlier boot".to_owned());
+        seal(&mut bytes, MAGIC, &Saved { identity: 7, boot, clock: Clock::start(HOUR) });
+        for reached_ms in [HOUR.as_millis(), 0] {
+            std::fs::write(data.path().join(NAME), &bytes).unwrap();
+            let readings = read(data.path(), 7);
+            assert_eq!((readings.continued, readings.reached_ms), (None, reached_ms));
+            *bytes.last_mut().unwrap() ^= 1;
+        }
+    }
+}

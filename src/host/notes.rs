@@ -1,0 +1,286 @@
+//! Records the running invocations in a small mapped file that outlives the process. A message is poison once
+//! the process has died three times while handling it.
+//!
+//! The file is never synced: it must survive a crash of the process, but not a power cut. It is below
+//! `$RUNTIME_DIRECTORY` if that is set (which needs `RuntimeDirectoryPreserve=yes`), else in the data
+//! directory.
+//!
+//! | offset | content (u64 each) |
+//! |---|---|
+//! | 0 | magic and version |
+//! | 8 | not 0: the process re-executed itself deliberately, and no message is to blame |
+//! | 64 + 64 × w | worker w: sequence (odd during an invocation), address hash, message hash |
+//! | 64 + 64 × 64 + 24 × n | suspect n: crashes (0: free slot), address hash, message hash |
+//!
+//! The byte order is the host's, since the file never leaves the board. A message's count is cleared once the
+//! epoch that handles it, or makes it a dead letter, is durable. If it were cleared earlier, a restart would
+//! retry the message with a count of zero.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use fogfun_core::limits::WORKERS_MAX;
+use fogfun_process::clock::{Clock, monotonic_micros};
+use fogfun_storage::files::{allocate, private};
+use fogfun_worker::io::WorkerIndex;
+use fogfun_worker::{Notes, Suspect};
+
+/// Suspects at most. A new one replaces the one with the fewest crashes.
+pub const SUSPECTS_MAX: usize = 64;
+
+const MAGIC: u64 = u64::from_be_bytes(*b"fognote1");
+const SLOT_WORDS: usize = 8;
+const SUSPECT_WORDS: usize = 3;
+const SUSPECTS_AT: usize = SLOT_WORDS * (1 + WORKERS_MAX);
+const WORDS: usize = SUSPECTS_AT + SUSPECT_WORDS * SUSPECTS_MAX;
+
+/// The mapped file, shared by the workers and the watchdog.
+#[derive(Debug)]
+pub struct NotesFile {
+    words: &'static [AtomicU64; WORDS],
+}
+
+impl NotesFile {
+    /// Maps the file, and counts a crash for each message that the last process was handling when it ended.
+    /// Call once per process: the mapping is never released.
+    pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
+        let file = private().create(true).truncate(false).open(directory.join("notes"))?;
+        allocate(&file, WORDS * size_of::<u64>())?;
+        let notes = Self { words: map(&file)? };
+        if notes.word(0).swap(MAGIC, Ordering::Relaxed) != MAGIC {
+            notes.words.iter().skip(1).for_each(|word| word.store(0, Ordering::Relaxed));
+        }
+        let is_unclean = notes.word(1).swap(0, Ordering::Relaxed) == 0;
+        for worker in 0..WORKERS_MAX {
+            let [sequence, address, message] = notes.slot(worker);
+            if sequence.swap(0, Ordering::Relaxed) % 2 == 1 && is_unclean {
+                notes.suspect(address.load(Ordering::Relaxed), message.load(Ordering::Relaxed));
+            }
+        }
+        Ok(Arc::new(notes))
+    }
+
+    /// Empty notes without a file, for a stopped node, which invokes nothing.
+    pub fn at_rest() -> Arc<Self> {
+        Arc::new(Self { words: Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS])) })
+    }
+
+    /// Records that the process is about to re-execute itself, so running invocations do not become suspects.
+    pub fn replace(&self) {
+        self.word(1).store(1, Ordering::Relaxed);
+    }
+
+    /// The messages that were being handled at a crash and have not been consumed since.
+    pub fn suspects(&self) -> Vec<Suspect> {
+        let places = self.places().filter(|(count, ..)| *count > 0);
+        let suspect = |(ends, address_hash, message_hash)| Suspect { address_hash, message_hash, ends };
+        places.map(suspect).collect()
+    }
+
+    /// Clears all suspects, because another board has handled them without crashing.
+    pub fn clear_suspects(&self) {
+        (0..SUSPECTS_MAX).for_each(|place| self.suspect_words(place)[0].store(0, Ordering::Relaxed));
+    }
+
+    pub fn of(self: &Arc<Self>, worker: WorkerIndex) -> WorkerNotes {
+        WorkerNotes {
+            clock: None,
+            file: Arc::clone(self),
+            worker: worker.0,
+            consumed: Vec::new(),
+            cut: Vec::new(),
+        }
+    }
+
+    /// A worker's running invocation: a number that changes with each invocation, and the address's hash.
+    pub fn running(&self, worker: usize) -> Option<(u64, u64)> {
+        let [sequence, address, _] = self.slot(worker);
+        let sequence = sequence.load(Ordering::Acquire);
+        (sequence % 2 == 1).then(|| (sequence, address.load(Ordering::Relaxed)))
+    }
+
+    fn suspect(&self, address: u64, message: u64) {
+        let known = self.places().position(|(count, a, m)| count > 0 && (a, m) == (address, message));
+        let weakest =
+            || (0..SUSPECTS_MAX).min_by_key(|&place| self.suspect_words(place)[0].load(Ordering::Relaxed));
+        if let Some(place) = known.or_else(weakest) {
+            let words = self.suspect_words(place);
+            let count = if known.is_some() { words[0].load(Ordering::Relaxed) } else { 0 };
+            for (word, value) in words.into_iter().zip([count + 1, address, message]) {
+                word.store(value, Ordering::Relaxed);
+            }
+        }
+    }
+
+    fn clear(&self, address: u64, message: u64) {
+        for (place, (_, a, m)) in self.places().enumerate() {
+            if (a, m) == (address, message) {
+                self.suspect_words(place)[0].store(0, Ordering::Relaxed);
+            }
+        }
+    }
+
+    fn places(&self) -> impl Iterator<Item = (u64, u64, u64)> {
+        (0..SUSPECTS_MAX).map(|place| {
+            let [count, address, message] =
+                self.suspect_words(place).map(|word| word.load(Ordering::Relaxed));
+            (count, address, message)
+        })
+    }
+
+    fn slot(&self, worker: usize) -> [&AtomicU64; 3] {
+        assert!(worker < WORKERS_MAX);
+        [0, 1, 2].map(|word| self.word(SLOT_WORDS * (1 + worker) + word))
+    }
+
+    fn suspect_words(&self, place: usize) -> [&AtomicU64; 3] {
+        [0, 1, 2].map(|word| self.word(SUSPECTS_AT + SUSPECT_WORDS * place + word))
+    }
+
+    fn word(&self, place: usize) -> &AtomicU64 {
+        &self.words[place]
+    }
+}
+
+/// One worker's access to the notes. Noting an invocation takes three stores and no system call.
+#[derive(Debug)]
+pub struct WorkerNotes {
+    clock: Option<Clock>,
+    file: Arc<NotesFile>,
+    worker: usize,
+    /// Suspects that the working epoch has consumed; nearly always none.
+    consumed: Vec<(u64, u64)>,
+    /// Suspects that the epoch in flight has consumed.
+    cut: Vec<(u64, u64)>,
+}
+
+impl WorkerNotes {
+    pub fn with_clock(self, clock: Clock) -> Self {
+        Self { clock: Some(clock), ..self }
+    }
+}
+
+impl Notes for WorkerNotes {
+    fn begin(&mut self, address_hash: u64, message_hash: u64) {
+        let [sequence, address, message] = self.file.slot(self.worker);
+        address.store(address_hash, Ordering::Relaxed);
+        message.store(message_hash, Ordering::Relaxed);
+        let number = sequence.load(Ordering::Relaxed);
+        sequence.store(number | 1, Ordering::Release);
+    }
+
+    fn end(&mut self) {
+        let [sequence, ..] = self.file.slot(self.worker);
+        let number = sequence.load(Ordering::Relaxed);
+        sequence.store((number | 1).wrapping_add(1), Ordering::Release);
+    }
+
+    fn consumed(&mut self, address_hash: u64, message_hash: u64) {
+        self.consumed.push((address_hash, message_hash));
+    }
+
+    fn cut(&mut self) {
+        self.cut.append(&mut self.consumed);
+    }
+
+    fn clock_us(&self) -> Option<u64> {
+        Some(monotonic_micros())
+    }
+
+    fn runtime(&self) -> Option<embassy_time::Instant> {
+        self.clock.as_ref().map(Clock::now)
+    }
+
+    fn wall_ms(&self) -> Option<u64> {
+        Some(fogfun_process::clock::wall_ms())
+    }
+
+    fn committed(&mut self) {
+        for (address, message) in self.cut.drain(..) {
+            self.file.clear(address, message);
+        }
+    }
+}
+
+#[expect(unsafe_code, reason = "a mapping outlives the process without a system call for each invocation")]
+fn map(file: &File) -> io::Result<&'static [AtomicU64; WORDS]> {
+    use rustix::mm::{MapFlags, ProtFlags, mmap};
+    let bytes = WORDS * size_of::<u64>();
+    // SAFETY: the mapping is fresh, shared, page-aligned, within the file and never unmapped, and all access
+    // is atomic. No other process truncates the file, because the data directory is locked.
+    unsafe {
+        let flags = ProtFlags::READ | ProtFlags::WRITE;
+        let start = mmap(std::ptr::null_mut(), bytes, flags, MapFlags::SHARED, file, 0)?;
+        Ok(&*start.cast::<[AtomicU64; WORDS]>())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fogfun_worker::UNCLEAN_ENDS_MAX;
+
+    use super::*;
+
+    #[test]
+    fn three_unclean_ends_are_poison_until_a_commit_consumes_it() {
+        let directory = tempfile::tempdir().unwrap();
+        for ends in 0..3 {
+            let file = NotesFile::open(directory.path()).unwrap();
+            assert!(poison(&file).is_empty(), "after {ends}");
+            let mut innocent = file.of(WorkerIndex(0));
+            innocent.begin(1, 1);
+            innocent.end();
+            file.of(WorkerIndex(1)).begin(7, 9);
+        }
+        let file = NotesFile::open(directory.path()).unwrap();
+        assert_eq!(poison(&file), [(7, 9)]);
+        let mut notes = file.of(WorkerIndex(2));
+        notes.begin(7, 9);
+        assert_eq!(file.running(2).unwrap().1, 7);
+        notes.end();
+        notes.cut();
+        notes.committed();
+        assert!(file.running(2).is_none());
+        assert_eq!(poison(&file), [(7, 9)], "an end is no proof: it may fail, be tried again and kill then");
+        notes.consumed(7, 9);
+        notes.committed();
+        assert_eq!(poison(&file), [(7, 9)], "an epoch that is not durable may never have been");
+        notes.cut();
+        notes.committed();
+        assert!(file.suspects().is_empty());
+    }
+
+    fn poison(file: &NotesFile) -> Vec<(u64, u64)> {
+        let suspects = file.suspects().into_iter().filter(|suspect| suspect.ends >= UNCLEAN_ENDS_MAX);
+        suspects.map(|suspect| (suspect.address_hash, suspect.message_hash)).collect()
+    }
+
+    #[test]
+    fn a_process_that_is_replaced_dies_on_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || NotesFile::open(directory.path()).unwrap();
+        open().of(WorkerIndex(0)).begin(7, 9);
+        let mut file = open();
+        for _ in 0..UNCLEAN_ENDS_MAX {
+            assert_eq!(file.suspects().len(), 1);
+            file.of(WorkerIndex(0)).begin(8, 9);
+            file.replace();
+            file = open();
+        }
+        assert_eq!(file.suspects().len(), 1);
+        file.of(WorkerIndex(0)).begin(8, 9);
+        assert_eq!(open().suspects().len(), 2, "the next end counts again");
+    }
+
+    #[test]
+    fn room_for_a_suspect_is_made_by_the_least_suspicious() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = NotesFile::open(directory.path()).unwrap();
+        (0..3).for_each(|_| file.suspect(7, 9));
+        (100..100 + 2 * SUSPECTS_MAX as u64).for_each(|address| file.suspect(address, 0));
+        assert_eq!(poison(&file), [(7, 9)]);
+    }
+}

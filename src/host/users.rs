@@ -1,0 +1,95 @@
+//! Reads and changes a file of users: that of the live page, or the listener's.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::{Path, PathBuf};
+
+use fogfun_module::users::{InvalidLogin, InvalidUsers, SALT_BYTES, Strength, Users};
+use fogfun_storage::files::{self, PathError};
+
+/// Adds a user or changes a password. A running node sees the change at once.
+pub fn set(path: &Path, name: &str, password: &str, strength: Strength) -> Result<(), UsersError> {
+    let salt = random()?;
+    change(path, &mut |users| {
+        users.set(name, password, strength, salt)?;
+        Ok(true)
+    })
+    .map(drop)
+}
+
+/// Returns whether the user existed.
+pub fn remove(path: &Path, name: &str) -> Result<bool, UsersError> {
+    change(path, &mut |users| Ok(users.remove(name)))
+}
+
+/// Returns 128 random bits as text.
+pub fn random_password() -> Result<String, PathError> {
+    random().map(hex::encode)
+}
+
+/// A missing file has no users.
+pub(crate) fn read(path: &Path) -> Result<Users, UsersError> {
+    match files::read_provided(path) {
+        Ok(bytes) => {
+            Users::read(&bytes).map_err(|source| UsersError::Content { path: path.to_owned(), source })
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Users::default()),
+        Err(error) => Err(PathError::at(path)(error).into()),
+    }
+}
+
+fn change(
+    path: &Path,
+    change: &mut dyn FnMut(&mut Users) -> Result<bool, UsersError>,
+) -> Result<bool, UsersError> {
+    // Replacing a symbolic link would leave the file behind it unchanged.
+    let target = if path.is_symlink() { fs::canonicalize(path).ok() } else { None };
+    let path = target.as_deref().unwrap_or(path);
+    let with_path = PathError::at(path);
+    // The lock keeps concurrent commands from overwriting each other's change.
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = fs::File::open(directory).map_err(with_path)?;
+    directory.lock().map_err(with_path)?;
+    let mut users = read(path)?;
+    let before = fs::metadata(path);
+    let changed = change(&mut users)?;
+    files::replace_file(path, &users.to_text()).map_err(with_path)?;
+    // A service reads the file through its group. Only root may give a file away.
+    if let Ok(before) = before
+        && chown(path, Some(before.uid()), Some(before.gid())).is_ok()
+    {
+        fs::set_permissions(path, before.permissions()).map_err(with_path)?;
+    }
+    Ok(changed)
+}
+
+fn random() -> Result<[u8; SALT_BYTES], PathError> {
+    files::random().map_err(PathError::at(Path::new("/dev/urandom")))
+}
+
+/// Why a file of users cannot be read or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum UsersError {
+    #[error(transparent)]
+    File(#[from] PathError),
+    #[error("{path}: {source}")]
+    Content { path: PathBuf, source: InvalidUsers },
+    #[error(transparent)]
+    Login(#[from] InvalidLogin),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_symbolic_link_stays_and_its_target_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        let [target, link] = ["target", "link"].map(|name| directory.path().join(name));
+        set(&target, "ada", "one", Strength::Random).unwrap();
+        std::os::unix::fs::symlink("target", &link).unwrap();
+        set(&link, "bob", "two", Strength::Random).unwrap();
+        assert!(link.is_symlink() && read(&target).unwrap().verified("bob", "two"));
+    }
+}

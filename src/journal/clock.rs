@@ -1,0 +1,49 @@
+//! Notices when the wall clock is set, by comparing it with the boot clock.
+
+use fogfun_process::clock::{boot_micros, wall_ms};
+
+/// A smaller step is ignored (chosen: more than a leap second).
+pub(super) const STEP_MS_MIN: u64 = 2_000;
+/// After this time without a step, the wall clock may decide that a file is too old (chosen: a wrong clock is
+/// corrected sooner, as a rule).
+const SETTLED_MS: u64 = 6 * 3600 * 1000;
+
+/// One reading of both clocks.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Now {
+    pub(super) unix_ms: u64,
+    pub(super) boot_ms: u64,
+}
+
+pub(super) struct StepWatch {
+    last: Now,
+    steady_since_boot_ms: u64,
+}
+
+impl Now {
+    pub(super) fn read() -> Self {
+        Self { unix_ms: wall_ms(), boot_ms: boot_micros() / 1000 }
+    }
+}
+
+impl StepWatch {
+    pub(super) fn new(now: Now) -> Self {
+        Self { last: now, steady_since_boot_ms: now.boot_ms }
+    }
+
+    /// If the clock was set since the last reading, returns the time that it would show otherwise.
+    pub(super) fn note(&mut self, now: Now) -> Option<u64> {
+        let expected_ms = self.last.unix_ms + now.boot_ms.saturating_sub(self.last.boot_ms);
+        self.last = now;
+        if expected_ms.abs_diff(now.unix_ms) < STEP_MS_MIN {
+            return None;
+        }
+        self.steady_since_boot_ms = now.boot_ms;
+        Some(expected_ms)
+    }
+
+    /// The last reading of the wall clock, if that has not been set for a long time.
+    pub(super) fn settled_unix_ms(&self) -> Option<u64> {
+        (self.last.boot_ms >= self.steady_since_boot_ms + SETTLED_MS).then_some(self.last.unix_ms)
+    }
+}

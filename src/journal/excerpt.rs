@@ -1,0 +1,136 @@
+//! Finds the pieces of a journal that a span needs, and passes them on file by file.
+//!
+//! An excerpt has all pieces from the first with a time in the span to the last one, whatever the times of
+//! those between them. A segment before them supplies the baselines.
+
+use std::io::{self, Write};
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use fogfun_core::journal::SEGMENT_MS;
+use fogfun_process::clock::wall_ms;
+use fogfun_storage::files::PathError;
+
+use super::files::{File, Files};
+use super::piece::{Head, Piece};
+use super::stretch::{Saver, Stretch};
+use super::timeline::{Section, Timeline};
+
+pub struct Excerpt {
+    /// In Unix milliseconds. The end is earlier than the start if the clock has gone back that far.
+    pub span: RangeInclusive<u64>,
+    /// Whether the journal has nothing before the span.
+    pub is_at_beginning: bool,
+    /// Whether the journal ends within the span, and not with a clean stop.
+    pub is_open_ended: bool,
+    files: Vec<File>,
+    sections: Vec<Section>,
+    /// The first section's pieces before this time are left out.
+    from_unix_ms: u64,
+    /// The piece after the last section, whose number shows whether the span ends in a gap.
+    next: Option<Head>,
+}
+
+impl Excerpt {
+    /// Returns `None` if a data directory's journal covers nothing of the span.
+    pub fn find(
+        data: &Path,
+        since_unix_ms: Option<u64>,
+        until_unix_ms: Option<u64>,
+    ) -> Result<Option<Self>, PathError> {
+        let files = Files::of(data);
+        let listed = files.list().map_err(PathError::at(&files.directory()))?;
+        Ok(Self::of_files(listed, since_unix_ms, until_unix_ms, wall_ms()))
+    }
+
+    pub(super) fn of_files(
+        files: Vec<File>,
+        since: Option<u64>,
+        until: Option<u64>,
+        now_ms: u64,
+    ) -> Option<Self> {
+        let mut timeline = Timeline::default();
+        timeline.update(&files, &[]);
+        timeline.select(since, until, now_ms);
+        let mut sections = timeline.sections;
+        let first = sections.iter().position(|section| section.overlap().is_some())?;
+        let last = sections.iter().rposition(|section| section.overlap().is_some())?;
+
+        let mut start = *sections[first].overlap()?.start();
+        let is_at_beginning = first == 0 && start < sections[0].first.from_unix_ms;
+        if is_at_beginning || start == 0 {
+            start = *sections[first].times.start();
+        }
+        let mut end = *sections[last].overlap()?.end();
+        let next = sections.get(last + 1).map(|section| section.first);
+        let last_head = sections[last].last;
+        let is_open_ended = next.is_none() && end > last_head.until_unix_ms && !last_head.is_last;
+        let next = next.filter(|next| next.from_unix_ms > end);
+        if next.is_none() {
+            end = end.min(last_head.until_unix_ms);
+        }
+
+        let (context, from_unix_ms) = segment_before(&sections[..=first], start);
+        sections.truncate(last + 1);
+        sections.drain(..context);
+        Some(Self { span: start..=end, is_at_beginning, is_open_ended, files, sections, from_unix_ms, next })
+    }
+
+    pub fn read(&self) -> Stretch {
+        let mut stretch = Stretch::new(self.span.clone());
+        let _never_fails = self.visit(&mut |piece| {
+            stretch.pieces.push(piece.clone());
+            Ok(())
+        });
+        stretch
+    }
+
+    /// Writes the file of a stretch, with no more than one file of the journal in memory.
+    pub fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+        let mut saver = Saver::begin(&self.span, to)?;
+        self.visit(&mut |piece| saver.add(piece))?;
+        saver.end()
+    }
+
+    fn visit(&self, take: &mut dyn FnMut(&Piece) -> io::Result<()>) -> io::Result<()> {
+        let mut next = self.next;
+        let mut position = 0;
+        for file in &self.files {
+            let is_of_file =
+                |position: usize| self.sections.get(position).filter(|it| it.file == file.number);
+            let pieces = if is_of_file(position).is_some() { file.pieces() } else { Vec::new() };
+            while let Some(section) = is_of_file(position) {
+                let mut pieces = pieces.get(section.pieces.clone()).unwrap_or_default();
+                if position == 0 {
+                    let early =
+                        pieces.iter().take_while(|it| it.head.until_unix_ms < self.from_unix_ms).count();
+                    pieces = &pieces[early..];
+                }
+                position += 1;
+                if position == self.sections.len() {
+                    let late =
+                        pieces.iter().rev().take_while(|it| it.times().start() > self.span.end()).count();
+                    let (wanted, late) = pieces.split_at(pieces.len() - late);
+                    next = late.first().map(|piece| piece.head).or(next);
+                    pieces = wanted;
+                }
+                pieces.iter().try_for_each(&mut *take)?;
+            }
+        }
+        next.map_or(Ok(()), |head| take(&Piece::empty(head)))
+    }
+}
+
+/// Goes back from `start` in the last section until the node has run for a segment. Returns that section's
+/// position, and the time in it.
+fn segment_before(sections: &[Section], start: u64) -> (usize, u64) {
+    let mut missing_ms = SEGMENT_MS;
+    for (position, section) in sections.iter().enumerate().rev() {
+        let end = if position + 1 == sections.len() { start } else { section.last.until_unix_ms };
+        match missing_ms.checked_sub(end.saturating_sub(section.first.from_unix_ms)) {
+            Some(rest_ms) => missing_ms = rest_ms,
+            None => return (position, end - missing_ms),
+        }
+    }
+    (0, 0)
+}

@@ -1,0 +1,166 @@
+//! The files of the journal, and their bounds. Nothing here syncs, and the directory is the only state.
+
+use std::fs::{self, DirBuilder};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use fogfun_storage::files::{private, unless_missing};
+
+use super::piece::{Head, PIECE_BYTES, Piece};
+
+pub(super) const DAY_MS: u64 = 24 * 3600 * 1000;
+/// A file is deleted this long after its last piece. It has the pieces of one day at most.
+const AGE_MS_MAX: u64 = 7 * DAY_MS;
+/// The size at which the next file begins, unless a sixteenth of the journal is less.
+const FILE_BYTES: u64 = 1024 * 1024;
+/// The free space that the journal leaves to the store (chosen: twice the default bound of a full log).
+const RESERVE_BYTES: u64 = 128 * 1024 * 1024;
+
+pub(super) struct Files {
+    data: PathBuf,
+}
+
+pub(super) struct File {
+    pub(super) number: u64,
+    path: PathBuf,
+    pub(super) bytes: u64,
+    pub(super) written_unix_ms: u64,
+}
+
+/// Why a piece is not stored.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotStored {
+    #[error("`journal_bytes` is 0")]
+    Off,
+    #[error("the disk is nearly full")]
+    DiskFull,
+    #[error("very many ids have used up the budget that `journal_bytes` gives")]
+    OverBudget,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl Files {
+    pub(super) fn of(data: &Path) -> Self {
+        Self { data: data.to_owned() }
+    }
+
+    pub(super) fn directory(&self) -> PathBuf {
+        self.data.join("journal")
+    }
+
+    /// Returns the files, oldest first.
+    pub(super) fn list(&self) -> io::Result<Vec<File>> {
+        let mut files = Vec::<File>::new();
+        let entries = match fs::read_dir(self.directory()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
+            entries => entries?,
+        };
+        for file in entries.flatten().filter_map(|entry| File::of(&entry)) {
+            files.insert(files.partition_point(|other| other.number < file.number), file);
+        }
+        Ok(files)
+    }
+
+    pub(super) fn check_room(&self, bytes_max: u64) -> Result<(), NotStored> {
+        if bytes_max == 0 {
+            return Err(NotStored::Off);
+        }
+        if self.is_disk_full() { Err(NotStored::DiskFull) } else { Ok(()) }
+    }
+
+    /// Appends encoded pieces, and keeps the list of `files` up to date.
+    pub(super) fn append(
+        &self,
+        files: &mut Vec<File>,
+        bytes: &[u8],
+        bytes_max: u64,
+        now_ms: u64,
+    ) -> io::Result<()> {
+        let takes_more = |file: &mut File| {
+            file.written_unix_ms / DAY_MS == now_ms / DAY_MS && file.bytes < FILE_BYTES.min(bytes_max / 16)
+        };
+        let number = files.last().map_or(1, |last| last.number.saturating_add(1));
+        let path = self.directory().join(format!("{number:08}"));
+        let mut file =
+            files.pop_if(takes_more).unwrap_or(File { number, path, bytes: 0, written_unix_ms: now_ms });
+        if !self.directory().is_dir() {
+            DirBuilder::new().mode(0o700).create(self.directory())?;
+        }
+        let written =
+            private().append(true).create(true).open(&file.path).and_then(|mut it| it.write_all(bytes));
+        file.bytes += bytes.len() as u64;
+        files.push(file);
+        written
+    }
+
+    /// Deletes the oldest files while a bound is exceeded. Returns the bytes that are left. Age counts only
+    /// with a time that can be trusted.
+    pub(super) fn prune(
+        &self,
+        files: &[File],
+        bytes_max: u64,
+        settled_unix_ms: Option<u64>,
+    ) -> io::Result<u64> {
+        let expired = settled_unix_ms.map_or(0, |now_ms| count_expired(files, now_ms));
+        let mut bytes = files.iter().map(|file| file.bytes).sum();
+        for (position, file) in files.iter().enumerate() {
+            if bytes > bytes_max || position < expired || self.is_disk_full() {
+                unless_missing(fs::remove_file(&file.path))?;
+                bytes -= file.bytes;
+            }
+        }
+        Ok(bytes)
+    }
+
+    pub(super) fn erase(&self) -> io::Result<()> {
+        self.list()?.iter().try_for_each(|file| unless_missing(fs::remove_file(&file.path)))
+    }
+
+    fn is_disk_full(&self) -> bool {
+        rustix::fs::statvfs(&self.data)
+            .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < RESERVE_BYTES)
+    }
+}
+
+/// Files expire in their order. So a file with a date in the past stays behind a young one, and one with a
+/// date in the future goes with the next.
+fn count_expired(files: &[File], now_ms: u64) -> usize {
+    let mut count = 0;
+    for (position, file) in files.iter().enumerate() {
+        match now_ms.checked_sub(file.written_unix_ms) {
+            Some(age_ms) if age_ms > AGE_MS_MAX => count = position + 1,
+            Some(_) => break,
+            None => {}
+        }
+    }
+    count
+}
+
+impl File {
+    fn of(entry: &fs::DirEntry) -> Option<Self> {
+        let number = entry.file_name().to_str()?.parse().ok()?;
+        let metadata = entry.metadata().ok().filter(fs::Metadata::is_file)?;
+        let written_unix_ms = u64::try_from(metadata.mtime()).unwrap_or(0).saturating_mul(1000);
+        Some(Self { number, path: entry.path(), bytes: metadata.len(), written_unix_ms })
+    }
+
+    /// Reads no more than the first piece needs, as a rule.
+    pub(super) fn first_head(&self) -> Option<Head> {
+        let first = |bytes_max| Some(self.pieces_within(bytes_max).first()?.head);
+        first(PIECE_BYTES as u64).or_else(|| first(self.bytes))
+    }
+
+    /// Returns the pieces that the file had when it was listed, as far as they can be read.
+    pub(super) fn pieces(&self) -> Vec<Piece> {
+        self.pieces_within(self.bytes)
+    }
+
+    fn pieces_within(&self, bytes_max: u64) -> Vec<Piece> {
+        let mut bytes = Vec::new();
+        let _shows_as_gap =
+            fs::File::open(&self.path).and_then(|it| it.take(bytes_max).read_to_end(&mut bytes));
+        Piece::all_in(&bytes)
+    }
+}

@@ -1,0 +1,216 @@
+//! The journal of a board's calls, in `journal/` of the data directory.
+//!
+//! ```text
+//! workers ── committed entries ──▶ thread 0 ──▶ pieces in memory ── writer thread ──▶ files ──▶ stretch
+//!                                                       └────────▶ search ◀───────────┘
+//! ```
+//! Invariants:
+//! - Thread 0 only copies bytes. Other threads compress, write and search, so no disk delays a record.
+//! - The node needs nothing of the journal, and no error here reaches it.
+//! - Pieces are numbered, so a reader finds each gap without having been told of it.
+//! - The order of the pieces is the journal's order. No reader relies on the clock having run forward.
+
+#![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
+
+fogfun_core::tiny_limits_in_tests!();
+
+mod budget;
+mod clock;
+pub mod excerpt;
+mod expiries;
+mod fields;
+mod files;
+mod gaps;
+mod piece;
+mod search;
+mod series;
+mod shown;
+pub mod stretch;
+mod timeline;
+mod writer;
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use fogfun_core::admin::busy::{BUSY, CLIENTS_MAX};
+use fogfun_core::admin::status::JournalStatus;
+use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
+use fogfun_process::clock::wall_ms;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::{NoThread, detach, spawn_thread};
+use fogfun_storage::files::PathError;
+use fogfun_worker::io::JournalEntries;
+use smol::channel::Sender;
+
+use self::clock::Now;
+use self::files::Files;
+use self::piece::Piece;
+use self::search::Search;
+use self::timeline::Timeline;
+use self::writer::{Job, Reply, Writer};
+
+/// How long a node that stops waits for its last piece: as long as for its programs.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
+/// How long a board that steps down waits for its last piece. Its clients wait meanwhile, and a sound disk
+/// needs milliseconds.
+const STEP_DOWN_TIME_MAX: Duration = Duration::from_millis(500);
+/// The searches that may run or wait. Other commands need places at the admin socket too.
+const SEARCHES_MAX: usize = CLIENTS_MAX / 2;
+
+/// Clones share the journal. Until [`keep`](Self::keep) or [`start`](Self::start), it can only be searched.
+#[derive(Clone)]
+pub struct Journal(Arc<Shared>);
+
+struct Shared {
+    data: PathBuf,
+    writer: Writer,
+    has_thread: OnceLock<bool>,
+    /// Searches take turns, because each needs a core and a few megabytes.
+    timeline: Mutex<Timeline>,
+    /// Each search that runs or waits holds a clone.
+    searches: Arc<()>,
+}
+
+impl Journal {
+    pub fn new(data: &Path, bytes_max: u64) -> Self {
+        Self(Arc::new(Shared {
+            data: data.to_owned(),
+            writer: Writer::new(Files::of(data), bytes_max, Box::new(Now::read)),
+            has_thread: OnceLock::new(),
+            timeline: Mutex::default(),
+            searches: Arc::default(),
+        }))
+    }
+
+    /// Starts the thread that writes and deletes files, unless it runs. Returns whether it does.
+    pub fn keep(&self) -> bool {
+        *self.0.has_thread.get_or_init(|| {
+            let shared = Arc::clone(&self.0);
+            let spawned = spawn_thread("journal", move || shared.writer.run());
+            spawned.map_err(|error| log::warn!("there is no journal: {}", NoThread(error))).is_ok()
+        })
+    }
+
+    /// Begins to record. `run` identifies this start of the node.
+    pub fn start(&self, run: u64) {
+        if self.keep() {
+            self.0.writer.begin(run);
+        }
+    }
+
+    pub fn append(&self, entries: &JournalEntries) {
+        self.0.writer.append(entries);
+    }
+
+    /// Deletes the files whose space the store needs.
+    pub fn prune(&self) {
+        if self.has_thread() {
+            self.0.writer.jobs.push((Job::Flush, Box::new(drop)));
+        }
+    }
+
+    /// `None` unless the board is active.
+    pub fn status(&self) -> Option<JournalStatus> {
+        self.0.writer.status()
+    }
+
+    /// Completes the workers' reply on another thread, if the request concerns the journal, and sends it.
+    /// `failure` says why the reply has not waited for its commit.
+    pub fn complete(
+        &self,
+        request: AdminRequest,
+        reply: AdminReply,
+        failure: Option<String>,
+        answer: Sender<AdminAnswer>,
+    ) {
+        let client = answer.clone();
+        let send: Reply = Box::new(move |reply| {
+            let _gone = answer.try_send(match failure {
+                Some(why) => AdminAnswer::Uncommitted(reply, why),
+                None => AdminAnswer::Reply(reply),
+            });
+        });
+        match (request, reply) {
+            (AdminRequest::JournalFlush, _) if self.has_thread() => {
+                self.0.writer.jobs.push((Job::Flush, send))
+            }
+            (AdminRequest::JournalErase, _) if self.has_thread() => {
+                self.0.writer.jobs.push((Job::Erase, send))
+            }
+            (AdminRequest::Why { function_type, id, query }, AdminReply::Why(calls))
+                if query.as_ref().is_none_or(|query| query.calls_max != Some(0)) =>
+            {
+                if Arc::strong_count(&self.0.searches) > SEARCHES_MAX {
+                    let _gone =
+                        client.try_send(AdminAnswer::Reply(AdminReply::Error { text: BUSY.to_owned() }));
+                    return;
+                }
+                let place = Arc::clone(&self.0.searches);
+                let search = Search::new(function_type, id, query.unwrap_or_default(), *calls, wall_ms());
+                let journal = self.clone();
+                detach(move || {
+                    let reply = journal.search(search, &|| client.is_closed());
+                    drop(place);
+                    send(reply);
+                });
+            }
+            (_, reply) => send(reply),
+        }
+    }
+
+    fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
+        let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = Files::of(&self.0.data);
+        // In this order, a piece that is written meanwhile is in one of the two at least.
+        let in_memory: Vec<Piece> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
+        match files.list() {
+            Err(error) if in_memory.is_empty() => {
+                AdminReply::Error { text: PathError::at(&files.directory())(error).to_string() }
+            }
+            listed => {
+                let calls = search.run(in_memory, &listed.unwrap_or_default(), &mut timeline, is_abandoned);
+                AdminReply::Why(Box::new(calls))
+            }
+        }
+    }
+
+    /// Writes the last piece while `meanwhile` runs. `is_last` says that the piece has all calls until the
+    /// next start.
+    pub fn close(&self, is_last: bool, meanwhile: impl FnOnce()) {
+        self.wait_for(Job::Close { is_last }, CLOSE_TIME_MAX, meanwhile);
+    }
+
+    /// Writes the calls of an active board whose process is about to be replaced.
+    pub fn step_down(&self) {
+        if self.status().is_some() {
+            self.wait_for(Job::Flush, STEP_DOWN_TIME_MAX, || ());
+        }
+    }
+
+    fn wait_for(&self, job: Job, time_max: Duration, meanwhile: impl FnOnce()) {
+        if !self.has_thread() {
+            return meanwhile();
+        }
+        let began = Instant::now();
+        let ended = Arc::new(Inbox::default());
+        let done = Arc::clone(&ended);
+        self.0.writer.jobs.push((job, Box::new(move |_| done.push(()))));
+        meanwhile();
+        ended.take_waiting(&mut VecDeque::new(), Some(time_max.saturating_sub(began.elapsed())));
+    }
+
+    fn has_thread(&self) -> bool {
+        self.0.has_thread.get() == Some(&true)
+    }
+}
+
+/// Deletes the journal's files. An active node must get [`AdminRequest::JournalErase`] too.
+pub fn erase(data: &Path) -> Result<(), PathError> {
+    let files = Files::of(data);
+    files.erase().map_err(PathError::at(&files.directory()))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,274 @@
+//! The pieces that are still in memory, and the thread that writes them.
+//!
+//! | what happens | result |
+//! |---|---|
+//! | the process dies | the open piece is lost, and the next run's first piece shows a gap |
+//! | a call fails | the open piece is written at once, because the process may be about to die |
+//! | the clock is set | the open piece ends by the old clock, and the next one begins by the new |
+//! | a write is torn | readers skip to the next piece |
+//! | the disk hangs or refuses | the newest pieces wait in memory, where `why` finds them |
+//! | the disk fills up | the next piece or alarm makes the thread delete files |
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use fogfun_core::admin::AdminReply;
+use fogfun_core::admin::status::JournalStatus;
+use fogfun_core::limits::Limit;
+use fogfun_process::inbox::Inbox;
+use fogfun_worker::io::JournalEntries;
+
+use super::budget::Budget;
+use super::clock::{Now, StepWatch};
+use super::files::{File, Files, NotStored};
+use super::piece::{Head, PIECE_BYTES, Piece};
+
+/// A crash loses the calls of this time. Each write costs an SD card about 16 KB.
+const PIECE_AGE_MS_MAX: u64 = 60_000;
+/// A failed call waits this long for those that fail with it.
+const FAILURE_DELAY_MS: u64 = 200;
+/// Lasting failures cause one write in this time, after [`FAILURE_WRITES_AT_ONCE`].
+const FAILURE_INTERVAL_MS: u64 = 20_000;
+const FAILURE_WRITES_AT_ONCE: u64 = 10;
+/// How often an idle thread looks for old files.
+const PRUNE_INTERVAL_MS: u64 = 3600 * 1000;
+/// The memory for the sealed pieces (chosen: a burst of the workers).
+const SEALED_BYTES_MAX: Limit<usize> = Limit { real: 2 * 1024 * 1024, tiny: 4 * 1024 };
+
+pub(super) struct Writer {
+    files: Files,
+    bytes_max: u64,
+    clock: Clock,
+    /// No thread holds this lock during I/O.
+    buffer: Mutex<Buffer>,
+    /// Only the thread that writes uses it. `None` until the first piece.
+    budget: Mutex<Option<Budget>>,
+    /// The admin socket's clients bound the jobs.
+    pub(super) jobs: Inbox<(Job, Reply)>,
+}
+
+pub(super) type Clock = Box<dyn Fn() -> Now + Send + Sync>;
+pub(super) type Reply = Box<dyn FnOnce(AdminReply) + Send>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Job {
+    Flush,
+    Erase,
+    /// Ends the thread. `is_last` says that no board makes a call until this node starts again.
+    Close {
+        is_last: bool,
+    },
+}
+
+struct Buffer {
+    sealed: VecDeque<Arc<Piece>>,
+    /// `None` until the board is active.
+    open: Option<Piece>,
+    /// When the open piece must be sealed, by the boot clock. `None` while it is empty.
+    due_ms: Option<u64>,
+    /// Whether the open piece has a failed call.
+    has_failure: bool,
+    /// The time of the boot clock until which the early writes for failures are used up.
+    failures_until_ms: u64,
+    steps: StepWatch,
+    status: JournalStatus,
+}
+
+impl Writer {
+    pub(super) fn new(files: Files, bytes_max: u64, clock: Clock) -> Self {
+        let buffer = Mutex::new(Buffer {
+            sealed: VecDeque::new(),
+            open: None,
+            due_ms: None,
+            has_failure: false,
+            failures_until_ms: 0,
+            steps: StepWatch::new(clock()),
+            status: JournalStatus::default(),
+        });
+        Self { files, bytes_max, clock, buffer, budget: Mutex::default(), jobs: Inbox::default() }
+    }
+
+    /// Notes that the board has become active.
+    pub(super) fn begin(&self, run: u64) {
+        let (mut buffer, now) = self.buffer();
+        buffer.open = Some(Piece::empty(Head { run, from_unix_ms: now.unix_ms, ..Head::default() }));
+        // Even a run that crashes within its first minute leaves a trace.
+        buffer.seal(now.unix_ms);
+        self.jobs.wake_up();
+    }
+
+    pub(super) fn append(&self, entries: &JournalEntries) {
+        let (mut buffer, now) = self.buffer();
+        let Some(open) = &mut buffer.open else { return };
+        open.body.extend_from_slice(&entries.bytes);
+        if open.body.len() >= PIECE_BYTES {
+            buffer.seal(now.unix_ms);
+            return self.jobs.wake_up();
+        }
+        let mut due_ms = now.boot_ms + PIECE_AGE_MS_MAX;
+        if entries.has_failure && !buffer.has_failure {
+            due_ms = buffer.plan_write_of_failure(now.boot_ms);
+        }
+        if buffer.due_ms.is_none_or(|planned_ms| due_ms < planned_ms) {
+            buffer.due_ms = Some(due_ms);
+            self.jobs.wake_up();
+        }
+    }
+
+    /// Returns the pieces that may not be in a file yet, oldest first. An active board has one at least.
+    pub(super) fn unwritten(&self) -> Vec<Arc<Piece>> {
+        let (buffer, now) = self.buffer();
+        let open = buffer.open.clone().map(|mut open| Arc::new(open.seal(now.unix_ms)));
+        buffer.sealed.iter().cloned().chain(open).collect()
+    }
+
+    /// `None` unless the board is active.
+    pub(super) fn status(&self) -> Option<JournalStatus> {
+        let (buffer, _) = self.buffer();
+        let waiting_bytes = (buffer.sealed_bytes() + buffer.open.as_ref()?.body.len()) as u64;
+        Some(JournalStatus { waiting_bytes, ..buffer.status.clone() })
+    }
+
+    pub(super) fn run(&self) {
+        let mut jobs = VecDeque::new();
+        loop {
+            let wait = self.write_due();
+            self.jobs.take_waiting(&mut jobs, Some(wait));
+            while let Some((job, reply)) = jobs.pop_front() {
+                reply(match self.carry_out(job) {
+                    Ok(()) => AdminReply::Done { count: 1 },
+                    Err(why) => AdminReply::Error { text: why.to_string() },
+                });
+                if matches!(job, Job::Close { .. }) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Returns how long the thread may sleep.
+    pub(super) fn write_due(&self) -> Duration {
+        let (mut buffer, now) = self.buffer();
+        if buffer.due_ms.is_some_and(|due_ms| due_ms <= now.boot_ms) {
+            buffer.seal(now.unix_ms);
+        }
+        // A wake-up that only announces the open piece needs no look at the directory.
+        let has_work = !buffer.sealed.is_empty() || buffer.due_ms.is_none();
+        drop(buffer);
+        if has_work {
+            let _shown_in_status = self.write();
+        }
+        let (buffer, now) = self.buffer();
+        Duration::from_millis(buffer.due_ms.map_or(PRUNE_INTERVAL_MS, |due| due.saturating_sub(now.boot_ms)))
+    }
+
+    pub(super) fn carry_out(&self, job: Job) -> Result<(), NotStored> {
+        let (mut buffer, now) = self.buffer();
+        if let Some(open) = &mut buffer.open {
+            open.head.is_last = job == Job::Close { is_last: true };
+        }
+        buffer.seal(now.unix_ms);
+        if job == Job::Erase {
+            buffer.sealed.clear();
+            drop(buffer);
+            return Ok(self.files.erase()?);
+        }
+        drop(buffer);
+        self.write()
+    }
+
+    fn write(&self) -> Result<(), NotStored> {
+        let mut files = Vec::new();
+        let written = self.files.list().map_err(NotStored::from).and_then(|listed| {
+            files = listed;
+            self.write_sealed(&mut files)
+        });
+        let settled_unix_ms = self.buffer().0.steps.settled_unix_ms();
+        let stored_bytes = self.files.prune(&files, self.bytes_max, settled_unix_ms).unwrap_or(0);
+        let not_stored = written.as_ref().err().map(ToString::to_string);
+        self.buffer().0.status = JournalStatus { stored_bytes, not_stored, ..JournalStatus::default() };
+        written
+    }
+
+    fn write_sealed(&self, files: &mut Vec<File>) -> Result<(), NotStored> {
+        loop {
+            let Some(mut piece) = self.buffer().0.sealed.front().cloned() else { return Ok(()) };
+            self.files.check_room(self.bytes_max)?;
+            if !piece.is_packed() {
+                let packed = Arc::new(self.pack(&piece, files)?);
+                // If the write fails, the next attempt must not thin the piece again.
+                if let Some(first) = self.buffer().0.sealed.front_mut().filter(|it| Arc::ptr_eq(it, &piece)) {
+                    *first = Arc::clone(&packed);
+                }
+                piece = packed;
+            }
+            let mut bytes = Vec::new();
+            piece.append_to(&mut bytes);
+            self.files.append(files, &bytes, self.bytes_max, (self.clock)().unix_ms)?;
+            // The bound may have dropped it meanwhile.
+            self.buffer().0.sealed.pop_front_if(|first| Arc::ptr_eq(first, &piece));
+        }
+    }
+
+    /// Returns the piece as it is stored, and takes its bytes from the budget.
+    fn pack(&self, piece: &Piece, files: &[File]) -> Result<Piece, NotStored> {
+        let now = (self.clock)();
+        let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let budget =
+            budget.get_or_insert_with(|| Budget::new(self.bytes_max, files, now.unix_ms, now.boot_ms));
+        if !budget.has_room(now.boot_ms) {
+            return Err(NotStored::OverBudget);
+        }
+        let mut thin = Piece::empty(piece.head);
+        thin.body = budget.thin(piece.entries());
+        let packed = thin.packed();
+        let mut bytes = Vec::new();
+        packed.append_to(&mut bytes);
+        budget.spend(thin.body.len(), bytes.len());
+        Ok(packed)
+    }
+
+    /// Locks the buffer and reads the clock. If the clock was set, the open piece ends first.
+    fn buffer(&self) -> (MutexGuard<'_, Buffer>, Now) {
+        let mut buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = (self.clock)();
+        if let Some(former_unix_ms) = buffer.steps.note(now) {
+            buffer.seal(former_unix_ms);
+            if let Some(open) = &mut buffer.open {
+                open.head.from_unix_ms = now.unix_ms;
+            }
+            // An empty piece stores the step, which corrects the times before it.
+            buffer.seal(now.unix_ms);
+            self.jobs.wake_up();
+        }
+        (buffer, now)
+    }
+}
+
+impl Buffer {
+    /// Returns the time of the boot clock at which to write.
+    fn plan_write_of_failure(&mut self, boot_ms: u64) -> u64 {
+        self.has_failure = true;
+        let burst_ms = FAILURE_WRITES_AT_ONCE * FAILURE_INTERVAL_MS;
+        self.failures_until_ms =
+            self.failures_until_ms.clamp(boot_ms, boot_ms + burst_ms) + FAILURE_INTERVAL_MS;
+        self.failures_until_ms.saturating_sub(burst_ms).max(boot_ms + FAILURE_DELAY_MS)
+    }
+
+    fn seal(&mut self, unix_ms: u64) {
+        let Some(open) = &mut self.open else { return };
+        open.body.shrink_to_fit();
+        let piece = Arc::new(open.seal(unix_ms));
+        while self.sealed_bytes() > SEALED_BYTES_MAX.get() {
+            self.sealed.pop_front();
+        }
+        self.sealed.push_back(piece);
+        self.due_ms = None;
+        self.has_failure = false;
+    }
+
+    fn sealed_bytes(&self) -> usize {
+        self.sealed.iter().map(|piece| size_of::<Piece>() + piece.body.len()).sum()
+    }
+}

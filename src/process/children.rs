@@ -1,0 +1,93 @@
+//! Child processes: which descriptors they inherit, and how the orphans among them end.
+//!
+//! The kernel hands an orphan to the nearest subreaper, or else to process 1. A program's shim is a
+//! subreaper, and in a container the node is process 1. Both find their children in `/proc`.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, wait, waitid, waitpid,
+};
+use smol::Timer;
+
+/// How long a zombie is left to the code that started it, which may want its exit status.
+const ZOMBIE_PATIENCE: Duration = Duration::from_secs(1);
+/// The time that killed children get to end before the next round.
+const KILL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Keeps the descriptors whose path is selected from the programs that this process executes. The standard
+/// streams stay.
+#[expect(unsafe_code, reason = "the descriptors belong to other code")]
+pub fn close_on_exec(is_selected: impl Fn(&Path) -> bool) {
+    for entry in fs::read_dir("/proc/self/fd").into_iter().flatten().flatten() {
+        if let Some(number) = number_of(&entry)
+            && number > libc::STDERR_FILENO
+            && fs::read_link(entry.path()).is_ok_and(|path| is_selected(&path))
+        {
+            // SAFETY: the call touches no memory, and merely fails on a descriptor that is closed by now.
+            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
+}
+
+/// Kills and reaps all descendants of a subreaper, whose children in each round are the orphans of the last.
+/// Gives up after `time_max`, because a process may belong to another user or hang in the kernel.
+pub fn kill_descendants(time_max: Duration) {
+    let since = Instant::now();
+    while since.elapsed() < time_max {
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => {}
+            Ok(None) => {
+                for child in children() {
+                    let _not_permitted = kill_process(child.pid, Signal::KILL);
+                }
+                std::thread::sleep(KILL_INTERVAL);
+            }
+            Err(_no_children) => return,
+        }
+    }
+}
+
+/// Reaps orphans for ever if this is process 1, and returns otherwise.
+pub(super) async fn reap_orphans() {
+    let mut zombies = Vec::new();
+    while getpid().is_init() {
+        Timer::after(ZOMBIE_PATIENCE).await;
+        for zombie in zombies.drain(..) {
+            let _reaped_by_its_owner = waitpid(Some(zombie), WaitOptions::NOHANG);
+        }
+        let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        if let Ok(Some(_)) = waitid(WaitId::All, peek) {
+            zombies.extend(children().iter().filter(|child| child.is_zombie).map(|child| child.pid));
+        }
+    }
+}
+
+struct Child {
+    pid: Pid,
+    is_zombie: bool,
+}
+
+fn children() -> Vec<Child> {
+    let own = getpid().as_raw_nonzero().to_string();
+    // The `/proc` of another PID namespace numbers the processes differently.
+    if !fs::read_link("/proc/self").is_ok_and(|number| number == Path::new(&own)) {
+        return Vec::new();
+    }
+    let child = |entry: fs::DirEntry| {
+        let pid = Pid::from_raw(number_of(&entry)?)?;
+        let stat = fs::read(entry.path().join("stat")).ok()?;
+        // State and parent follow the name, which is in parentheses and may contain any byte.
+        let mut fields = stat.rsplit(|byte| *byte == b')').next()?.split(|byte| *byte == b' ').skip(1);
+        let state = fields.next()?;
+        let parent = fields.next()?;
+        (parent == own.as_bytes()).then_some(Child { pid, is_zombie: state == b"Z" })
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(child).collect()
+}
+
+fn number_of(entry: &fs::DirEntry) -> Option<i32> {
+    entry.file_name().to_str()?.parse().ok()
+}

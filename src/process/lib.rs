@@ -1,0 +1,63 @@
+//! The process and its machine: clock, signals, log output, service manager, resolver, inboxes.
+
+#![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
+
+fogfun_core::tiny_limits_in_tests!();
+
+use std::io;
+use std::thread::{Builder, JoinHandle};
+
+pub mod allocator;
+pub mod bell;
+pub mod children;
+pub mod clock;
+pub mod failpoint;
+pub mod inbox;
+pub mod last_addresses;
+pub mod logger;
+pub mod names;
+pub mod notify;
+pub mod platform;
+pub mod runtime;
+pub mod signals;
+
+/// Starts a thread with a name.
+pub fn spawn_thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    Builder::new().name(name.to_owned()).spawn(body)
+}
+
+/// An error of [`spawn_thread`].
+#[derive(Debug, thiserror::Error)]
+#[error("cannot start a thread: {0}")]
+pub struct NoThread(#[source] pub io::Error);
+
+/// Runs work that blocks on smol's pool of threads. The caller does not wait for it.
+pub fn detach(work: impl FnOnce() + Send + 'static) {
+    smol::unblock(work).detach();
+}
+
+/// Ends the process if the thread that holds it panics, because a partial node cannot keep the guarantees.
+pub struct AbortOnPanic;
+
+impl Drop for AbortOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            std::process::abort();
+        }
+    }
+}
+
+/// Bytes that the calling thread has passed to `write(2)` and related calls.
+///
+/// The kernel's `write_bytes` overstates wear: it counts a whole folio, often 128 KiB, per small append.
+pub fn thread_bytes_written() -> Option<u64> {
+    let counts = std::fs::read_to_string("/proc/thread-self/io").ok()?;
+    counts.lines().find_map(|line| line.strip_prefix("wchar:"))?.trim().parse().ok()
+}
+
+/// The size of a page of memory.
+pub fn page_bytes() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/self/smaps").ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix("KernelPageSize:"))?;
+    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib * 1024)
+}

@@ -1,0 +1,709 @@
+//! The base in LMDB: one environment, two databases, a checksum in each value.
+//!
+//! - `values`: key → the value, then the CRC32C of key and value (u32 LE). LMDB has no checksums, so a bit
+//!   flip on the disk would otherwise be returned as state.
+//! - `meta`: `mark` → CBOR map (0 entry, 1 epoch, 2 view, 3 runtime ms, 4 proven pair, 5 term, 6 members, 7
+//!   later), and `sums` → the sum of each key group ([`audit`](fogfun_store::audit)). Both end with a
+//!   checksum too. After damage it also takes the diverted changes.
+//!
+//! LMDB trusts its pages, so it follows only those that have been checked.
+//!
+//! A transaction with puts must leave a part of the map free: deletes also need pages, and they are the only
+//! way to make room in a full base.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::base::{bounds_of, group_in};
+use fogfun_core::state::value::encode;
+use fogfun_core::value::key_group::KeyGroup;
+use fogfun_process::failpoint::{self, Point};
+use fogfun_process::inbox::Inbox;
+use fogfun_process::thread_bytes_written;
+use fogfun_store::audit::{Audit, seal, unseal};
+use fogfun_store::{Base, Mark};
+use heed::types::Bytes;
+use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
+use rustix::fs::{StatVfs, statvfs};
+
+use self::checks::Checks;
+use self::guard::Guard;
+use self::mark::MarkOnDisk;
+use self::pages::{Keys, Pages, Source};
+pub use self::patrol::Patrol;
+use self::upgrade::{Progress, remember_first_version};
+pub use self::upgrade::{is_of_first_version, under_way};
+use super::files::{allocate, create_directory, private, sync_directory};
+use super::page::{Page, SIGNED_BYTES};
+
+mod checks;
+mod diverted;
+mod guard;
+mod mark;
+mod pages;
+mod patrol;
+mod read;
+mod upgrade;
+
+/// Map sizes are multiples of this many bytes: the largest page size of any board.
+pub const MAP_ALIGNMENT: usize = 64 * 1024;
+
+/// The single writer of the base, on the store's thread.
+#[derive(Debug)]
+pub struct LmdbBase {
+    shared: Arc<Shared>,
+    audit: Audit,
+    /// Whether `audit` has the sums. A read-only base of format 1 computes them on demand.
+    has_sums: bool,
+    /// The number of the key group that the audit checks next.
+    audit_next: u16,
+    /// Bytes that the audit has read beyond what it was asked to, because it checks whole groups.
+    audit_ahead: usize,
+    buffer: Vec<u8>,
+    bytes_written: u64,
+}
+
+/// A progress callback: takes the number of entries done, and the total.
+type OnProgress<'t> = dyn FnMut(u64, u64) + 't;
+
+/// A reader; each worker has a clone. Each call is a short transaction of its own.
+#[derive(Clone, Debug)]
+pub struct LmdbReader {
+    shared: Arc<Shared>,
+    /// The fixed transaction of a reader from [`hold`](LmdbReader::hold).
+    moment: Option<Arc<Moment>>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    env: Env<WithoutTls>,
+    values: Values,
+    meta: Values,
+    held: Mutex<Weak<Moment>>,
+    pages: Pages,
+    checks: Checks,
+    /// Whether `meta` may have [diverted] changes.
+    is_frozen: AtomicBool,
+    /// Asks the audit's thread for a pass over all key groups.
+    passes: Inbox<()>,
+}
+
+/// A long read transaction. The writer ends it if the base becomes full.
+struct Moment(Mutex<Option<RoTxn<'static, WithoutTls>>>);
+
+impl Moment {
+    fn transaction(&self) -> MutexGuard<'_, Option<RoTxn<'static, WithoutTls>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl std::fmt::Debug for Moment {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("a moment")
+    }
+}
+
+type Values = Database<'static, Bytes, Bytes>;
+
+impl LmdbBase {
+    /// Opens or creates the environment in `directory`, and upgrades format 1 to format 2. `map_bytes`,
+    /// rounded up to 64 KiB, bounds the base and takes that much address space, which matters on a 32-bit
+    /// board.
+    pub fn open(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
+        let mut progress = Progress::of(directory);
+        Self::open_reporting(directory, map_bytes, &mut |done, all| progress.step(done, all))
+    }
+
+    /// Like [`open`](Self::open), and reports the progress of an upgrade to `report` after each entry.
+    fn open_reporting(
+        directory: &Path,
+        map_bytes: usize,
+        report: &mut OnProgress<'_>,
+    ) -> Result<(Self, LmdbReader), BaseError> {
+        let _guard = Guard::enter();
+        let failed = |error: io::Error| BaseError::Failed(error.to_string());
+        create_directory(directory).map_err(failed)?;
+        if !directory.join(DATA).try_exists().map_err(failed)? {
+            create(directory)?;
+        }
+        remember_first_version(directory).map_err(failed)?;
+        // An interrupted start may have left names that are not durable. They must be before the log is
+        // freed.
+        sync_directory(directory).map_err(failed)?;
+        let lock = private().create(true).truncate(false).open(directory.join(LOCK));
+        lock.and_then(|lock| allocate(&lock, LOCK_BYTES)).map_err(failed)?;
+        let env = environment(directory, map_bytes, EnvFlags::NO_READ_AHEAD)?;
+        // A crash may have left the file short. Only the audit can tell whether it was cut off.
+        let (length, full_length) = extend(&env)?;
+        if length >= full_length {
+            let (mut base, reader) = Self::new(env)?;
+            base.upgrade(report)?;
+            return Ok((base, reader));
+        }
+        if let Ok((mut base, reader)) = Self::new(env)
+            && base.audit(usize::MAX).is_ok_and(|damage| damage.is_empty())
+        {
+            base.upgrade(report)?;
+            return Ok((base, reader));
+        }
+        set_length(directory, length)?;
+        Err(truncated(length, full_length))
+    }
+
+    /// Opens the environment in `directory` read-only. The caller must exclude writers.
+    pub fn open_read_only(directory: &Path, map_bytes: usize) -> Result<(Self, LmdbReader), BaseError> {
+        let _guard = Guard::enter();
+        let file = std::fs::metadata(directory.join(DATA));
+        let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        // LMDB would try to write a new base into an empty file.
+        if is_missing || file.is_ok_and(|file| file.len() == 0) {
+            let what = if is_missing { "missing" } else { "empty" };
+            return Err(BaseError::Failed(format!(
+                "base/{DATA} in the data directory is {what}; restore a snapshot, or keep what the log has with \
+                 `fogfun doctor --accept`; a board of a cluster gets a copy when it starts"
+            )));
+        }
+        // Without a lock file: it would have to be made and written.
+        let flags = EnvFlags::NO_READ_AHEAD | EnvFlags::READ_ONLY | EnvFlags::NO_LOCK;
+        let env = environment(directory, map_bytes, flags)?;
+        let (length, full_length) = lengths(&env)?;
+        if length < full_length { Err(truncated(length, full_length)) } else { Self::new(env) }
+    }
+
+    fn new(env: Env<WithoutTls>) -> Result<(Self, LmdbReader), BaseError> {
+        let pages = checked_pages(&env)?;
+        let (values, meta) = open_databases(&env).map_err(base_error)?;
+        let shared = Arc::new(Shared {
+            env,
+            values,
+            meta,
+            held: Mutex::default(),
+            pages,
+            checks: Checks::new(),
+            is_frozen: AtomicBool::new(false),
+            passes: Inbox::default(),
+        });
+        if shared.note_diverted(&*shared.env.read_txn().map_err(base_error)?).map_err(base_error)? {
+            shared.checks.note_structure("it has not been repaired since damage was found".to_owned());
+        }
+        let audit = stored_sums(&shared, &*shared.env.read_txn().map_err(base_error)?)?;
+        let reader = LmdbReader { shared: Arc::clone(&shared), moment: None };
+        let has_sums = audit.is_some();
+        let audit = audit.unwrap_or_default();
+        Ok((
+            Self {
+                shared,
+                audit,
+                has_sums,
+                audit_next: 0,
+                audit_ahead: 0,
+                buffer: Vec::new(),
+                bytes_written: 0,
+            },
+            reader,
+        ))
+    }
+
+    /// Upgrades format 1 to format 2 by adding the sums in one transaction. After a crash the base has either
+    /// format, and the next start repeats the upgrade if needed.
+    fn upgrade(&mut self, report: &mut OnProgress<'_>) -> Result<(), BaseError> {
+        let stored = stored_sums(&self.shared, &*self.shared.env.read_txn().map_err(base_error)?)?;
+        if stored.is_some() {
+            return Ok(());
+        }
+        self.add_up(report)?;
+        match self.transact(&mut std::iter::empty(), None) {
+            // The next transaction that fits writes the sums.
+            Err(BaseError::Full(_)) => Ok(()),
+            done => done,
+        }
+    }
+
+    /// Makes these key groups count as damaged from the next transaction on: their sums then include an entry
+    /// that the base does not have.
+    pub fn withhold(&mut self, groups: impl Iterator<Item = KeyGroup>) {
+        groups.for_each(|group| self.audit.change(&group.number().to_be_bytes(), None, Some(&[])));
+    }
+
+    fn add_up(&mut self, report: &mut OnProgress<'_>) -> Result<(), BaseError> {
+        if !self.has_sums {
+            self.audit = add_up(&self.shared, &*self.shared.env.read_txn().map_err(base_error)?, report)?;
+            self.has_sums = true;
+        }
+        Ok(())
+    }
+
+    fn transact(
+        &mut self,
+        changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
+        mark: Option<&Mark>,
+    ) -> Result<(), BaseError> {
+        failpoint::pass(Point::DuringFold);
+        let _guard = Guard::enter();
+        let shared = Arc::clone(&self.shared);
+        let mut transaction = shared.env.write_txn().map_err(base_error)?;
+        let mut audit = self.audit.clone();
+        let mut has_puts = false;
+        let mut changes = changes.inspect(|(_, value)| has_puts |= value.is_some());
+        self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(|error| {
+            if is_damage(&error) {
+                // The next fold is diverted, and the audit looks for the key groups.
+                shared.checks.note_structure(format!("a fold has met a damaged page: {error}"));
+                shared.passes.push(());
+            }
+            base_error(error)
+        })?;
+        if has_puts {
+            let map_bytes = shared.env.info().map_size;
+            let used = |of: &Values| of.stat(&transaction).map(|stat| stat.non_free_page_size());
+            let used = used(&shared.values).map_err(base_error)? + used(&shared.meta).map_err(base_error)?;
+            if used > map_bytes - (map_bytes / 16).min(FREE_FOR_DELETES_BYTES_MAX) {
+                return Err(full());
+            }
+        }
+        self.commit(transaction, audit)
+    }
+
+    fn commit(&mut self, transaction: RwTxn<'_>, audit: Audit) -> Result<(), BaseError> {
+        // LMDB keeps no count of its writes. It writes whole pages, at the commit, on this thread.
+        let before = thread_bytes_written();
+        let committed = transaction.commit();
+        self.bytes_written +=
+            before.zip(thread_bytes_written()).map_or(0, |(before, now)| now.saturating_sub(before));
+        committed.map_err(|error| commit_error(error, self.shared.env.path()))?;
+        self.audit = audit;
+        let _next_start_repeats_it = extend(&self.shared.env);
+        Ok(())
+    }
+
+    fn write(
+        &mut self,
+        transaction: &mut RwTxn<'_>,
+        audit: &mut Audit,
+        changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
+        mark: Option<&Mark>,
+    ) -> heed::Result<()> {
+        let values = self.shared.values;
+        let is_damaged = !self.shared.checks.damage().is_empty();
+        for (key, value) in changes {
+            if let Some(value) = value {
+                sealed(&mut self.buffer, key, |buffer| buffer.extend_from_slice(value));
+            }
+            let new = value.map(|_| &self.buffer[..]);
+            if is_damaged {
+                self.shared.divert(transaction, audit, key, new)?;
+                continue;
+            }
+            let old = values.get(transaction, key)?;
+            audit.change(key, old, new);
+            match new {
+                Some(new) => values.put(transaction, key, new)?,
+                None if old.is_some() => values.delete(transaction, key).map(drop)?,
+                None => {}
+            }
+        }
+        self.write_meta(transaction, audit, mark)
+    }
+
+    fn write_meta(
+        &mut self,
+        transaction: &mut RwTxn<'_>,
+        audit: &Audit,
+        mark: Option<&Mark>,
+    ) -> heed::Result<()> {
+        let meta = self.shared.meta;
+        if let Some(mark) = mark {
+            let mark = MarkOnDisk::from(mark);
+            sealed(&mut self.buffer, MARK, |buffer| encode(&mark, buffer));
+            meta.put(transaction, MARK, &self.buffer)?;
+        }
+        sealed(&mut self.buffer, SUMS, |buffer| audit.encode(buffer));
+        meta.put(transaction, SUMS, &self.buffer)
+    }
+}
+
+fn sealed(buffer: &mut Vec<u8>, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
+    buffer.clear();
+    value(buffer);
+    seal(key, buffer);
+}
+
+/// Opens the file for checks, after it has checked the pages that LMDB reads to open the databases.
+fn checked_pages(env: &Env<WithoutTls>) -> Result<Pages, BaseError> {
+    let page_bytes = usize::try_from(env.unnamed_database_stat().page_size).unwrap_or(MAP_ALIGNMENT);
+    let pages = Pages::open(env.path().join(DATA), page_bytes)
+        .map_err(|error| BaseError::Failed(error.to_string()))?;
+    let checked = pages.roots(env.read_txn().map_err(base_error)?.id()).and_then(|roots| {
+        pages
+            .walk(Source::Cache, &roots)
+            .entries(roots.meta, Keys::default(), &mut |_, _| ControlFlow::Continue(()))
+    });
+    checked.map(|()| pages).map_err(|why| BaseError::Failed(format!("{why}; {}", guard::ADVICE)))
+}
+
+/// Reads the sums; `None` in a base of format 1.
+fn stored_sums(shared: &Shared, transaction: &RoTxn<'_>) -> Result<Option<Audit>, BaseError> {
+    match shared.meta.get(transaction, SUMS).map_err(base_error)? {
+        Some(stored) => Audit::decode(unseal(SUMS, stored)?).ok_or_else(|| damaged(SUMS)).map(Some),
+        None if shared.values.is_empty(transaction).map_err(base_error)? => Ok(Some(Audit::default())),
+        None => Ok(None),
+    }
+}
+
+fn add_up(shared: &Shared, transaction: &RoTxn<'_>, report: &mut OnProgress<'_>) -> Result<Audit, BaseError> {
+    let mut audit = Audit::default();
+    let count = shared.values.len(transaction).map_err(base_error)?;
+    for (done, entry) in (1..).zip(shared.values.iter(transaction).map_err(base_error)?) {
+        let (key, stored) = entry.map_err(base_error)?;
+        audit.change(key, None, Some(stored));
+        report(done, count);
+    }
+    Ok(audit)
+}
+
+/// Creates an empty base under a temporary name, and renames it once it is durable. LMDB does not write the
+/// first pages of a new file atomically, and refuses a file that has only some of them.
+fn create(directory: &Path) -> Result<(), BaseError> {
+    let failed = |error: io::Error| BaseError::Failed(error.to_string());
+    let remove = |name: &str| match std::fs::remove_file(directory.join(name)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(error)),
+        _ => Ok(()),
+    };
+    remove(NEW)?;
+    let env = environment(&directory.join(NEW), NEW_MAP_BYTES, EnvFlags::NO_SUB_DIR | EnvFlags::NO_LOCK)?;
+    open_databases(&env).map_err(base_error)?;
+    env.prepare_for_closing().wait();
+    std::fs::rename(directory.join(NEW), directory.join(DATA)).map_err(failed)
+}
+
+/// The file's real length, and its length according to the last transaction. LMDB trusts the latter, and a
+/// read of the mapping beyond the real end raises SIGBUS.
+fn lengths(env: &Env<WithoutTls>) -> Result<(u64, u64), BaseError> {
+    let pages = env.info().last_page_number as u64 + 1;
+    let length = env.real_disk_size().map_err(base_error)?;
+    Ok((length, pages * u64::from(env.unnamed_database_stat().page_size)))
+}
+
+/// Gives the file its full length, and returns the [`lengths`] that it had. LMDB does not write last pages
+/// that a transaction has freed again, and a reader would take the file for cut off.
+fn extend(env: &Env<WithoutTls>) -> Result<(u64, u64), BaseError> {
+    let (length, full_length) = lengths(env)?;
+    if length < full_length {
+        set_length(env.path(), full_length)?;
+    }
+    Ok((length, full_length))
+}
+
+fn set_length(directory: &Path, length: u64) -> Result<(), BaseError> {
+    let file = File::options().write(true).open(directory.join(DATA));
+    file.and_then(|file| file.set_len(length)).map_err(|error| BaseError::Failed(error.to_string()))
+}
+
+fn truncated(length: u64, full_length: u64) -> BaseError {
+    BaseError::Failed(format!(
+        "{DATA} was cut off: it has {length} bytes instead of {full_length}; restore a snapshot, or keep what \
+         is left with `fogfun doctor --accept`"
+    ))
+}
+
+fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<WithoutTls>, BaseError> {
+    guard::install();
+    let mut options = EnvOpenOptions::new().read_txn_without_tls();
+    options
+        .map_size(map_bytes.max(MAP_ALIGNMENT).next_multiple_of(MAP_ALIGNMENT))
+        .max_readers(READERS_MAX)
+        .max_dbs(2);
+    #[expect(
+        unsafe_code,
+        reason = "memory is mapped: the directory's lock keeps other writers out, and no flag trades safety for speed"
+    )]
+    // SAFETY: no other process changes the mapped file, because this process holds the data directory's lock.
+    // Read-ahead is off because it would only evict pages that a small board needs.
+    let env = unsafe {
+        options.flags(flags);
+        options.open(path).or_else(|error| match error {
+            heed::Error::Mdb(MdbError::Invalid) if is_of_other_word_size(path) => Err(of_other_word_size()),
+            // A 32-bit process that copies a base maps two, and may have room for only one whole map.
+            heed::Error::Io(error)
+                if error.kind() == io::ErrorKind::OutOfMemory && map_bytes > MAP_BYTES_MIN =>
+            {
+                let half = map_bytes / 2;
+                log::warn!(
+                    "{}: no address space for a base of {map_bytes} bytes; trying {half}",
+                    path.display()
+                );
+                environment(path, half, flags)
+            }
+            error => Err(base_error(error)),
+        })
+    };
+    // LMDB leaves its writable descriptor of the file to child processes.
+    fogfun_process::children::close_on_exec(|file| file.ends_with(DATA));
+    env
+}
+
+/// Whether LMDB wrote the file with another word size.
+fn is_of_other_word_size(directory: &Path) -> bool {
+    let mut bytes = [0; SIGNED_BYTES];
+    let read = File::open(directory.join(DATA)).and_then(|mut file| file.read_exact(&mut bytes));
+    read.is_ok() && Page(&bytes).is_of_other_word_size()
+}
+
+fn of_other_word_size() -> BaseError {
+    let (other, own) = if size_of::<usize>() == 8 { (32, 64) } else { (64, 32) };
+    BaseError::Failed(format!(
+        "a {other}-bit fogfun wrote {DATA}, and this fogfun has {own} bits. A snapshot moves the data: make one with the {other}-bit \
+         fogfun (`fogfun snapshot create`), and restore it with this one into an empty directory (`fogfun snapshot restore`)"
+    ))
+}
+
+fn open_databases(env: &Env<WithoutTls>) -> heed::Result<(Values, Values)> {
+    // A base that exists is opened without a write: a start of an idle node changes nothing here.
+    let transaction = env.clone().static_read_txn()?;
+    let opened = env.open_databases_and_commit(transaction, |open, transaction| -> heed::Result<_> {
+        let values = open.open_database(transaction, Some(VALUES))?;
+        let meta = open.open_database(transaction, Some(META))?;
+        Ok(match values.zip(meta) {
+            Some(both) => CommitOrAbort::Commit(both),
+            None => CommitOrAbort::Abort(()),
+        })
+    })?;
+    if let Some(both) = opened.commit() {
+        return Ok(both);
+    }
+    if env.flags()?.is_some_and(|flags| flags.contains(EnvFlags::READ_ONLY)) {
+        // A base gets its name only once it has both databases.
+        return Err(MdbError::Corrupted.into());
+    }
+    let transaction = env.write_txn()?;
+    let created = env.create_databases_and_commit(transaction, |create, transaction| -> heed::Result<_> {
+        let values = create.create_database(transaction, Some(VALUES))?;
+        let meta = create.create_database(transaction, Some(META))?;
+        Ok(CommitOrAbort::<_, ()>::Commit((values, meta)))
+    })?;
+    Ok(created.unwrap_commit())
+}
+
+impl Base for LmdbBase {
+    fn apply(
+        &mut self,
+        changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
+        mark: Option<&Mark>,
+    ) -> Result<(), BaseError> {
+        let refusal = |why| BaseError::Failed(format!("{why}; a write could destroy data"));
+        self.shared.survey(usize::MAX).map_err(refusal)?;
+        let applied = self.transact(changes, mark);
+        if matches!(applied, Err(BaseError::Full(_)))
+            && let Some(moment) = self.shared.held().upgrade()
+        {
+            *moment.transaction() = None;
+        }
+        applied
+    }
+
+    fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
+        let _guard = Guard::enter();
+        let shared = &self.shared;
+        let mut found = None;
+        let mut take =
+            |key: &[u8], _: &[u8]| ControlFlow::Break(()).map_break(|()| found = Some(key.to_vec()));
+        let sought = if shared.checks.is_all_sound() {
+            shared.seek_stored(&*shared.env.read_txn().map_err(base_error)?, from, &mut take)
+        } else {
+            // What a damaged group lacks now, a repair may find.
+            shared.checks.refuse_damaged(group_in(from))?;
+            let (_, until) = bounds_of(group_in(from));
+            let walked = shared.walk_entries(Keys { from, until: until.as_deref() }, &mut take);
+            found = found.or(until);
+            walked
+        };
+        sought.map(|()| found).map_err(BaseError::Failed)
+    }
+
+    fn mark(&self) -> Result<Option<Mark>, BaseError> {
+        let bytes = LmdbReader { shared: Arc::clone(&self.shared), moment: None }.encoded_mark()?;
+        if bytes.is_empty() { Ok(None) } else { decode_mark(&bytes).map(Some).ok_or_else(|| damaged(MARK)) }
+    }
+
+    fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError> {
+        let _guard = Guard::enter();
+        self.add_up(&mut |_, _| ())?;
+        for _ in KeyGroup::all() {
+            if self.audit_ahead >= bytes_max {
+                break;
+            }
+            let Some(group) = KeyGroup::from_number(self.audit_next) else {
+                break;
+            };
+            self.audit_ahead = self.audit_ahead.saturating_add(self.shared.check(group, Source::Cache));
+            self.audit_next = (self.audit_next + 1) % KEY_GROUPS;
+        }
+        self.audit_ahead = self.audit_ahead.saturating_sub(bytes_max);
+        let _recorded = self.shared.survey(bytes_max.min(1));
+        Ok(self.shared.checks.damage().lines())
+    }
+
+    fn prepare(&mut self, bytes_max: usize) -> bool {
+        self.shared.survey(bytes_max) != Ok(false)
+    }
+
+    fn bytes_written(&self) -> u64 {
+        self.bytes_written
+    }
+
+    fn digest(&self) -> u64 {
+        self.audit.digest()
+    }
+}
+
+impl Shared {
+    fn held(&self) -> MutexGuard<'_, Weak<Moment>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl LmdbReader {
+    /// Returns a reader that sees the current state of the base despite later writes. Only one may exist.
+    ///
+    /// Until the reader is dropped, LMDB cannot reuse the pages that are in use now, so the base grows. If
+    /// the base becomes full, the writer ends the reader's transaction, and its further reads fail.
+    pub fn hold(&self) -> Result<Self, BaseError> {
+        let mut held = self.shared.held();
+        if held.strong_count() != 0 {
+            return Err(BaseError::Failed("another snapshot is being made".to_owned()));
+        }
+        let transaction = self.shared.env.clone().static_read_txn().map_err(base_error)?;
+        let moment = Arc::new(Moment(Mutex::new(Some(transaction))));
+        *held = Arc::downgrade(&moment);
+        Ok(Self { shared: Arc::clone(&self.shared), moment: Some(moment) })
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&RoTxn<'_>) -> Result<T, BaseError>) -> Result<T, BaseError> {
+        let _guard = Guard::enter();
+        let Some(moment) = &self.moment else {
+            return read(&*self.shared.env.read_txn().map_err(base_error)?);
+        };
+        match &*moment.transaction() {
+            Some(transaction) => read(transaction),
+            None => Err(BaseError::Failed("the snapshot was cancelled because the base was full".to_owned())),
+        }
+    }
+
+    /// The size of the base's pages: that of the kernel which created it, up to 32 KiB.
+    pub fn page_bytes(&self) -> u64 {
+        self.shared.env.unnamed_database_stat().page_size.into()
+    }
+
+    /// The mark in the format of [`decode_mark`]; empty if the base has none.
+    pub fn encoded_mark(&self) -> Result<Vec<u8>, BaseError> {
+        self.meta(MARK)
+    }
+
+    /// The sums of the key groups, as [`Audit`] encodes them.
+    pub fn sums(&self) -> Result<Vec<u8>, BaseError> {
+        self.read(|transaction| {
+            let audit = match stored_sums(&self.shared, transaction)? {
+                Some(audit) => audit,
+                None => add_up(&self.shared, transaction, &mut |_, _| ())?,
+            };
+            let mut sums = Vec::new();
+            audit.encode(&mut sums);
+            Ok(sums)
+        })
+    }
+
+    fn meta(&self, name: &[u8]) -> Result<Vec<u8>, BaseError> {
+        self.read(|transaction| {
+            let stored = self.shared.meta.get(transaction, name).map_err(base_error)?;
+            stored.map_or(Ok(Vec::new()), |stored| unseal(name, stored).map(<[u8]>::to_vec))
+        })
+    }
+}
+
+pub fn encode_mark(mark: &Mark) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode(&MarkOnDisk::from(mark), &mut bytes);
+    bytes
+}
+
+pub fn decode_mark(bytes: &[u8]) -> Option<Mark> {
+    minicbor::decode::<MarkOnDisk>(bytes).ok().map(Mark::from)
+}
+
+fn damaged(key: &[u8]) -> BaseError {
+    BaseError::Damaged { key: key.escape_ascii().to_string() }
+}
+
+fn full() -> BaseError {
+    let text = "`base_bytes` are used up. Raise them in the board file and start again, or delete state: `fogfun state delete`";
+    let limit = if usize::BITS <= 32 { ". A 32-bit system maps about 1 GiB at most" } else { "" };
+    BaseError::Full(format!("{text}{limit}"))
+}
+
+/// LMDB reports a short write as EIO, although the usual cause is a full disk.
+fn commit_error(error: heed::Error, directory: &Path) -> BaseError {
+    let has_no_room = |disk: StatVfs| disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_DISK_FREE_BYTES;
+    match error {
+        heed::Error::Io(error) if statvfs(directory).is_ok_and(has_no_room) => BaseError::Full(format!(
+            "no space is left on its disk; free some, and the node continues: {error}"
+        )),
+        error => base_error(error),
+    }
+}
+
+fn is_damage(error: &heed::Error) -> bool {
+    use MdbError::{BadTxn, Corrupted, CursorFull, PageNotFound};
+    matches!(error, heed::Error::Mdb(Corrupted | PageNotFound | CursorFull | BadTxn))
+}
+
+fn base_error(error: heed::Error) -> BaseError {
+    let text = error.to_string();
+    match error {
+        heed::Error::Mdb(MdbError::MapFull) => full(),
+        _ if is_damage(&error) || matches!(error, heed::Error::Mdb(MdbError::Invalid)) => {
+            BaseError::Failed(format!("{text}; {}", guard::ADVICE))
+        }
+        heed::Error::Io(error)
+            if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+        {
+            BaseError::Full(text)
+        }
+        _ => BaseError::Failed(text),
+    }
+}
+
+/// LMDB's own name for its file.
+/// LMDB's file in the base's directory.
+pub const DATA: &str = "data.mdb";
+/// A base that is still being made.
+const NEW: &str = "data.new";
+/// The map of a base that is being made: room for its first pages at any page size.
+const NEW_MAP_BYTES: usize = 16 * MAP_ALIGNMENT;
+/// A map that finds no address space is halved down to this size, the least `base_bytes`.
+const MAP_BYTES_MIN: usize = 16 * 1024 * 1024;
+/// LMDB's own name for the table of its readers.
+const LOCK: &str = "lock.mdb";
+/// Room for [`READERS_MAX`] readers, with a margin. LMDB accepts a longer file, but makes a shorter one
+/// sparse.
+const LOCK_BYTES: usize = 16 * 1024;
+const VALUES: &str = "values";
+const META: &str = "meta";
+const MARK: &[u8] = b"mark";
+const SUMS: &[u8] = b"sums";
+/// A sixteenth of the map is kept free for deletes, and no more than this.
+const FREE_FOR_DELETES_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A disk with less free space counts as full: a file system may refuse a write before its last block.
+const FULL_DISK_FREE_BYTES: u64 = 1024 * 1024;
+/// Concurrent read transactions at most: one per worker, and a few for the command line.
+const READERS_MAX: u32 = 126;
+
+#[cfg(test)]
+mod damage_tests;
+#[cfg(test)]
+mod tests;

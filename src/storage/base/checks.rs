@@ -1,0 +1,322 @@
+//! Decides which parts of the base may be read and written. All threads share the findings.
+//!
+//! ```text
+//!            a read checks it                any check or read fails
+//! unchecked ─────────────────▶ trusted ─────────────────────────────▶ damaged, until the base is repaired
+//!     ▲──── time, or a takeover ───┘
+//! ```
+//! A check walks a key group's [pages](super::pages), verifies each entry's checksum, and compares the
+//! group's sum ([`audit`](fogfun_store::audit)).
+//!
+//! Invariants:
+//! - A reader uses LMDB only in a trusted group. Only a reader's own check makes a group trusted.
+//! - The first write waits for a *survey*: every group has been checked, and the free list names no page that
+//!   is in use.
+//!
+//! Damage that arises while a group is trusted may reach functions. The check that finds it cannot tell
+//! whether it came before a read or after it, so the log gets a warning, and no lasting alarm is raised.
+
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use fogfun_core::admin::AlarmKind;
+use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::base::BaseError;
+use fogfun_core::state::base::{Visit, bounds_of};
+use fogfun_core::value::key_group::KeyGroup;
+use fogfun_process::clock::{utc, wall_ms};
+use fogfun_store::audit::{Damage, Tally};
+use heed::{RoTxn, WithoutTls};
+
+use super::guard::Guard;
+use super::pages::{Keys, Roots, Source};
+use super::{Shared, stored_sums};
+
+pub(super) struct Checks {
+    opened: Instant,
+    groups: [Group; KEY_GROUPS as usize],
+    damage: Mutex<Damage>,
+    survey: Mutex<Survey>,
+    /// The roots of the last transaction that was walked.
+    roots: Mutex<Option<Roots>>,
+    /// Is called after each new finding.
+    pub(super) on_damage: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+#[derive(Default)]
+struct Group {
+    /// In milliseconds since the base was opened.
+    trusted_until_ms: AtomicU64,
+    /// When a reader's last good check began, until a check after the end of that trust has succeeded.
+    read_since: Mutex<Option<Duration>>,
+    is_damaged: AtomicBool,
+    peeks: AtomicU32,
+}
+
+enum Survey {
+    /// `used` has a flag for each page.
+    UnderWay {
+        unchecked: Vec<KeyGroup>,
+        used: Vec<bool>,
+    },
+    Done,
+    /// A write could overwrite data, for this reason.
+    Failed(String),
+}
+
+impl Checks {
+    pub(super) fn new() -> Self {
+        Self {
+            opened: Instant::now(),
+            groups: std::array::from_fn(|_| Group::default()),
+            damage: Mutex::default(),
+            survey: Mutex::new(Survey::UnderWay { unchecked: KeyGroup::all().collect(), used: Vec::new() }),
+            roots: Mutex::default(),
+            on_damage: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn damage(&self) -> MutexGuard<'_, Damage> {
+        locked(&self.damage)
+    }
+
+    pub(super) fn is_damaged(&self, group: KeyGroup) -> bool {
+        self.groups[group.index()].is_damaged.load(Ordering::SeqCst)
+    }
+
+    /// Records damage in a group, and returns the error of reads from it.
+    pub(super) fn note(&self, group: KeyGroup, why: String) -> BaseError {
+        let error = self.damage().note(group, why);
+        if !self.groups[group.index()].is_damaged.swap(true, Ordering::SeqCst) {
+            if let Some(doubt) = self.doubt(group, self.opened.elapsed(), wall_ms()) {
+                log::warn!("{doubt}");
+            }
+            if let Some(report) = self.on_damage.get() {
+                report();
+            }
+        }
+        error
+    }
+
+    /// The warning for damage that is found `now`, if the group has been read since its last good check.
+    pub(super) fn doubt(&self, group: KeyGroup, now: Duration, wall_ms: u64) -> Option<String> {
+        let ago = now.saturating_sub((*locked(&self.groups[group.index()].read_since))?);
+        Some(format!(
+            "{}: key group {} was read before its damage was found: since {} ({} s ago), its ids may \
+             have been given no state or an old one, and no repair undoes that",
+            AlarmKind::StateDoubtful,
+            group.number(),
+            utc(wall_ms.saturating_sub(milliseconds(ago))),
+            ago.as_secs()
+        ))
+    }
+
+    /// Records damage that cannot be attributed to a group.
+    pub(super) fn note_structure(&self, why: String) {
+        self.damage().note_structure(why);
+        if let Some(report) = self.on_damage.get() {
+            report();
+        }
+    }
+
+    /// Makes the next read of each group check it again.
+    pub(super) fn distrust(&self) {
+        for group in &self.groups {
+            group.trusted_until_ms.store(0, Ordering::SeqCst);
+            group.peeks.store(0, Ordering::SeqCst);
+        }
+    }
+
+    /// Counts a peek into a group, and returns whether peeks are still cheaper than a check.
+    pub(super) fn may_peek(&self, group: KeyGroup) -> bool {
+        self.groups[group.index()].peeks.fetch_add(1, Ordering::SeqCst) < PEEKS_MAX
+    }
+
+    /// Whether LMDB may follow and change every page of `values`.
+    pub(super) fn is_all_sound(&self) -> bool {
+        matches!(*locked(&self.survey), Survey::Done) && self.damage().is_empty()
+    }
+
+    /// Fails if the group is known to be damaged.
+    pub(super) fn refuse_damaged(&self, group: KeyGroup) -> Result<(), BaseError> {
+        if self.is_damaged(group) { self.damage().of(group) } else { Ok(()) }
+    }
+}
+
+impl std::fmt::Debug for Checks {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.damage().fmt(formatter)
+    }
+}
+
+impl Shared {
+    /// Checks a group unless it is trusted.
+    pub(super) fn trust(&self, group: KeyGroup) -> Result<(), BaseError> {
+        self.trust_by(group, || self.checks.opened.elapsed())
+    }
+
+    /// `clock` returns the time since the base was opened.
+    pub(super) fn trust_by(
+        &self,
+        group: KeyGroup,
+        mut clock: impl FnMut() -> Duration,
+    ) -> Result<(), BaseError> {
+        self.checks.refuse_damaged(group)?;
+        let Group { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
+        let begun = clock();
+        if milliseconds(begun) < trusted_until_ms.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        self.check(group, Source::Cache);
+        let ended = clock();
+        let trusted = (ended - begun).saturating_mul(TRUST_PER_CHECK).clamp(TRUST_MIN, TRUST_MAX);
+        trusted_until_ms.store(milliseconds(ended.saturating_add(trusted)), Ordering::SeqCst);
+        self.checks.refuse_damaged(group).map(|()| *locked(read_since) = Some(begun))
+    }
+
+    /// Checks a group, and records any damage. Returns the bytes of its entries.
+    pub(super) fn check(&self, group: KeyGroup, source: Source) -> usize {
+        let mut tally = Tally::default();
+        let Group { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
+        let begun_ms = milliseconds(self.checks.opened.elapsed());
+        let used = self.add_up_group(group, source, &mut tally).unwrap_or_else(|why| {
+            self.checks.note(group, why);
+            Vec::new()
+        });
+        let is_confirmed = |_: &mut Duration| {
+            trusted_until_ms.load(Ordering::SeqCst) <= begun_ms && !self.checks.is_damaged(group)
+        };
+        locked(read_since).take_if(is_confirmed);
+        if let Survey::UnderWay { unchecked, used: all } = &mut *locked(&self.checks.survey) {
+            unchecked.retain(|other| *other != group);
+            for page in used {
+                mark(all, page);
+            }
+        }
+        tally.bytes()
+    }
+
+    /// Returns the group's pages.
+    fn add_up_group(&self, group: KeyGroup, source: Source, tally: &mut Tally) -> Result<Vec<usize>, String> {
+        let _guard = Guard::enter();
+        let (transaction, roots) = self.rooted()?;
+        let (from, until) = bounds_of(group);
+        let keys = Keys { from: &from, until: until.as_deref() };
+        let mut walk = self.pages.walk(source, &roots);
+        let mut take = |key: &[u8], sealed: &[u8]| {
+            tally.take(key, sealed);
+            ControlFlow::Continue(())
+        };
+        self.with_diverted(
+            &transaction,
+            keys,
+            &mut |visit| walk.entries(roots.values, keys, visit),
+            &mut take,
+        )?;
+        let sums = stored_sums(self, &transaction).map_err(|_| "the stored sums are damaged")?;
+        tally.compare(sums.map(|sums| sums.of(group))).map(|()| walk.used).map_err(|error| error.to_string())
+    }
+
+    /// Visits sealed entries without LMDB, which is safe in any group but slower.
+    pub(super) fn walk_entries(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), String> {
+        let _guard = Guard::enter();
+        let (transaction, roots) = self.rooted()?;
+        let mut walk = self.pages.walk(Source::Cache, &roots);
+        self.with_diverted(&transaction, keys, &mut |visit| walk.entries(roots.values, keys, visit), visit)
+    }
+
+    /// Like [`walk_entries`](Self::walk_entries), but damage in the tree does not hide the diverted changes.
+    pub(super) fn walk_readable(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), String> {
+        let _guard = Guard::enter();
+        let (transaction, roots) = self.rooted()?;
+        let mut walk = self.pages.walk(Source::Cache, &roots);
+        let mut of_tree = |visit: &mut Visit<'_>| walk.entries(roots.values, keys, visit).or(Ok(()));
+        self.with_diverted(&transaction, keys, &mut of_tree, visit)
+    }
+
+    /// Continues the survey for about `bytes_max`, and returns whether it is over. Fails if the base must not
+    /// be written.
+    pub(super) fn survey(&self, bytes_max: usize) -> Result<bool, String> {
+        let mut bytes = 0;
+        loop {
+            let mut survey = locked(&self.checks.survey);
+            match &mut *survey {
+                Survey::Done => return Ok(true),
+                Survey::Failed(why) => return Err(why.clone()),
+                Survey::UnderWay { .. } if bytes >= bytes_max => return Ok(false),
+                Survey::UnderWay { unchecked, used } => match unchecked.last().copied() {
+                    Some(group) => {
+                        drop(survey);
+                        bytes += self.check(group, Source::Cache);
+                    }
+                    None => *survey = self.finish_survey(used),
+                },
+            }
+        }
+    }
+
+    fn finish_survey(&self, used: &mut Vec<bool>) -> Survey {
+        let Err(why) = self.check_free_list(used) else { return Survey::Done };
+        let why = format!("its list of free pages is wrong: {why}");
+        self.checks.note_structure(why.clone());
+        Survey::Failed(why)
+    }
+
+    fn check_free_list(&self, used: &mut Vec<bool>) -> Result<(), String> {
+        let (_transaction, roots) = self.rooted()?;
+        let mut walk = self.pages.walk(Source::Cache, &roots);
+        for root in [roots.main, roots.meta] {
+            walk.entries(root, Keys::default(), &mut |_, _| ControlFlow::Continue(()))?;
+        }
+        let free = walk.free_pages(&roots)?;
+        for page in walk.used {
+            mark(used, page);
+        }
+        let taken = free.into_iter().find(|page| mark(used, *page));
+        taken.map_or(Ok(()), |page| Err(format!("page {page} is not free")))
+    }
+
+    /// Begins a transaction, which keeps LMDB from reusing its pages, and finds its roots.
+    fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), String> {
+        loop {
+            let transaction = self.env.read_txn().map_err(|error| error.to_string())?;
+            let id = transaction.id();
+            let known = locked(&self.checks.roots).filter(|roots| roots.transaction == id);
+            match known.map_or_else(|| self.pages.roots(id), Ok) {
+                Ok(roots) => {
+                    *locked(&self.checks.roots) = Some(roots);
+                    return Ok((transaction, roots));
+                }
+                // Later commits may have replaced the roots.
+                Err(_) if self.env.read_txn().is_ok_and(|later| later.id() != id) => {}
+                Err(why) => return Err(why),
+            }
+        }
+    }
+}
+
+/// Marks a page, and returns whether it was marked already.
+fn mark(pages: &mut Vec<bool>, page: usize) -> bool {
+    pages.resize(pages.len().max(page + 1), false);
+    std::mem::replace(&mut pages[page], true)
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A group is trusted for this multiple of the time that its check took. So repeated checks of all groups
+/// take at most 0.2 % of a core (chosen). A larger multiple leaves damage unnoticed for longer.
+const TRUST_PER_CHECK: u32 = 500 * KEY_GROUPS as u32;
+const TRUST_MIN: Duration = Duration::from_secs(1);
+/// Bounds the window after a check that had to wait for the storage (chosen).
+const TRUST_MAX: Duration = Duration::from_secs(600);
+/// Peeks into a group, after which it is checked instead. A start needs about 20, and a peek costs about as
+/// much as ten reads (chosen).
+const PEEKS_MAX: u32 = 64;

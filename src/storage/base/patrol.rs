@@ -1,0 +1,87 @@
+//! The audit's thread, which finds damage in key groups that are not read.
+//!
+//! After a start or a takeover it checks all groups at once, and rests as long as it works. From then on it
+//! checks one group at a time, all of them in a day, and reads the storage instead of the page cache.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::value::key_group::KeyGroup;
+use fogfun_process::{AbortOnPanic, spawn_thread};
+
+use super::pages::Source;
+use super::{LmdbReader, Shared};
+
+/// Ends the thread when it is dropped.
+#[derive(Debug)]
+pub struct Patrol {
+    shared: Arc<Shared>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl LmdbReader {
+    /// Starts the audit's thread. From now on, any thread that finds damage calls `on_damage`.
+    pub fn patrol(&self, on_damage: impl Fn() + Send + Sync + 'static) -> io::Result<Patrol> {
+        let on_damage = self.shared.checks.on_damage.get_or_init(|| Box::new(on_damage));
+        if !self.shared.checks.damage().is_empty() {
+            on_damage();
+        }
+        let shared = Arc::clone(&self.shared);
+        let thread = spawn_thread("audit", move || run(&shared))?;
+        Ok(Patrol { shared: Arc::clone(&self.shared), thread: Some(thread) })
+    }
+
+    /// Has every key group checked again, soon and before its next read. A board that takes over calls this.
+    pub fn distrust(&self) {
+        self.shared.checks.distrust();
+        self.shared.passes.push(());
+    }
+
+    /// Checks every key group now, even a trusted one, and records any damage.
+    pub fn check_all(&self) {
+        KeyGroup::all().for_each(|group| _ = self.shared.check(group, Source::Cache));
+    }
+}
+
+impl Drop for Patrol {
+    fn drop(&mut self) {
+        self.shared.passes.close();
+        let _aborts_on_panic = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+fn run(shared: &Shared) {
+    let _guard = AbortOnPanic;
+    let mut urgent = KEY_GROUPS;
+    let mut asked = VecDeque::new();
+    let mut worked = Duration::ZERO;
+    for group in std::iter::repeat_with(KeyGroup::all).flatten() {
+        let begun = Instant::now();
+        shared.check(group, if urgent > 0 { Source::Cache } else { Source::Storage });
+        worked += begun.elapsed();
+        urgent = urgent.saturating_sub(1);
+        if urgent == 0 {
+            let _recorded = shared.survey(usize::MAX);
+        } else if worked < REST_MIN {
+            continue;
+        }
+        let rest = if urgent == 0 { PASS / u32::from(KEY_GROUPS) } else { worked };
+        worked = Duration::ZERO;
+        shared.passes.take_waiting(&mut asked, Some(rest));
+        if shared.passes.is_closed() {
+            return;
+        }
+        if asked.drain(..).next().is_some() {
+            urgent = KEY_GROUPS;
+        }
+    }
+}
+
+/// The time in which the whole base is read from storage once (chosen).
+const PASS: Duration = Duration::from_secs(24 * 60 * 60);
+/// Shorter rests are not worth a wake-up.
+const REST_MIN: Duration = Duration::from_millis(20);

@@ -1,0 +1,107 @@
+//! Support for opening a base that an earlier version wrote.
+//!
+//! - An upgrade reports its progress to the log output, to the service manager, and to a file that
+//!   `fogfun status` reads while the starting node holds the directory.
+//! - The default client ids of the first released version lacked the identity. Its directories keep those
+//!   ids, because records that wait at the broker would otherwise be lost.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use fogfun_process::notify::Supervisor;
+
+use super::{LOCK, LOCK_BYTES};
+use crate::files::private;
+
+pub(super) struct Progress {
+    file: PathBuf,
+    begin: Instant,
+    /// The time after `begin` at which the next report is due.
+    next: Duration,
+}
+
+impl Progress {
+    pub(super) fn of(base: &Path) -> Self {
+        Self { file: base.join(FILE), begin: Instant::now(), next: SHORT }
+    }
+
+    /// `done` of `all` entries are done.
+    pub(super) fn step(&mut self, done: u64, all: u64) {
+        if !done.is_multiple_of(ENTRIES_PER_CHECK) || self.begin.elapsed() < self.next {
+            return;
+        }
+        self.next = self.begin.elapsed() + INTERVAL;
+        let text = format!(
+            "an earlier version wrote this data; computing its checksums, {} % done",
+            done * 100 / all.max(1)
+        );
+        log::info!("{text}");
+        Supervisor::from_environment().extend();
+        // On a full disk only the log output shows the progress.
+        let _not_told = std::fs::write(&self.file, text);
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        let _not_there = std::fs::remove_file(&self.file);
+    }
+}
+
+/// The progress of the upgrade of this data directory, if one is running.
+pub fn under_way(data: &Path) -> Option<String> {
+    std::fs::read_to_string(data.join("base").join(FILE)).ok()
+}
+
+/// Whether the first released version created this data directory. The size of LMDB's reader table shows that
+/// until a later version starts; then a marker file does.
+pub fn is_of_first_version(data: &Path) -> bool {
+    let base = data.join("base");
+    base.join(FIRST).exists() || has_first_table(&base)
+}
+
+/// Creates the marker file of [`is_of_first_version`]. The caller syncs it before the reader table changes.
+pub(super) fn remember_first_version(base: &Path) -> io::Result<()> {
+    if has_first_table(base) {
+        private().create(true).truncate(false).open(base.join(FIRST)).map(drop)
+    } else {
+        Ok(())
+    }
+}
+
+fn has_first_table(base: &Path) -> bool {
+    std::fs::metadata(base.join(LOCK)).is_ok_and(|table| table.len() == FIRST_TABLE_BYTES)
+}
+
+const FILE: &str = "upgrade";
+const FIRST: &str = "first-version";
+/// The size of the first version's reader table. Later versions extend the file when they start.
+const FIRST_TABLE_BYTES: u64 = 8 * 1024;
+const _: () = assert!(FIRST_TABLE_BYTES < LOCK_BYTES as u64);
+/// An upgrade shorter than this reports no progress.
+const SHORT: Duration = Duration::from_secs(1);
+/// The interval between reports, well below the service manager's timeout.
+const INTERVAL: Duration = Duration::from_secs(10);
+const ENTRIES_PER_CHECK: u64 = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_upgrade_is_told_until_it_is_over() {
+        let data = tempfile::tempdir().unwrap();
+        std::fs::create_dir(data.path().join("base")).unwrap();
+        let mut progress = Progress::of(&data.path().join("base"));
+        progress.step(ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
+        assert_eq!(under_way(data.path()), None, "a short one is not worth a word");
+        progress.next = Duration::ZERO;
+        progress.step(ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
+        assert!(under_way(data.path()).unwrap().contains("25 % done"));
+        progress.step(2 * ENTRIES_PER_CHECK, 4 * ENTRIES_PER_CHECK);
+        assert!(under_way(data.path()).unwrap().contains("25 % done"), "not each time");
+        drop(progress);
+        assert_eq!(under_way(data.path()), None);
+    }
+}

@@ -1,0 +1,34 @@
+//! The file `dev-only`, which marks a data directory that no node but that of `fogfun dev` has served.
+//!
+//! `dev` ends the broker sessions of such a directory when it exits. Any other node relies on its sessions,
+//! so it removes the mark before it connects. A crash may lose a new mark, which only keeps the sessions.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use super::files::create_directory;
+
+const NAME: &str = "dev-only";
+
+/// Marks `data`, unless a node has run there or a snapshot was restored there.
+pub fn set_if_new(data: &Path) -> io::Result<()> {
+    if data.join("log").exists() {
+        return Ok(());
+    }
+    create_directory(data)?;
+    fs::write(data.join(NAME), "")
+}
+
+pub fn is_set(data: &Path) -> bool {
+    data.join(NAME).exists()
+}
+
+/// Removes the mark durably. The caller holds the directory's lock.
+pub fn remove(data: &Path) -> io::Result<()> {
+    if !is_set(data) {
+        return Ok(());
+    }
+    fs::remove_file(data.join(NAME))?;
+    File::open(data)?.sync_all()
+}

@@ -1,0 +1,15 @@
+//! The data directory: the log's segments as files, the base in LMDB, and its salvage.
+
+#![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
+
+fogfun_core::tiny_limits_in_tests!();
+
+pub mod base;
+pub mod dev_mark;
+pub mod files;
+mod page;
+pub mod salvage;
+pub mod survey;
+
+#[cfg(test)]
+mod tests;

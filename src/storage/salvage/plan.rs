@@ -1,0 +1,224 @@
+//! Decides for each key group which leaves of a damaged file hold its committed entries.
+//!
+//! The file holds more than its newest commit: LMDB leaves the pages of earlier commits in place until it
+//! needs them. The sums tell the right pages from the others.
+//!
+//! 1. A *record* is the mark and the sums of one commit. It is usable if the log reaches back to its mark.
+//! 2. A *view* is a set of leaves: the tree of one commit, or all leaves that the free list does not name.
+//!    The newest commit's diverted changes apply to each view.
+//! 3. A group is *proven* if its entries add up to the record's sum, in a view or with one further leaf.
+//!
+//! The plan takes the record that proves the most groups. A group that is not proven gets what the newest
+//! tree has of it.
+
+use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::key::group_number;
+use fogfun_store::reach::Reach;
+use fogfun_store::{Disk, Mark, OpenError};
+
+use super::pages::Pages;
+use super::tree::{Hidden, Keys, Leaf, Meta, NO_SUMS, Record, Roots, Sums, Tree, Version, add_up};
+use crate::page::{Header, Kind};
+
+pub(super) struct Plan {
+    pub(super) mark: Mark,
+    /// Whether any record was usable. If not, no group is proven.
+    pub(super) has_record: bool,
+    /// Per key group, the leaves that prove it.
+    proofs: Vec<Option<Proof>>,
+    found: Found,
+}
+
+#[derive(Clone, Copy)]
+struct Proof {
+    view: usize,
+    /// An index into all leaves.
+    further: Option<usize>,
+}
+
+/// Everything that the file holds.
+struct Found {
+    newest: Version,
+    /// Every leaf with values, of any commit.
+    leaves: Vec<Leaf>,
+    /// The first is the newest tree with the leaves that its damaged branches have lost.
+    views: Vec<(Vec<Leaf>, Sums)>,
+    /// The newest first.
+    records: Vec<Record>,
+}
+
+impl Plan {
+    /// Returns `None` if the base is sound.
+    pub(super) fn make<D: Disk>(pages: &Pages, log: &mut Reach<'_, D>) -> Result<Option<Self>, OpenError> {
+        let headers = pages.headers();
+        let newest = Version::read(pages, headers.first());
+        if let ([new, old], Some(Record { mark, sums })) = (&headers[..], &newest.meta.record)
+            && newest.is_whole
+            && new.commit - old.commit == 1
+            && sums.is_none_or(|sums| {
+                sums == add_up(newest.values.leaves.iter().chain(&newest.meta.tree.leaves))
+            })
+            && log.end_from(mark)?.is_some()
+        {
+            return Ok(None);
+        }
+        let found = Found::search(pages, &headers, newest);
+        let latest = found.records.first().map(|record| record.mark.clone()).unwrap_or_default();
+        let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.mark.entry);
+        let mut best: Option<(Mark, Vec<Option<Proof>>)> = None;
+        let count = |proofs: &[Option<Proof>]| proofs.iter().flatten().count();
+        for record in found.records.iter().cloned().chain(found.stand_ins(log, &latest)?) {
+            let proofs = found.prove(&record);
+            if best.as_ref().is_none_or(|(_, best)| count(best) < count(&proofs))
+                && log.end_from(&record.mark)?.is_some_and(|end| end >= needed)
+            {
+                best = Some((record.mark, proofs));
+            }
+        }
+        let has_record = best.is_some();
+        let (mut mark, proofs) = match best {
+            Some(best) => best,
+            None => {
+                let entry = log.beginning()?.unwrap_or(latest.entry);
+                (log.mark_at(entry, &latest)?, vec![None; KEY_GROUPS.into()])
+            }
+        };
+        mark.members = latest.members;
+        Ok(Some(Self { mark, has_record, proofs, found }))
+    }
+
+    pub(super) fn hidden(&self) -> &Hidden {
+        &self.found.newest.meta.hidden
+    }
+
+    pub(super) fn is_proven(&self, group: u16) -> bool {
+        self.proofs[usize::from(group)].is_some()
+    }
+
+    /// The leaves that hold the group's entries.
+    pub(super) fn leaves(&self, group: u16) -> impl Iterator<Item = &Leaf> {
+        let Proof { view, further } =
+            self.proofs[usize::from(group)].unwrap_or(Proof { view: 0, further: None });
+        let leaves = self.found.views[view].0.iter().chain(further.map(|at| &self.found.leaves[at]));
+        leaves.filter(move |leaf| leaf.sum(group).is_some())
+    }
+
+    /// The group's other leaves, each with whether it is known to be outdated. Those of older trees come
+    /// first.
+    pub(super) fn other_leaves(&self, group: u16) -> Vec<(&Leaf, bool)> {
+        let Found { newest, leaves, views, .. } = &self.found;
+        let is_in = |view: &[Leaf], leaf: &Leaf| view.iter().any(|other| other.page == leaf.page);
+        let of_group = |leaves: &'_ [Leaf]| -> Vec<Leaf> {
+            leaves.iter().filter(|leaf| leaf.sum(group).is_some()).cloned().collect()
+        };
+        let views: Vec<Vec<Leaf>> = views.iter().map(|(leaves, _)| of_group(leaves)).collect();
+        let others = leaves.iter().filter(|leaf| leaf.sum(group).is_some() && !is_in(&views[0], leaf));
+        let others = others.map(|leaf| (leaf, newest.uses(leaf.page).is_some()));
+        let (mut in_views, rest): (Vec<_>, Vec<_>) =
+            others.partition(|(leaf, _)| views.iter().any(|view| is_in(view, leaf)));
+        in_views.extend(rest);
+        in_views
+    }
+
+    /// The parts of the group that the newest tree cannot read.
+    pub(super) fn holes(&self, group: u16) -> impl Iterator<Item = &Keys> {
+        self.found.holes(group)
+    }
+
+    /// The group's keys whose entries fail their checksums.
+    pub(super) fn broken(&self, group: u16) -> impl Iterator<Item = &[u8]> {
+        self.found.broken(group)
+    }
+}
+
+impl Found {
+    fn search(pages: &Pages, headers: &[Header], newest: Version) -> Self {
+        let mut leaves = Vec::new();
+        let mut strays = Vec::new();
+        let mut roots = Vec::new();
+        for number in 0..pages.count() {
+            let Some(mut page) = pages.page(number).filter(|page| page.page().is(Kind::Leaf)) else {
+                continue;
+            };
+            roots.extend(Roots::decode(&page));
+            let leaf = pages.sealed(&mut page);
+            strays.extend(Record::decode(&leaf.entries).map(|record| (number, record)));
+            if !newest.meta.tree.pages.contains(&number) {
+                leaves.push(Leaf::new(number, leaf, &newest.meta.hidden));
+            }
+        }
+        // The commits of a restore share one mark and hold only a part of the state. So a record that no
+        // header leads to must be in use, or come from a later fold.
+        let lowest = strays.iter().map(|(_, record)| record.mark.entry).min().unwrap_or(0);
+        strays.retain(|(page, record)| {
+            record.sums.is_some() && (newest.uses(*page) == Some(true) || record.mark.entry > lowest)
+        });
+        let named: Vec<Roots> = headers.iter().filter_map(|header| Roots::of(pages, header)).collect();
+        roots.retain(|roots| {
+            !named.contains(roots) && strays.iter().any(|(page, _)| roots.meta.root == Some(*page))
+        });
+        let older = named.iter().skip(1).filter_map(|roots| Meta::read(pages, roots).record);
+        let mut records: Vec<Record> = newest.meta.record.iter().cloned().collect();
+        records.extend(older.filter(|record| record.sums.is_some()));
+        records.extend(strays.into_iter().map(|(_, record)| record));
+        records.sort_by_key(|record| std::cmp::Reverse(record.mark.entry));
+
+        let in_use: Vec<Leaf> =
+            leaves.iter().filter(|leaf| newest.uses(leaf.page) == Some(true)).cloned().collect();
+        let orphans = in_use.iter().filter(|leaf| !newest.values.pages.contains(&leaf.page));
+        let mut views = vec![newest.values.leaves.iter().chain(orphans).cloned().collect(), in_use];
+        let of_roots = |roots: &Roots| Tree::of_values(pages, roots, &newest.meta.hidden).leaves;
+        views.extend(named.iter().chain(&roots).map(of_roots));
+        views.iter_mut().for_each(|view: &mut Vec<Leaf>| view.extend_from_slice(&newest.meta.tree.leaves));
+        views.push(Vec::new());
+        let views = views.into_iter().map(|leaves: Vec<Leaf>| (add_up(&leaves), leaves));
+        Self { newest, leaves, views: views.map(|(sums, leaves)| (leaves, sums)).collect(), records }
+    }
+
+    /// Records that the log supplies: the base as it was at the last clean stop, and the empty base of a log
+    /// that is complete.
+    fn stand_ins<D: Disk>(&self, log: &mut Reach<'_, D>, latest: &Mark) -> Result<Vec<Record>, OpenError> {
+        let mut records = Vec::new();
+        if let Some((entry, at_stop)) = log.base_at_stop()
+            && let Some((_, sums)) = self.views.iter().find(|(_, sums)| digest(sums) == at_stop)
+            && log.end_from(&Mark { entry, ..Mark::default() })?.is_some()
+        {
+            records.push(Record { mark: log.mark_at(entry, latest)?, sums: Some(*sums) });
+        }
+        records.extend(log.is_complete().then(|| Record { mark: Mark::default(), sums: Some(NO_SUMS) }));
+        Ok(records)
+    }
+
+    fn prove(&self, record: &Record) -> Vec<Option<Proof>> {
+        let prove = |group: u16| {
+            let Some(sums) = &record.sums else {
+                // Format 1 has no sums, so a group without visible damage must do.
+                let is_intact = self.holes(group).next().is_none() && self.broken(group).next().is_none();
+                return is_intact.then_some(Proof { view: 0, further: None });
+            };
+            let missing =
+                |view: usize| sums[usize::from(group)].wrapping_sub(self.views[view].1[usize::from(group)]);
+            if let Some(view) = (0..self.views.len()).find(|view| missing(*view) == 0) {
+                return Some(Proof { view, further: None });
+            }
+            (0..self.views.len()).find_map(|view| {
+                let further = self.leaves.iter().position(|leaf| leaf.sum(group) == Some(missing(view)))?;
+                Some(Proof { view, further: Some(further) })
+            })
+        };
+        (0..KEY_GROUPS).map(prove).collect()
+    }
+
+    fn holes(&self, group: u16) -> impl Iterator<Item = &Keys> {
+        self.newest.values.holes.iter().filter(move |keys| keys.touches(group))
+    }
+
+    fn broken(&self, group: u16) -> impl Iterator<Item = &[u8]> {
+        self.newest.values.broken.iter().map(Vec::as_slice).filter(move |key| group_number(key) == group)
+    }
+}
+
+/// The digest of a base with these sums ([`Base::digest`](fogfun_store::Base::digest)).
+fn digest(sums: &Sums) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(sums.map(u64::to_le_bytes).as_flattened())
+}

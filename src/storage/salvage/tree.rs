@@ -1,0 +1,314 @@
+//! Walks the B-trees of a damaged file, and notes the key ranges that it cannot read.
+
+use std::collections::BTreeSet;
+
+use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::state::key::group_number;
+use fogfun_store::Mark;
+use fogfun_store::audit::{unseal, weight};
+
+use super::pages::{Block, Entries, Pages, Sealed, is_delete};
+use crate::base::decode_mark;
+use crate::page::{Database, Header, Kind, PageEntry, Value, database_name, free_pages};
+
+/// The sum of each key group.
+pub(super) type Sums = [u64; KEY_GROUPS as usize];
+pub(super) const NO_SUMS: Sums = [0; KEY_GROUPS as usize];
+
+/// The keys of diverted changes. They hide the entries of `values` with the same keys.
+pub(super) type Hidden = BTreeSet<Vec<u8>>;
+
+/// One commit of the base, as far as it can be read.
+pub(super) struct Version {
+    pub(super) values: Tree,
+    pub(super) meta: Meta,
+    /// The pages that the commit does not use; `None` if their list is damaged.
+    free: Option<BTreeSet<usize>>,
+    last_page: usize,
+    /// LMDB can read and change this commit safely.
+    pub(super) is_whole: bool,
+}
+
+/// The two databases that a page of LMDB's directory names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Roots {
+    pub(super) values: Database,
+    pub(super) meta: Database,
+}
+
+/// The database `meta`.
+#[derive(Default)]
+pub(super) struct Meta {
+    pub(super) record: Option<Record>,
+    /// The diverted puts.
+    pub(super) tree: Tree,
+    pub(super) hidden: Hidden,
+}
+
+/// The mark and the sums of a commit.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) mark: Mark,
+    /// `None` in a base of format 1.
+    pub(super) sums: Option<Sums>,
+}
+
+/// The leaves of a database.
+#[derive(Default)]
+pub(super) struct Tree {
+    pub(super) leaves: Vec<Leaf>,
+    /// Where entries may be missing.
+    pub(super) holes: Vec<Keys>,
+    /// The keys of entries that fail their checksums.
+    pub(super) broken: Vec<Vec<u8>>,
+    /// Every page that the walk came to.
+    pub(super) pages: BTreeSet<usize>,
+    is_whole: bool,
+}
+
+/// What a leaf adds to the sums. Its entries are read again when they are needed.
+#[derive(Clone)]
+pub(super) struct Leaf {
+    pub(super) page: usize,
+    sums: Vec<(u16, u64)>,
+    is_diverted: bool,
+    /// The entries of a damaged page.
+    rescued: Option<Entries>,
+}
+
+/// The keys from `from` on, and below `to`.
+#[derive(Clone)]
+pub(super) struct Keys {
+    pub(super) from: Vec<u8>,
+    pub(super) to: Vec<u8>,
+}
+
+impl Version {
+    pub(super) fn read(pages: &Pages, header: Option<&Header>) -> Self {
+        let roots = header.and_then(|header| Roots::of(pages, header));
+        let meta = roots.map(|roots| Meta::read(pages, &roots)).unwrap_or_default();
+        let values = roots.map_or_else(Tree::lost, |roots| Tree::of_values(pages, &roots, &meta.hidden));
+        let free = header.and_then(|header| free_list(pages, &header.free_list));
+        let last_page = header.map_or(0, |header| header.last_page);
+        let is_whole =
+            header.zip(free.as_ref()).is_some_and(|(Header { directory, .. }, (free, of_list))| {
+                let mut used =
+                    values.pages.iter().chain(&meta.tree.pages).chain(of_list).chain(&directory.root);
+                let is_apart = used.all(|page| *page <= last_page && !free.contains(page));
+                let is_inside =
+                    free.last().is_none_or(|page| *page <= last_page) && last_page < pages.count();
+                let is_plain = directory.is_plain && directory.depth == 1;
+                values.is_whole && meta.tree.is_whole && is_apart && is_inside && is_plain
+            });
+        Self { values, meta, free: free.map(|(free, _)| free), last_page, is_whole }
+    }
+
+    /// Whether the commit uses this page; `None` if that is not known.
+    pub(super) fn uses(&self, page: usize) -> Option<bool> {
+        self.free.as_ref().map(|free| page <= self.last_page && !free.contains(&page))
+    }
+}
+
+impl Roots {
+    pub(super) fn of(pages: &Pages, header: &Header) -> Option<Self> {
+        Self::decode(&pages.page(header.directory.root?)?)
+    }
+
+    pub(super) fn decode(page: &Block) -> Option<Self> {
+        let [meta, values] = &page.nodes(Kind::Leaf)?[..] else { return None };
+        let database = |node: &PageEntry<'_>, name: &[u8]| match node.value()? {
+            Value::Database(bytes) if database_name(node.key) == name => Database::named(bytes),
+            _ => None,
+        };
+        Some(Self { values: database(values, b"values")?, meta: database(meta, b"meta")? })
+    }
+}
+
+impl Meta {
+    pub(super) fn read(pages: &Pages, roots: &Roots) -> Self {
+        let mut hidden = Hidden::new();
+        let mut own = Entries::new();
+        let all = Keys { from: Vec::new(), to: vec![u8::MAX] };
+        let tree = Tree::read(pages, &roots.meta, all, &mut |page, mut leaf| {
+            own.append(&mut leaf.entries.split_off(&Keys::all().to));
+            hidden.extend(leaf.entries.keys().cloned());
+            Leaf { is_diverted: true, ..Leaf::new(page, leaf, &Hidden::new()) }
+        });
+        if own.is_empty() && tree.leaves.len() == 1 {
+            // A page of `values` may lie in the place of the only leaf.
+            return Self::default();
+        }
+        let is_complete = tree.is_whole || (own.contains_key(MARK) && own.contains_key(SUMS));
+        let empty = Record { mark: Mark::default(), sums: roots.values.root.is_none().then_some(NO_SUMS) };
+        let record = if roots.meta.root.is_none() { Some(empty) } else { Record::decode(&own) };
+        Self { record: if is_complete { record } else { None }, tree, hidden }
+    }
+}
+
+impl Record {
+    pub(super) fn decode(entries: &Entries) -> Option<Self> {
+        let value = |key: &[u8]| unseal(key, entries.get(key)?).ok();
+        let mark = value(MARK);
+        let sums = value(SUMS);
+        mark.or(sums)?;
+        let sums = sums.map(|bytes| bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect());
+        let sums = sums.map(|sums: Vec<u64>| Sums::try_from(sums)).transpose().ok()?;
+        Some(Self { mark: mark.map_or_else(|| Some(Mark::default()), decode_mark)?, sums })
+    }
+}
+
+impl Tree {
+    pub(super) fn of_values(pages: &Pages, roots: &Roots, hidden: &Hidden) -> Self {
+        Self::read(pages, &roots.values, Keys::all(), &mut |page, leaf| Leaf::new(page, leaf, hidden))
+    }
+
+    fn read(
+        pages: &Pages,
+        database: &Database,
+        all: Keys,
+        take: &mut dyn FnMut(usize, Sealed) -> Leaf,
+    ) -> Self {
+        let mut tree = Self { is_whole: true, ..Self::default() };
+        let mut count = 0;
+        let (reached, is_even) = walk(pages, database, all, &mut |page, keys| {
+            let number = page.as_ref().map_or(0, |(number, _)| *number);
+            let mut leaf = page.map(|(_, mut page)| pages.sealed(&mut page)).unwrap_or_default();
+            if !leaf.entries.keys().all(|key| keys.contains(key)) {
+                // An intact page with other keys is an older one, or lies in the wrong place.
+                leaf.entries.retain(|key, _| !leaf.is_whole && keys.contains(key));
+                leaf.is_whole = false;
+                leaf.is_complete = false;
+            }
+            count += leaf.entries.len();
+            tree.is_whole &= leaf.is_whole;
+            tree.holes.extend((!leaf.is_complete).then(|| keys.clone()));
+            let broken = std::mem::take(&mut leaf.broken);
+            if leaf.is_complete {
+                tree.broken.extend(broken);
+            }
+            tree.pages.extend(leaf.overflow.drain(..).flatten());
+            tree.leaves.push(take(number, leaf));
+        });
+        tree.pages.extend(reached);
+        tree.is_whole &= is_even && database.size == (tree.pages.len(), count);
+        tree
+    }
+
+    fn lost() -> Self {
+        Self { holes: vec![Keys::all()], ..Self::default() }
+    }
+}
+
+impl Leaf {
+    pub(super) fn new(page: usize, mut leaf: Sealed, hidden: &Hidden) -> Self {
+        leaf.entries.retain(|key, sealed| is_shown(key, sealed, hidden));
+        let mut sums: Vec<(u16, u64)> = Vec::new();
+        for (key, sealed) in &leaf.entries {
+            let group = group_number(key);
+            let weight = weight(key, sealed);
+            match sums.last_mut().filter(|(last, _)| *last == group) {
+                Some((_, sum)) => *sum = sum.wrapping_add(weight),
+                None => sums.push((group, weight)),
+            }
+        }
+        Self { page, sums, is_diverted: false, rescued: (!leaf.is_whole).then_some(leaf.entries) }
+    }
+
+    /// What the leaf adds to the sum of this group; `None` if it has no entry of it.
+    pub(super) fn sum(&self, group: u16) -> Option<u64> {
+        self.sums.iter().find(|(of, _)| *of == group).map(|(_, sum)| *sum)
+    }
+
+    /// The leaf's entries of one group; `None` if the disk returns others than before.
+    pub(super) fn entries(&self, pages: &Pages, group: u16, hidden: &Hidden) -> Option<Entries> {
+        let none = Hidden::new();
+        let read = || {
+            let mut entries = pages.sealed(&mut pages.page(self.page)?).entries;
+            entries
+                .retain(|key, sealed| is_shown(key, sealed, if self.is_diverted { &none } else { hidden }));
+            Some(entries)
+        };
+        let mut entries = self.rescued.clone().or_else(read)?;
+        entries.retain(|key, _| group_number(key) == group);
+        let sum = entries.iter().fold(0_u64, |sum, (key, sealed)| sum.wrapping_add(weight(key, sealed)));
+        (Some(sum) == self.sum(group)).then_some(entries)
+    }
+}
+
+fn is_shown(key: &[u8], sealed: &[u8], hidden: &Hidden) -> bool {
+    key < &KEY_GROUPS.to_be_bytes()[..] && !hidden.contains(key) && !is_delete(key, sealed)
+}
+
+pub(super) fn add_up<'l>(leaves: impl IntoIterator<Item = &'l Leaf>) -> Sums {
+    let mut sums = NO_SUMS;
+    for (group, sum) in leaves.into_iter().flat_map(|leaf| &leaf.sums) {
+        sums[usize::from(*group)] = sums[usize::from(*group)].wrapping_add(*sum);
+    }
+    sums
+}
+
+impl Keys {
+    pub(super) fn all() -> Self {
+        Self { from: Vec::new(), to: KEY_GROUPS.to_be_bytes().to_vec() }
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        &self.from[..] <= key && key < &self.to[..]
+    }
+
+    pub(super) fn touches(&self, group: u16) -> bool {
+        self.from[..] < (group + 1).to_be_bytes()[..] && group.to_be_bytes()[..] < self.to[..]
+    }
+}
+
+/// The free pages and the pages of their list; `None` if the list is damaged.
+fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<usize>, BTreeSet<usize>)> {
+    let mut free = BTreeSet::new();
+    let mut overflow = Vec::new();
+    let mut count = 0;
+    let mut take = |page: Option<(usize, Block)>| {
+        for node in page?.1.nodes(Kind::Leaf)? {
+            let (value, pages, is_right) = pages.value(&node)?;
+            let is_new = free_pages(node.key, &value)?.into_iter().all(|page| free.insert(page));
+            (is_right && is_new).then_some(())?;
+            overflow.extend(pages);
+            count += 1;
+        }
+        Some(())
+    };
+    let mut is_whole = true;
+    let (mut used, is_even) =
+        walk(pages, database, Keys::all(), &mut |page, _| is_whole &= take(page).is_some());
+    used.extend(overflow);
+    (is_whole && is_even && count == database.size.1).then_some((free, used))
+}
+
+/// Takes each page that is no intact branch, if it can be read, with the keys that belong there.
+type Visit<'v> = dyn FnMut(Option<(usize, Block)>, &Keys) + 'v;
+
+/// Visits a tree in key order. Returns its pages, and whether its depth and flags are as stated.
+fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) -> (BTreeSet<usize>, bool) {
+    let mut reached = BTreeSet::new();
+    let mut is_even = database.is_plain && database.root.is_some() == (database.depth > 0);
+    let mut waiting: Vec<_> = database.root.map(|root| (root, 1, all)).into_iter().collect();
+    while let Some((number, depth, keys)) = waiting.pop() {
+        // A damaged branch may lead in a circle.
+        let page = reached.insert(number).then(|| pages.page(number)).flatten();
+        let Some(children) = page.as_ref().and_then(|page| page.nodes(Kind::Branch)) else {
+            is_even &= depth == database.depth;
+            visit(page.map(|page| (number, page)), &keys);
+            continue;
+        };
+        let mut to = &keys.to[..];
+        // The first key of a branch means nothing.
+        for (index, node) in children.iter().enumerate().rev() {
+            let from = if index == 0 { &keys.from[..] } else { node.key.max(&keys.from[..]) };
+            waiting.push((node.child(), depth + 1, Keys { from: from.to_vec(), to: to.to_vec() }));
+            to = from.min(&keys.to[..]);
+        }
+    }
+    (reached, is_even)
+}
+
+const MARK: &[u8] = b"mark";
+const SUMS: &[u8] = b"sums";
