@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, Status};
-use fogfun_host::commands::repair;
 use fogfun_host::node::start;
 use fogfun_host::operator::admin;
 use fogfun_module::BoardProfile;
@@ -12,6 +11,7 @@ use fogfun_process::logger::printable;
 use fogfun_process::platform::platform;
 use fogfun_storage::base::under_way;
 
+use super::repair;
 use super::{Exit, Failure, print_error};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

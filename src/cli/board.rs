@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use argh::FromArgs;
-use fogfun_host::commands::launch::Launch;
 use fogfun_host::hardware;
 use fogfun_module::{AUTO_BOARD, BoardProfile, Hardware};
 use fogfun_process::platform::platform;
 
 use super::arguments::{Command, Doctor, Program};
 use super::finding::Finding;
+use super::launch::Launch;
 
 /// Gives the board `auto` the pause that suits the hardware under `data`, and logs that. Returns a board of
 /// another `name` as it is. Logs if the board commits late.

@@ -23,6 +23,7 @@ use super::{Exit, Failure, ask, print};
 use crate::Module;
 
 mod files;
+mod serve;
 
 pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> {
     let wrong = || Failure::usage(format!("--listen {}: expected PORT or ADDRESS:PORT", arguments.listen));
@@ -31,7 +32,7 @@ pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> 
         return Err(Failure::usage("--request-mib 0: expected at least 1".to_owned()));
     }
     let (name, text) = module_text(module.embedded(), arguments.module.as_deref())?;
-    fogfun_host::commands::flink::serve(
+    serve::serve(
         link(module, &name, &text, &|name| std::env::var(name).ok())?,
         address,
         arguments.request_mib.saturating_mul(1 << 20),

@@ -18,6 +18,7 @@ mod flink;
 mod help;
 mod http;
 mod install;
+mod launch;
 mod listener;
 mod load;
 mod messages;
@@ -25,6 +26,7 @@ mod migrate;
 mod module_file;
 mod new;
 mod passwd;
+mod repair;
 mod replay;
 #[cfg(feature = "sim")]
 mod sim;
@@ -36,7 +38,9 @@ mod temporary;
 mod terminal;
 mod timers;
 mod top;
+mod trial;
 mod why;
+mod wiring;
 mod words;
 
 use std::error::Error;

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use fogfun_host::commands::wiring::{self, Review, WiringError};
 use fogfun_module::App;
 use fogfun_storage::files::read_small_text;
 
+use super::wiring::{self, Review, WiringError};
 use super::{Failure, print_error};
 
 const MODULE: &str = "module.yaml";

@@ -24,7 +24,6 @@ fogfun_core::tiny_limits_in_tests!();
 
 pub mod clock_file;
 pub mod cluster;
-pub mod commands;
 pub mod compute;
 pub mod connections;
 pub mod dry_run;

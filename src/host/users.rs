@@ -29,7 +29,7 @@ pub fn random_password() -> Result<String, PathError> {
 }
 
 /// A missing file has no users.
-pub(crate) fn read(path: &Path) -> Result<Users, UsersError> {
+pub fn read(path: &Path) -> Result<Users, UsersError> {
     match files::read_provided(path) {
         Ok(bytes) => {
             Users::read(&bytes).map_err(|source| UsersError::Content { path: path.to_owned(), source })

@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use fogfun_host::commands::wiring::keep_declarations;
 use fogfun_module::Specification;
 use fogfun_storage::files::read_small;
 
@@ -18,6 +17,7 @@ use crate::cli::Failure;
 use crate::cli::load::is_this_machine;
 use crate::cli::module_file::ModuleFile;
 use crate::cli::temporary::TemporaryDirectory;
+use crate::cli::wiring::keep_declarations;
 
 pub(super) const PROTOBUF: &str = "python3-protobuf";
 /// The node's login at the Mosquitto of the stack.

@@ -5,10 +5,9 @@
 
 use std::path::Path;
 
-use fogfun_host::commands::wiring::Review;
-
 use crate::cli::module_file::keep_declarations;
 use crate::cli::print_error;
+use crate::cli::wiring::Review;
 
 #[derive(Default)]
 pub(super) struct Edits {

@@ -17,6 +17,7 @@
 //! Before each start, `mode` decides whether the node may act on a broker that `dev` has not started.
 
 mod broker;
+mod console;
 mod debugger;
 mod edits;
 mod examples;
@@ -32,7 +33,6 @@ use std::path::Path;
 use std::time::Instant;
 
 use fogfun_core::admin::wording::with_data;
-use fogfun_host::commands::wiring::Review;
 use fogfun_http::egress::EgressConfig;
 use fogfun_module::{BoardProfile, Module, Specification, without_origins};
 use fogfun_storage::dev_mark;
@@ -46,6 +46,7 @@ use self::records::Records;
 use super::arguments::Dev;
 use super::module_file::ModuleFile;
 use super::{Exit, Failure, load, print, print_error};
+use crate::cli::wiring::Review;
 
 pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let mode = Mode::of(arguments)?;

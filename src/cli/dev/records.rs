@@ -9,7 +9,6 @@ use std::time::Instant;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter};
 use fogfun_core::value::TypeName;
-use fogfun_host::commands::console::Console;
 use fogfun_host::connections::mqtt_client::as_client_of;
 use fogfun_host::dry_run::typed_record;
 use fogfun_module::{Declared, Specification};
@@ -22,6 +21,7 @@ use fogfun_schedule::SchedulesConfig;
 use smol::channel::Sender;
 
 use super::broker::TemporaryBroker;
+use super::console::Console;
 use super::examples;
 use super::mode::Mode;
 use super::watched::Watched;

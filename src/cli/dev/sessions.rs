@@ -11,12 +11,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use fogfun_host::commands::console::end_session;
 use fogfun_module::Declared;
 use fogfun_mqtt::config::SessionConfig;
 use fogfun_storage::dev_mark;
 use fogfun_storage::files::FileDisk;
 
+use super::console::end_session;
 use crate::cli::{print, print_error};
 
 /// `identity` is that of the directory `data`, whose node has stopped.

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::{AdminReply, AdminRequest, Status};
-use fogfun_host::commands::repair::{self, Accepted, Rebuilt};
 use fogfun_host::node::pause::DamagedBaseReply;
 use fogfun_host::operator::admin;
 
+use crate::cli::repair::{self, Accepted, Rebuilt};
 use crate::cli::{Exit, Failure, ask, print};
 
 pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {

@@ -9,7 +9,7 @@ use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::admin::{Platform, Status};
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::moving::GATEWAY;
-use fogfun_host::commands::examine::{Broker, Storage};
+use fogfun_host::connections::broker_probe::Broker;
 use fogfun_host::connections::mqtt_client::ClientError;
 use fogfun_host::ram;
 use fogfun_http::egress::{BodyFormat, Cause, EgressConfig, Outcome};
@@ -19,6 +19,7 @@ use fogfun_module::BoardProfile;
 use fogfun_mqtt::client::reason::describe_connack;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig};
 
+use super::examine::Storage;
 use crate::cli::data::with_data;
 use crate::cli::finding::Finding;
 

@@ -2,6 +2,7 @@
 
 mod accept;
 mod advice;
+mod examine;
 mod judge;
 mod writes;
 
@@ -10,11 +11,8 @@ use std::path::Path;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, Status};
-use fogfun_host::commands::examine;
-use fogfun_host::commands::launch::as_node;
-use fogfun_host::commands::repair::{self, Condition};
-use fogfun_host::connections::kafka_probe;
 use fogfun_host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
+use fogfun_host::connections::{broker_probe, kafka_probe};
 use fogfun_host::http::egress;
 use fogfun_host::node::start;
 use fogfun_host::sensors;
@@ -30,6 +28,8 @@ use super::finding::{Finding, Severity};
 use super::module_file::{ModuleFile, has_application};
 use super::{Exit, Failure, ask, listener, load, print};
 use crate::Module;
+use crate::cli::launch::as_node;
+use crate::cli::repair::{self, Condition};
 
 pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failure> {
     if arguments.accept {
@@ -171,7 +171,7 @@ fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
 fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Finding> {
     let mut findings = Vec::new();
     for session in &specification.at_brokers {
-        findings.extend(judge::broker(session, &examine::broker(session)));
+        findings.extend(judge::broker(session, &broker_probe::probe(session)));
     }
     let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
     let gateway = specification.flink.iter().flat_map(|flink| flink.probes(kept));

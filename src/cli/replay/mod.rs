@@ -1,6 +1,8 @@
 //! The command `replay`: gets a stretch of a journal, and saves it or runs this folder's code over it.
 
+mod conversion;
 mod lines;
+mod shell;
 
 use std::fs;
 use std::io::{self, Write};
@@ -11,7 +13,6 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::journal::GapCause;
-use fogfun_host::commands;
 use fogfun_host::node::start::require_data;
 use fogfun_journal::excerpt::Excerpt;
 use fogfun_journal::stretch::{Checker, Stretch};
@@ -70,8 +71,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
         }
     };
     let scratch = TemporaryDirectory::guarded()?;
-    let (report, notes) =
-        commands::replay::replay(&application, &stretch, new.as_mut(), &scratch.path, &mut progress)?;
+    let (report, notes) = shell::replay(&application, &stretch, new.as_mut(), &scratch.path, &mut progress)?;
     print(&lines::of_report(&report).join("\n"));
     notes.iter().for_each(|note| print(&fit(note, usize::MAX)));
     if report.calls == 0 {

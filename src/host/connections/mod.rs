@@ -2,6 +2,7 @@
 
 pub(super) mod accept;
 pub(super) mod age;
+pub mod broker_probe;
 pub(super) mod dial;
 pub mod driver;
 pub(super) mod farewells;
@@ -15,5 +16,5 @@ pub(super) mod relay_probe;
 pub(super) mod relaying;
 pub(super) mod rivals;
 pub(super) mod stream;
-pub(super) mod timeout;
+pub mod timeout;
 pub mod tls;

@@ -35,7 +35,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(60);
 /// How long a broker may take to answer while an operator or another board waits (chosen).
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The lowest reason code that means failure.
-pub(crate) const REFUSED: u8 = 0x80;
+pub const REFUSED: u8 = 0x80;
 
 /// Why a connection failed, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -79,14 +79,14 @@ pub fn as_client_of(listener: &ListenerConfig, session: &Declared<SessionConfig>
 
 /// How to reach a broker.
 #[derive(Clone, Copy)]
-pub(crate) struct Dialer<'a> {
+pub struct Dialer<'a> {
     pub(crate) broker: &'a Broker,
     pub(crate) password_file: Option<&'a Path>,
     pub(crate) answer_time_max: Duration,
 }
 
 impl<'a> Dialer<'a> {
-    pub(crate) fn of(session: &'a Declared<SessionConfig>) -> Self {
+    pub fn of(session: &'a Declared<SessionConfig>) -> Self {
         Self {
             broker: &session.broker,
             password_file: session.password_file(),
@@ -94,7 +94,7 @@ impl<'a> Dialer<'a> {
         }
     }
 
-    pub(crate) async fn connect(self, connect: Connect) -> Result<(Client, ConnAck), ClientError> {
+    pub async fn connect(self, connect: Connect) -> Result<(Client, ConnAck), ClientError> {
         self.connect_with_will(connect, None).await
     }
 
@@ -147,14 +147,14 @@ impl<'a> Dialer<'a> {
     }
 
     /// Logs in with a clean start and disconnects, which leaves no session for the client id of `connect`.
-    pub(crate) async fn end_session(self, connect: Connect) -> Result<(), ClientError> {
+    pub async fn end_session(self, connect: Connect) -> Result<(), ClientError> {
         self.connect(connect.clean()).await?.0.disconnect().await;
         Ok(())
     }
 }
 
 /// A connection to a broker. Dropping it closes the socket without DISCONNECT, which triggers the will.
-pub(crate) struct Client {
+pub struct Client {
     stream: Stream,
     protocol: Protocol,
     packet_bytes_max: u32,
@@ -172,14 +172,14 @@ pub(crate) struct Client {
 
 impl Client {
     /// Returns once the socket has taken all of `packets`.
-    pub(crate) async fn send(&mut self, packets: &[Packet]) -> Result<(), ClientError> {
+    pub async fn send(&mut self, packets: &[Packet]) -> Result<(), ClientError> {
         let mut bytes = BytesMut::new();
         packets.iter().for_each(|packet| codec::write(packet, self.protocol, &mut bytes));
         self.write(bytes).await
     }
 
     /// Waits for the next packet, and keeps the connection alive meanwhile. Cancelling loses nothing.
-    pub(crate) async fn receive(&mut self) -> Result<Packet, ClientError> {
+    pub async fn receive(&mut self) -> Result<Packet, ClientError> {
         loop {
             if !self.is_pinged && self.ping_due <= Instant::now() {
                 self.is_pinged = true;
@@ -264,4 +264,4 @@ impl Client {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+pub mod tests;

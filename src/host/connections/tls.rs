@@ -35,7 +35,7 @@ pub(crate) fn connection(config: Arc<ClientConfig>, host: &str) -> Result<Box<Cl
 }
 
 /// Explains a failed handshake, with advice for the common certificate mistakes.
-pub(crate) fn cause(error: &io::Error) -> String {
+pub fn cause(error: &io::Error) -> String {
     let inner = of_rustls(error);
     let Some(rustls::Error::InvalidCertificate(certificate)) = inner else {
         // A port without TLS answers in its own protocol, or hangs up.
@@ -98,7 +98,7 @@ pub(super) fn is_of_older_version(error: &CertificateError) -> bool {
 }
 
 /// Runs [`config`] on another thread, because decrypting a key may take a second.
-pub(crate) async fn read(files: &TlsFiles) -> io::Result<ClientConfig> {
+pub async fn read(files: &TlsFiles) -> io::Result<ClientConfig> {
     let files = files.clone();
     Ok(smol::unblock(move || config(&files)).await?)
 }

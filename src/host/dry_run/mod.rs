@@ -70,7 +70,7 @@ fn replace_kafka(mut kafka: KafkaConfig) -> Arc<dyn ConnectorConfig> {
     }
 }
 
-pub(crate) fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
+pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     let mut subscribers = Vec::new();
     for (index, config) in node.application.of_kind::<StandInConfig>() {
         if let StandInConfig::Mqtt(connector) = &*config

@@ -11,7 +11,7 @@ use fogfun_module::Application;
 use super::client::HttpClient;
 
 /// Asks whether the code has the new name. Only a program that the node starts can fail this check.
-pub(crate) async fn check_name(application: &Application, client: &HttpClient, rename: &Rename) -> NameCheck {
+pub async fn check_name(application: &Application, client: &HttpClient, rename: &Rename) -> NameCheck {
     if let Some(function_type) = rename.present_type()
         && application.is_in_program(&function_type)
         && let Some(Binding::Remote(endpoint)) = application.binding(&function_type)

@@ -38,7 +38,7 @@ use crate::connections::{dial, tls};
 use crate::event::Event;
 use crate::programs::is_under_dev;
 
-pub(crate) fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
+pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     let configs = node.application.of_kind::<EgressConfig>().into_iter();
     let egress = |(connector, config)| {
         let egress = Egress::new(config, node.executor, node.inbox);

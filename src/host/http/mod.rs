@@ -6,7 +6,7 @@
 //! - `egress` sends the requests of the HTTP egresses, through `client`.
 
 pub mod client;
-pub(crate) mod declaration;
+pub mod declaration;
 pub mod egress;
 pub mod ingress;
-pub(super) mod server;
+pub mod server;

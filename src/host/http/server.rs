@@ -48,7 +48,7 @@ use crate::connections::timeout::timeout;
 use crate::event::Event;
 
 /// A server for any number of ports, which share its bounds.
-pub(crate) struct HttpServer {
+pub struct HttpServer {
     connections_max: usize,
     requests: RequestsPerConnection,
     pub(super) times: Times,
@@ -68,7 +68,7 @@ pub(crate) struct HttpServer {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RequestsPerConnection {
+pub enum RequestsPerConnection {
     /// The client may close its sending side after the request.
     One,
     /// A client that closes its sending side has left, which cancels its request.
@@ -84,7 +84,7 @@ type Handler = dyn Fn(Request<Incoming>) -> smol::future::BoxedLocal<Response<Re
 type ReportRefusal = dyn Fn(&str, &str);
 
 impl HttpServer {
-    pub(crate) fn new(
+    pub fn new(
         connections_max: usize,
         requests: RequestsPerConnection,
         inbox: &Arc<Inbox<Event>>,
@@ -93,7 +93,7 @@ impl HttpServer {
     }
 
     /// A server that holds at most `bodies_bytes_max` of all requests' bodies together.
-    pub(crate) fn with_bodies(
+    pub fn with_bodies(
         connections_max: usize,
         requests: RequestsPerConnection,
         bodies_bytes_max: usize,
@@ -123,7 +123,7 @@ impl HttpServer {
     }
 
     /// Answers the requests at `listener` with `handler`, until the returned task is dropped.
-    pub(crate) fn serve(
+    pub fn serve(
         self: &Rc<Self>,
         name: &str,
         listener: Async<TcpListener>,
@@ -156,7 +156,7 @@ impl HttpServer {
     }
 
     /// Reads a request's body of at most `bytes_max` bytes.
-    pub(crate) async fn read_body(&self, body: &mut Incoming, bytes_max: usize) -> Result<Partial, Refusal> {
+    pub async fn read_body(&self, body: &mut Incoming, bytes_max: usize) -> Result<Partial, Refusal> {
         let read = async {
             let mut partial = Partial::new(&self.body_bytes, body.size_hint().lower(), bytes_max)?;
             partial.budget = self.bodies_bytes_max;
@@ -286,7 +286,7 @@ impl HttpServer {
     }
 }
 
-pub(crate) enum ResponseBody {
+pub enum ResponseBody {
     Whole(Whole),
     /// The next chunk is requested only after the socket has taken the previous one.
     Chunks(smol::stream::BoxedLocal<Bytes>),

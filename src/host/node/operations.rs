@@ -14,7 +14,7 @@ use smol::LocalExecutor;
 use crate::event::Event;
 
 /// Starts an operation. Its result arrives as a [`WorkerInput::Operated`].
-pub(crate) fn begin(
+pub fn begin(
     executor: &LocalExecutor<'static>,
     inbox: &Arc<Inbox<Event>>,
     worker: WorkerIndex,

@@ -406,7 +406,7 @@ impl Services {
 }
 
 /// Opens the data directory of a cluster member.
-pub(crate) fn open_shared(
+pub fn open_shared(
     board: &fogfun_module::BoardProfile,
     data: &Path,
 ) -> Result<(Store<FileDisk, LmdbBase>, Recovered, LmdbReader), RunError> {
@@ -485,7 +485,7 @@ fn open_to_write(
     Ok((store, recovered, reader))
 }
 
-pub(crate) fn store_limits(board: &fogfun_module::BoardProfile, base: &LmdbReader) -> StoreLimits {
+pub fn store_limits(board: &fogfun_module::BoardProfile, base: &LmdbReader) -> StoreLimits {
     // A fold may dirty one page per key, and LMDB never frees those. They get an eighth of the memory.
     let fold_keys = u64::from(board.fold_keys).min(board.memory_bytes / 8 / base.page_bytes());
     StoreLimits {
@@ -528,7 +528,7 @@ pub(crate) fn snapshot_at_rest(data: &Path, to: &mut dyn std::io::Write) -> Resu
     Ok(snapshot::write(&held.into(), recovered.identity, lacks, to)?)
 }
 
-pub(crate) fn map_bytes(board: &fogfun_module::BoardProfile) -> usize {
+pub fn map_bytes(board: &fogfun_module::BoardProfile) -> usize {
     usize::try_from(board.mapped_base_bytes()).unwrap_or(usize::MAX)
 }
 
@@ -550,7 +550,7 @@ fn cannot_start(error: &BaseError) -> String {
     }
 }
 
-pub(crate) fn about(recovered: &Recovered, board: &fogfun_module::BoardProfile) -> HostStatus {
+pub fn about(recovered: &Recovered, board: &fogfun_module::BoardProfile) -> HostStatus {
     HostStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id().into(),
@@ -563,6 +563,6 @@ pub(crate) fn about(recovered: &Recovered, board: &fogfun_module::BoardProfile) 
     }
 }
 
-pub(crate) fn entropy() -> Result<u64, PathError> {
+pub fn entropy() -> Result<u64, PathError> {
     files::random().map(u64::from_le_bytes).map_err(PathError::at(Path::new("/dev/urandom")))
 }

@@ -367,7 +367,7 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
 }
 
 /// Closes the store. A failure loses nothing: the next start is like one after a power cut.
-pub(crate) fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
+pub fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
     if let Err(error) = store.close() {
         log::warn!("cannot record the end of the log: {error}; the next start is like one after a power cut");
     }

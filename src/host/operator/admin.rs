@@ -111,7 +111,7 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
 }
 
 /// Asks the node of this process. Returns `None` if it stops without an answer.
-pub(crate) async fn request(inbox: &Inbox<Event>, question: AdminRequest) -> Option<AdminAnswer> {
+pub async fn request(inbox: &Inbox<Event>, question: AdminRequest) -> Option<AdminAnswer> {
     let (answer, answered) = smol::channel::bounded(1);
     inbox.push(Event::Admin { question, answer });
     answered.recv().await.ok()

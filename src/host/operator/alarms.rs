@@ -10,7 +10,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, EventText, Fingerprint};
 
 #[derive(Debug, Default)]
-pub(crate) struct Alarms {
+pub struct Alarms {
     counts: BTreeMap<AlarmKind, u64>,
     logged: Vec<Logged>,
     /// Set from a takeover until a broker fails. The last leader's unfinished releases are then expected, and
@@ -36,7 +36,7 @@ impl Alarms {
     }
 
     /// Counts an event. Returns whether to log it now.
-    pub(crate) fn count_event(&mut self, now: Instant, kind: AlarmKind, text: &EventText) -> bool {
+    pub fn count_event(&mut self, now: Instant, kind: AlarmKind, text: &EventText) -> bool {
         *self.counts.entry(kind).or_default() += 1;
         self.expects_releases &= !OF_FAILED_BROKER.contains(&kind);
         if self.expects_releases && kind == AlarmKind::ReleaseUnproven {
@@ -109,7 +109,7 @@ impl Alarms {
     }
 
     /// Returns a line for each problem that repeated in the last minute, and forgets the others.
-    pub(crate) fn handle_timeout(&mut self, now: Instant) -> Vec<String> {
+    pub fn handle_timeout(&mut self, now: Instant) -> Vec<String> {
         self.logged.retain(|logged| now < logged.due || logged.repeats > 0);
         let due = self.logged.iter_mut().filter(|logged| logged.due <= now);
         due.map(|logged| {

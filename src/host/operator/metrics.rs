@@ -26,7 +26,7 @@ pub use port::MetricsPort;
 pub use topics::root;
 
 /// Starts to publish the metrics over MQTT, if the module asks for that.
-pub(crate) fn publish(
+pub fn publish(
     application: &Application,
     data: &Path,
     seed: u64,

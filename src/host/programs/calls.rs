@@ -25,7 +25,7 @@ const HEAD_START_MAX: Duration = Duration::from_secs(5);
 impl Programs {
     /// Makes the call, in a frame or else `over_http`, once the program serves: a slow start is not a hang.
     /// Repeats it if the node replaces or reloads the program meanwhile, so that no message is blamed.
-    pub(crate) async fn call(
+    pub async fn call(
         &self,
         program: &Program,
         call: &Call,

@@ -19,7 +19,7 @@ pub fn virtual_environment() -> Option<PathBuf> {
 }
 
 /// Returns `PATH` with the [`virtual_environment`] in front, if there is one.
-pub(crate) fn search_path() -> Option<OsString> {
+pub fn search_path() -> Option<OsString> {
     let mut path = virtual_environment()?.into_os_string();
     path.push(":");
     path.push(env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into()));
@@ -27,7 +27,7 @@ pub(crate) fn search_path() -> Option<OsString> {
 }
 
 /// Returns the remedy, as the end of a sentence, if a line of a program's output reports a missing package.
-pub(crate) fn advice(line: &str) -> Option<&'static str> {
+pub fn advice(line: &str) -> Option<&'static str> {
     let missing = line.rsplit_once("No module named ").map(|(_, name)| name.trim_matches('\''));
     if matches!(missing, Some("fogfun" | "statefun")) {
         return Some(

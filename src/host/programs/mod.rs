@@ -253,7 +253,7 @@ impl Programs {
     }
 
     /// Waits until all programs serve. Fails if one has ended.
-    pub(crate) async fn all_serve(&self) -> Result<(), NotStarted> {
+    pub async fn all_serve(&self) -> Result<(), NotStarted> {
         loop {
             for running in self.all.iter() {
                 if let Some((why, _)) = &*running.ended.borrow() {
@@ -267,7 +267,7 @@ impl Programs {
         }
     }
 
-    pub(crate) fn first_not_serving(&self) -> Option<&Program> {
+    pub fn first_not_serving(&self) -> Option<&Program> {
         let running = self.all.iter().find(|it| !matches!(*it.state.borrow(), State::Serving { .. }))?;
         Some(&running.program)
     }
@@ -287,7 +287,7 @@ impl Programs {
     }
 
     /// Tells the next calls in frames this time instead of the wall clock's.
-    pub(crate) fn set_clock(&self, unix_us: u64) {
+    pub fn set_clock(&self, unix_us: u64) {
         self.all.iter().for_each(|running| running.link.set_clock(unix_us));
     }
 
@@ -296,12 +296,12 @@ impl Programs {
     }
 
     /// Stops all programs for good. `status` no longer lists them.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         self.all.iter().for_each(|running| running.stop());
     }
 
     /// Stops all programs, and waits until they have ended.
-    pub(crate) fn end(&self, executor: &LocalExecutor<'static>) {
+    pub fn end(&self, executor: &LocalExecutor<'static>) {
         self.stop();
         let tasks = self.tasks.take();
         let ended = async {
@@ -313,7 +313,7 @@ impl Programs {
     }
 
     /// Returns the programs' part of `status`, or `None` if the module has no program.
-    pub(crate) fn status(&self) -> Vec<ProgramStatus> {
+    pub fn status(&self) -> Vec<ProgramStatus> {
         self.all.iter().filter(|running| !running.is_stopping.get()).map(|running| running.status()).collect()
     }
 

@@ -1,7 +1,7 @@
 """Answers the node's question for what is wrong with an application, beside its wiring.
 
 The question is JSON in the variable `FOGFUN_REVIEW`: the path of the declarations that last ran (`before`),
-and the module's `renames`. The answer is one line, which src/host/commands/wiring.rs reads.
+and the module's `renames`. The answer is one line, which src/cli/wiring.rs reads.
 """
 
 from __future__ import annotations

@@ -107,7 +107,7 @@ impl HttpClient {
     }
 
     /// Performs a call for the caller itself instead of a worker.
-    pub(crate) async fn perform(&self, call: &Call) -> CallOutcome {
+    pub async fn perform(&self, call: &Call) -> CallOutcome {
         exchange::perform(&self.shared, call).await
     }
 

@@ -56,7 +56,7 @@ pub struct MetricsPort {
 
 impl MetricsPort {
     /// Opens the port if it is free. The previous process may keep it until it releases the data directory.
-    pub(crate) fn new(address: SocketAddr, invocation_max: Duration) -> Self {
+    pub fn new(address: SocketAddr, invocation_max: Duration) -> Self {
         let mut port = Self { address, invocation_max, inbox: NodeInbox::default(), server: None };
         let _attach_tries_again = port.open();
         port

@@ -15,23 +15,22 @@ use fogfun_core::remote::request::encode_request;
 use fogfun_core::value::Address;
 use fogfun_core::wiring::Binding;
 use fogfun_core::wiring::Wiring;
+use fogfun_host::connections::timeout::timeout;
+use fogfun_host::event::Event;
+use fogfun_host::http::client::HttpClient;
+use fogfun_host::http::declaration::check_name;
+use fogfun_host::programs::{NotStarted, Programs};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::runtime;
 use fogfun_storage::files::PathError;
 use smol::LocalExecutor;
 
-use crate::connections::timeout::timeout;
-use crate::event::Event;
-use crate::http::client::HttpClient;
-use crate::http::declaration::check_name;
-use crate::programs::{NotStarted, Programs};
-
 /// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Starts all programs, probes their targets and renames, and stops them again. No function runs.
-pub fn try_programs(application: &Application) -> Result<(), ProgramsError> {
+pub(crate) fn try_programs(application: &Application) -> Result<(), ProgramsError> {
     with_programs(application, &Arc::default(), |executor, programs, client| {
         let trial = async {
             programs.all_serve().await?;
@@ -124,7 +123,7 @@ async fn probe_targets(application: &Application, client: &HttpClient) -> Result
 
 /// Why the programs of a module do not serve its targets.
 #[derive(Debug, thiserror::Error)]
-pub enum ProgramsError {
+pub(crate) enum ProgramsError {
     #[error(transparent)]
     Sockets(#[from] PathError),
     #[error(transparent)]

@@ -7,13 +7,12 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+use fogfun_host::operator::admin;
 use fogfun_storage::files::become_owner;
 use rustix::net::sockopt::socket_peercred;
 
-use crate::operator::admin;
-
 /// The arguments, variables and working directory of a running node.
-pub struct Launch {
+pub(crate) struct Launch {
     arguments: String,
     variables: String,
     directory: PathBuf,
@@ -21,7 +20,7 @@ pub struct Launch {
 
 impl Launch {
     /// Returns `None` if no node runs, or its process is hidden or sees other files, as in a container.
-    pub fn of_node(data: &Path) -> Option<Self> {
+    pub(crate) fn of_node(data: &Path) -> Option<Self> {
         let socket = UnixStream::connect(admin::socket_path(data)).ok()?;
         let process = PathBuf::from(format!("/proc/{}", socket_peercred(&socket).ok()?.pid.as_raw_nonzero()));
         let read = |name| Some(String::from_utf8_lossy(&fs::read(process.join(name)).ok()?).into_owned());
@@ -34,22 +33,22 @@ impl Launch {
     }
 
     /// Returns the arguments without the program's name.
-    pub fn arguments(&self) -> Vec<&str> {
+    pub(crate) fn arguments(&self) -> Vec<&str> {
         self.arguments.split_terminator('\0').skip(1).collect()
     }
 
-    pub fn variable(&self, name: &str) -> Option<String> {
+    pub(crate) fn variable(&self, name: &str) -> Option<String> {
         let mut variables = self.variables.split('\0');
         variables.find_map(|variable| Some(variable.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
     }
 
     /// Resolves a path of the arguments.
-    pub fn path(&self, argument: &Path) -> PathBuf {
+    pub(crate) fn path(&self, argument: &Path) -> PathBuf {
         self.directory.join(argument)
     }
 }
 
 /// Runs `work` with the rights of the node's user, so that a node cannot make root read a file for it.
-pub fn as_node<T: Send>(data: &Path, work: impl FnOnce() -> T + Send) -> Option<T> {
+pub(crate) fn as_node<T: Send>(data: &Path, work: impl FnOnce() -> T + Send) -> Option<T> {
     std::thread::scope(|scope| scope.spawn(|| become_owner(data).ok().map(|()| work())).join().ok()?)
 }

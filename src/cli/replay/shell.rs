@@ -12,6 +12,9 @@ use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
+use fogfun_host::http::client::HttpClient;
+use fogfun_host::notes::NotesFile;
+use fogfun_host::programs::Programs;
 use fogfun_journal::stretch::Stretch;
 use fogfun_module::{Application, BoardProfile};
 use fogfun_storage::base::LmdbBase;
@@ -20,10 +23,7 @@ use fogfun_worker::{Worker, WorkerConfig};
 use smol::LocalExecutor;
 
 use super::conversion::Conversion;
-use super::trial::with_programs_in;
-use crate::http::client::HttpClient;
-use crate::notes::NotesFile;
-use crate::programs::Programs;
+use crate::cli::trial::with_programs_in;
 
 /// The worker cannot evict, so this bounds the states of all ids of a stretch.
 const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
@@ -32,7 +32,7 @@ const EMPTY_BASE_BYTES: usize = 16 * 1024 * 1024;
 /// Runs `application` over `stretch`, and adds its own calls to `new`. `scratch` is an empty directory.
 /// `progress` gets the share that is done, in percent. Also returns what the replay could not do, in
 /// sentences.
-pub fn replay(
+pub(crate) fn replay(
     application: &Arc<Application>,
     stretch: &Stretch,
     new: Option<&mut Stretch>,

@@ -3,40 +3,36 @@
 //! Each reading is bounded in time and cleans up: it removes its test file or ends its session at the broker.
 //! Nothing here touches the log or the base.
 
-mod broker;
-
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-pub use broker::{Broker, broker};
-
-use crate::ram;
+use fogfun_host::ram;
 
 /// How long the storage test writes and syncs pages.
-pub const SYNC_TIME: Duration = Duration::from_secs(2);
+pub(crate) const SYNC_TIME: Duration = Duration::from_secs(2);
 /// Size of the storage test's file.
-pub const FILE_BYTES: usize = 8 * 1024 * 1024;
+pub(crate) const FILE_BYTES: usize = 8 * 1024 * 1024;
 /// The test ends early after this many syncs, which are enough to judge a fast disk.
-pub const SYNCS_MAX: usize = 2_000;
+pub(crate) const SYNCS_MAX: usize = 2_000;
 /// Each write of the test is one page, like a small epoch.
 const WRITE_BYTES: usize = 4096;
 const FILE_NAME: &str = "doctor.tmp";
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Storage {
+pub(crate) struct Storage {
     /// Whether the file system is in RAM, where a power cut loses all data.
-    pub is_memory: bool,
+    pub(crate) is_memory: bool,
     /// Bytes per second of one long write with one sync at its end.
-    pub bytes_per_second: u64,
+    pub(crate) bytes_per_second: u64,
     /// The time of each page write with its sync, in microseconds, ascending. Never empty.
-    pub syncs_us: Vec<u64>,
+    pub(crate) syncs_us: Vec<u64>,
 }
 
 /// Writes and syncs a file of [`FILE_BYTES`] in the directory for [`SYNC_TIME`], and removes it.
-pub fn storage(directory: &Path) -> io::Result<Storage> {
+pub(crate) fn storage(directory: &Path) -> io::Result<Storage> {
     let path = directory.join(FILE_NAME);
     let read = test_storage(&path);
     let removed = std::fs::remove_file(&path);
@@ -70,24 +66,24 @@ fn test_storage(path: &Path) -> io::Result<(u64, Vec<u64>)> {
 }
 
 /// Returns the directory if it exists, or else its nearest existing ancestor.
-pub fn nearest(directory: &Path) -> Option<PathBuf> {
+pub(crate) fn nearest(directory: &Path) -> Option<PathBuf> {
     let absolute = std::path::absolute(directory).ok()?;
     absolute.ancestors().find(|above| above.is_dir()).map(Path::to_path_buf)
 }
 
 /// Bytes that an ordinary user may still write.
-pub fn free_bytes(directory: &Path) -> io::Result<u64> {
+pub(crate) fn free_bytes(directory: &Path) -> io::Result<u64> {
     let status = rustix::fs::statvfs(directory)?;
     Ok(status.f_bavail.saturating_mul(status.f_frsize))
 }
 
 /// The process's limit of open files; `None` if unlimited.
-pub fn descriptors_max() -> Option<u64> {
+pub(crate) fn descriptors_max() -> Option<u64> {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current
 }
 
 /// Whether the kernel's memory cgroup is enabled; `None` if unknown.
-pub fn has_memory_groups() -> Option<bool> {
+pub(crate) fn has_memory_groups() -> Option<bool> {
     let second = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").ok();
     let first = std::fs::read_to_string("/proc/cgroups").ok();
     memory_groups(second.as_deref(), first.as_deref())
@@ -108,7 +104,7 @@ fn memory_groups(controllers: Option<&str>, cgroups: Option<&str>) -> Option<boo
 }
 
 /// The file with the kernel's command line, on a Raspberry Pi.
-pub fn command_line_file() -> Option<&'static str> {
+pub(crate) fn command_line_file() -> Option<&'static str> {
     ["/boot/firmware/cmdline.txt", "/boot/cmdline.txt"].into_iter().find(|path| Path::new(path).exists())
 }
 

@@ -15,6 +15,10 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::server;
 use fogfun_flink::serve::{Endpoint, Exchange, Next};
+use fogfun_host::event::Event;
+use fogfun_host::http::client::HttpClient;
+use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
+use fogfun_host::operator::alarms::Alarms;
 use fogfun_http::server::answer;
 use fogfun_http::server::request::{Refusal, refuse_pages};
 use fogfun_module::{Application, UnfitForFlink};
@@ -27,14 +31,10 @@ use hyper::{Method, Request, StatusCode};
 use smol::lock::Semaphore;
 use smol::{Async, Timer};
 
-use super::trial::with_programs;
-use crate::event::Event;
-use crate::http::client::HttpClient;
-use crate::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use crate::operator::alarms::Alarms;
+use crate::cli::trial::with_programs;
 
 /// Serves until SIGTERM or SIGINT. Flink repeats the requests that are under way then.
-pub fn serve(
+pub(crate) fn serve(
     application: Application,
     address: SocketAddr,
     request_bytes_max: usize,
@@ -161,7 +161,7 @@ const CONNECTIONS_MAX: usize = 512;
 
 /// Why `serve` does not start.
 #[derive(Debug, thiserror::Error)]
-pub enum ServeError {
+pub(crate) enum ServeError {
     #[error(transparent)]
     Application(#[from] UnfitForFlink),
     #[error("cannot listen at {address}: {source}; see `--listen`")]

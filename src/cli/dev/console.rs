@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
+use fogfun_host::connections::mqtt_client::{ClientError, Dialer, REFUSED};
 use fogfun_module::Declared;
 use fogfun_mqtt::codec::{Connect, Filter, Packet, Publish, RetainHandling};
 use fogfun_mqtt::config::{Qos, SessionConfig};
 use smol::channel::Receiver;
-
-use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// The pause while the node restarts. It is short, because the client misses what the node sends meanwhile.
@@ -18,14 +17,14 @@ const RESTART_PAUSE: Duration = Duration::from_millis(20);
 /// Larger than any record that a node accepts or publishes.
 const PACKET_BYTES_MAX: u32 = 1024 * 1024;
 
-pub struct Console {
-    pub session: Declared<SessionConfig>,
+pub(crate) struct Console {
+    pub(crate) session: Declared<SessionConfig>,
     /// Whether the server is the node's own listener, which is away during every restart.
-    pub is_at_node: bool,
-    pub filters: Vec<String>,
+    pub(crate) is_at_node: bool,
+    pub(crate) filters: Vec<String>,
     /// The topic and payload of each record to publish. The client ends when the channel closes.
-    pub records: Receiver<(String, String)>,
-    pub on_record: Box<dyn Fn(&Publish) + Send>,
+    pub(crate) records: Receiver<(String, String)>,
+    pub(crate) on_record: Box<dyn Fn(&Publish) + Send>,
 }
 
 enum Input {
@@ -36,7 +35,7 @@ enum Input {
 
 impl Console {
     /// Runs the client on this thread, and reconnects after failures.
-    pub fn run(self) {
+    pub(crate) fn run(self) {
         // One id for all attempts, so that the server's log takes their refusals for one problem.
         let client_id = format!("fogfun-dev-{:08x}", fastrand::u32(..));
         let mut reported = None;
@@ -107,7 +106,7 @@ impl Console {
 }
 
 /// Ends the session that the broker keeps for an ingress or egress of the node with this `identity`.
-pub fn end_session(session: &Declared<SessionConfig>, identity: u64) -> Result<(), ClientError> {
+pub(crate) fn end_session(session: &Declared<SessionConfig>, identity: u64) -> Result<(), ClientError> {
     let connect = Connect::of_session(session, session.client_id_of(identity));
     smol::block_on(Dialer::of(session).end_session(connect))
 }

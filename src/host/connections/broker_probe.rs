@@ -35,7 +35,7 @@ pub struct Broker {
     pub keeps_qos_0: Option<bool>,
 }
 
-pub fn broker(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> {
+pub fn probe(session: &Declared<SessionConfig>) -> Result<Broker, ClientError> {
     smol::block_on(examine(session)).or_else(|error| match error {
         ClientError::Refused(_, ack) => Ok(Broker { ack, version: None, dropped: None, keeps_qos_0: None }),
         error => Err(error),
@@ -143,7 +143,7 @@ mod tests {
     fn a_session_that_is_found_is_left_alone() {
         let mock = MockBroker::new(Protocol::V5);
         let module = mock.module(&["me"]);
-        let examined = std::thread::spawn(move || broker(&module.at_brokers[0]));
+        let examined = std::thread::spawn(move || probe(&module.at_brokers[0]));
         // The mock answers one login, so a second one, with a clean start, would fail the examination.
         let connect = run(mock.answer(RESUMED)).1;
         assert!(!connect.clean_start && connect.session_expiry_seconds > 0);

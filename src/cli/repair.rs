@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_host::node::error::NoData;
+use fogfun_host::node::{start, threads};
 use fogfun_module::BoardProfile;
 use fogfun_module::renew;
 use fogfun_process::clock::{utc, wall_ms};
@@ -26,11 +28,8 @@ use fogfun_storage::salvage::{Salvage, SalvageError};
 use fogfun_storage::survey::{Boards, Survey, survey};
 use fogfun_store::{Base, Store, give_up_log};
 
-use crate::node::error::NoData;
-use crate::node::{start, threads};
-
 /// What `doctor` finds in the base of a stopped node.
-pub enum Condition {
+pub(crate) enum Condition {
     Sound,
     /// [`accept`] rebuilds the base, with these losses.
     Repairable(Vec<String>),
@@ -41,21 +40,21 @@ pub enum Condition {
 }
 
 /// What the operator has accepted.
-pub struct Accepted {
+pub(crate) struct Accepted {
     /// The losses that the store had on record.
-    pub lost: Option<String>,
-    pub rebuilt: Option<Rebuilt>,
+    pub(crate) lost: Option<String>,
+    pub(crate) rebuilt: Option<Rebuilt>,
 }
 
-pub struct Rebuilt {
+pub(crate) struct Rebuilt {
     /// The directory with the damaged file.
-    pub kept: PathBuf,
+    pub(crate) kept: PathBuf,
     /// The file that lists the losses; `None` if nothing is lost.
-    pub list: Option<PathBuf>,
+    pub(crate) list: Option<PathBuf>,
 }
 
 /// Reads the whole base and changes nothing. No damage can end the process.
-pub fn examine(data: &Path) -> Result<Condition, ExamineError> {
+pub(crate) fn examine(data: &Path) -> Result<Condition, ExamineError> {
     if !data.join("log").exists() && data.join("base").is_dir() {
         return Ok(Condition::LogLost);
     }
@@ -69,17 +68,17 @@ pub fn examine(data: &Path) -> Result<Condition, ExamineError> {
 }
 
 /// Whether the base is damaged, or the log is lost.
-pub fn is_damaged(data: &Path) -> bool {
+pub(crate) fn is_damaged(data: &Path) -> bool {
     examine(data).is_ok_and(|condition| !matches!(condition, Condition::Sound))
 }
 
 /// Whether the base is damaged, and other boards have the state.
-pub fn needs_copy(data: &Path) -> bool {
+pub(crate) fn needs_copy(data: &Path) -> bool {
     matches!(examine(data), Ok(Condition::NeedsCopy))
 }
 
 /// Rebuilds the base if it is damaged, and accepts all losses. Waits up to `wait_max` for a node to stop.
-pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, AcceptError> {
+pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, AcceptError> {
     if !data.join("base").is_dir() {
         start::require_data(data)?;
     }
@@ -137,7 +136,7 @@ pub fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, AcceptError> 
 }
 
 /// What to do about a damaged base or log on a board of a cluster.
-pub fn advice_for_member(data: &Path) -> String {
+pub(crate) fn advice_for_member(data: &Path) -> String {
     let data = data.display();
     format!(
         "this board belongs to a cluster: start it on {data} while the other boards run, and it gets a copy \
@@ -203,7 +202,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// Why a base cannot be examined.
 #[derive(Debug, thiserror::Error)]
-pub enum ExamineError {
+pub(crate) enum ExamineError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     #[error(transparent)]
@@ -212,7 +211,7 @@ pub enum ExamineError {
 
 /// Why the losses of a data directory cannot be accepted.
 #[derive(Debug, thiserror::Error)]
-pub enum AcceptError {
+pub(crate) enum AcceptError {
     #[error(transparent)]
     NoData(#[from] NoData),
     #[error(transparent)]

@@ -16,13 +16,12 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use fogfun_core::limits::MODULE_BYTES_MAX;
+use fogfun_host::programs::interpreter;
+use fogfun_host::programs::shim::SHIM_COMMAND;
 use fogfun_process::spawn_thread;
 use fogfun_storage::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
 use serde::Deserialize;
 use serde_json::json;
-
-use crate::programs::interpreter;
-use crate::programs::shim::SHIM_COMMAND;
 
 const KEPT_NAME: &str = "wiring";
 const DECLARATIONS_NAME: &str = "declarations";
@@ -37,22 +36,22 @@ const PIPE_PATIENCE: Duration = Duration::from_secs(10);
 /// What an application says about itself. Each finding is a finished message, with its line and its remedy.
 #[derive(Deserialize, Default, Debug)]
 #[serde(default)]
-pub struct Review {
+pub(crate) struct Review {
     /// The documents that the application adds to its module.
     #[serde(skip)]
-    pub wiring: String,
+    pub(crate) wiring: String,
     /// Its classes, fields, methods and their types, as text that only Python reads.
-    pub declarations: Option<String>,
+    pub(crate) declarations: Option<String>,
     /// The methods that are marked for an input, but will never run.
-    pub unserved: Vec<String>,
+    pub(crate) unserved: Vec<String>,
     /// What the edits since the kept declarations will do to the stored data.
-    pub changes: Vec<String>,
+    pub(crate) changes: Vec<String>,
 }
 
 /// Imports the application `file` in `directory`. With `data`, the application compares itself with the
 /// declarations that are kept there, and allows for the module's `renames`. It gets `variables` besides those
 /// of this process.
-pub fn ask(
+pub(crate) fn ask(
     directory: &Path,
     file: &str,
     data: Option<&Path>,
@@ -114,18 +113,18 @@ fn import(
 }
 
 /// Returns the wiring with which a node last started on `data`.
-pub fn kept(data: &Path) -> Result<String, PathError> {
+pub(crate) fn kept(data: &Path) -> Result<String, PathError> {
     let path = data.join(KEPT_NAME);
     read_small_text(&path).map_err(PathError::at(&path))
 }
 
 /// Stores `wiring` durably, so that a later start cannot fall back behind the node's subscriptions.
-pub fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
+pub(crate) fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
     keep_file(data, KEPT_NAME, wiring)
 }
 
 /// Stores the declarations of the code that runs on `data`, for a comparison with the next edit.
-pub fn keep_declarations(data: &Path, declarations: &str) -> Result<(), PathError> {
+pub(crate) fn keep_declarations(data: &Path, declarations: &str) -> Result<(), PathError> {
     keep_file(data, DECLARATIONS_NAME, declarations)
 }
 
@@ -162,7 +161,7 @@ impl Output {
 
 /// Why an application has not given its wiring. Each text follows the name of the file.
 #[derive(Debug, thiserror::Error)]
-pub enum WiringError {
+pub(crate) enum WiringError {
     #[error("would run as root: repeat this command without sudo")]
     UnderSudo,
     #[error("cannot be started: {0}")]
