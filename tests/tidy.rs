@@ -132,9 +132,9 @@ fn no_field_of_a_reply_has_an_alias() {
 
 #[test]
 fn files_say_in_their_first_line_what_they_answer() {
-    let is_faceless = |path: &PathBuf| path.ends_with("tests.rs") || path.ends_with("src/main.rs");
-    for path in rust_files().filter(|path| !is_faceless(path)) {
-        assert!(read(&path).starts_with("//!"), "{} has no face", path.display());
+    let needs_no_comment = |path: &PathBuf| path.ends_with("tests.rs") || path.ends_with("src/main.rs");
+    for path in rust_files().filter(|path| !needs_no_comment(path)) {
+        assert!(read(&path).starts_with("//!"), "{} lacks a module comment", path.display());
     }
 }
 

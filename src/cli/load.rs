@@ -12,8 +12,8 @@ use fogfun_host::cluster::replace::{end_process, replace_process};
 use fogfun_host::compute;
 use fogfun_host::connections::tls;
 use fogfun_host::dry_run;
-use fogfun_host::node::kept::Kept;
 use fogfun_host::node::member::{self, ClusterOptions};
+use fogfun_host::node::snapshot_status::SnapshotStatus;
 use fogfun_host::node::start::{self, Start};
 use fogfun_host::operator::{admin, page};
 use fogfun_host::programs::is_under_dev;
@@ -103,8 +103,8 @@ pub(super) fn keep_first_client_ids(application: &mut Application) {
 }
 
 /// Starts periodic snapshots if `--snapshots` is given.
-fn keep_snapshots(arguments: &Run) -> Result<Kept, Failure> {
-    let kept = Kept::default();
+fn keep_snapshots(arguments: &Run) -> Result<SnapshotStatus, Failure> {
+    let kept = SnapshotStatus::default();
     if let Some(place) = &arguments.snapshots {
         let wrong = format!("--every {}: expected a duration such as `1h` or `30min`", arguments.every);
         let every = parse_duration(&arguments.every).filter(|every| !every.is_zero());

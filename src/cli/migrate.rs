@@ -94,7 +94,7 @@ fn run(data: &Path, migration: &Migration) -> Result<MigrationStatus, Failure> {
         let client = move |ask: &dyn Fn(AdminRequest) -> Option<String>| {
             follow(first, &command, &|request| ask(request).ok_or_else(|| "no answer".to_owned().into()))
         };
-        return start::converse_at_rest(BoardProfile::default(), data, &begin, client)?.0;
+        return start::with_offline_node(BoardProfile::default(), data, &begin, client)?.0;
     };
     if !begin.only_reads() {
         require_new_boards(&Status::decode(&line)?, migration)?;

@@ -57,7 +57,7 @@ pub trait Wiring: Provider + Send + Sync {
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)>;
 
     /// The first reason why an application with the document for Flink cannot run there.
-    fn obstacle(&self) -> Option<&String>;
+    fn why_not_on_flink(&self) -> Option<&String>;
 
     /// The zone that the module names, for functions in other processes.
     fn named_zone(&self) -> Option<NamedZone>;

@@ -16,7 +16,7 @@
 //! | [`topics`] | how the two topics must be set up |
 //!
 //! An application whose ingresses and egresses are all Kafka's needs no node: Flink reads and writes those.
-//! docs/internals/protocols/flink.md has the rules M1 to M8, which comments here cite.
+//! docs/internals/protocols/flink.md has the rules M1 to M9, which comments here cite.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 

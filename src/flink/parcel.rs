@@ -2,6 +2,8 @@
 //!
 //! Messages, timers and values inside are encoded as on storage. docs/internals/formats/parcels.md has the
 //! table.
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use fogfun_core::state::value::{Envelope, StateValue, decode_state, encode, encode_state, encode_unsent};
 use fogfun_core::value::Address;

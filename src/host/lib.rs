@@ -2,14 +2,14 @@
 //! only the command line (`cli` and `main`) uses the operating system, which `tests/tidy.rs` checks.
 //!
 //! ```text
-//!   sockets ─┐                        ┌─ worker 0 ─┐
-//!   signals ─┤   one closed `Event`   │            ├─ outputs ─ sockets, store thread, other workers
-//!   admin  ──┼──── one inbox ─────────┤    node  ──┘
+//!   sockets ─┐                        ┌─ worker 0 ──┐
+//!   signals ─┤   one closed `Event`   │             ├─ outputs ─ sockets, store thread, other workers
+//!   admin  ──┼──── one inbox ─────────┤ coordinator ┘
 //!   store  ──┤                        └─ (thread 0)
 //!   workers ─┘
 //! ```
-//! Threads: thread 0 (worker 0, node, all network I/O), one for each further worker, one for the store, the
-//! watchdog, and with `--compute` one for the helper processes.
+//! Threads: thread 0 (worker 0, coordinator, all network I/O), one for each further worker, one for the
+//! store, the watchdog, and with `--compute` one for the helper processes.
 //!
 //! Invariants:
 //! - The shell makes no protocol decision: it moves events in and outputs out.

@@ -31,7 +31,7 @@ pub(super) struct Budget {
     boot_ms: u64,
     /// By the hash of the address.
     shares: HashMap<u64, Share>,
-    /// The stored bytes for each byte of entries, in the last piece of some size.
+    /// The stored bytes for each byte of entries, in the last block of some size.
     compression: f64,
 }
 
@@ -55,7 +55,7 @@ impl Budget {
         budget
     }
 
-    /// Whether a piece may be stored at this time of the boot clock.
+    /// Whether a block may be stored at this time of the boot clock.
     pub(super) fn has_room(&mut self, boot_ms: u64) -> bool {
         self.leak(boot_ms.saturating_sub(self.boot_ms));
         self.boot_ms = boot_ms;

@@ -1,6 +1,6 @@
-//! Finds the pieces of a journal that a span needs, and passes them on file by file.
+//! Finds the blocks of a journal that a span needs, and passes them on file by file.
 //!
-//! An excerpt has all pieces from the first with a time in the span to the last one, whatever the times of
+//! An excerpt has all blocks from the first with a time in the span to the last one, whatever the times of
 //! those between them. A segment before them supplies the baselines.
 
 use std::io::{self, Write};
@@ -11,9 +11,9 @@ use fogfun_core::journal::SEGMENT_MS;
 use fogfun_process::clock::wall_ms;
 use fogfun_storage::files::PathError;
 
+use super::block::{Block, Header};
 use super::files::{File, Files};
-use super::piece::{Head, Piece};
-use super::stretch::{Saver, Stretch};
+use super::recording::{Recording, Saver};
 use super::timeline::{Section, Timeline};
 
 pub struct Excerpt {
@@ -25,10 +25,10 @@ pub struct Excerpt {
     pub is_open_ended: bool,
     files: Vec<File>,
     sections: Vec<Section>,
-    /// The first section's pieces before this time are left out.
+    /// The first section's blocks before this time are left out.
     from_unix_ms: u64,
-    /// The piece after the last section, whose number shows whether the span ends in a gap.
-    next: Option<Head>,
+    /// The block after the last section, whose number shows whether the span ends in a gap.
+    next: Option<Header>,
 }
 
 impl Excerpt {
@@ -76,48 +76,48 @@ impl Excerpt {
         Some(Self { span: start..=end, is_at_beginning, is_open_ended, files, sections, from_unix_ms, next })
     }
 
-    pub fn read(&self) -> Stretch {
-        let mut stretch = Stretch::new(self.span.clone());
-        let _never_fails = self.visit(&mut |piece| {
-            stretch.pieces.push(piece.clone());
+    pub fn read(&self) -> Recording {
+        let mut recording = Recording::new(self.span.clone());
+        let _never_fails = self.visit(&mut |block| {
+            recording.blocks.push(block.clone());
             Ok(())
         });
-        stretch
+        recording
     }
 
-    /// Writes the file of a stretch, with no more than one file of the journal in memory.
+    /// Writes the file of a recording, with no more than one file of the journal in memory.
     pub fn save(&self, to: &mut dyn Write) -> io::Result<()> {
         let mut saver = Saver::begin(&self.span, to)?;
-        self.visit(&mut |piece| saver.add(piece))?;
+        self.visit(&mut |block| saver.add(block))?;
         saver.end()
     }
 
-    fn visit(&self, take: &mut dyn FnMut(&Piece) -> io::Result<()>) -> io::Result<()> {
+    fn visit(&self, take: &mut dyn FnMut(&Block) -> io::Result<()>) -> io::Result<()> {
         let mut next = self.next;
         let mut position = 0;
         for file in &self.files {
             let is_of_file =
                 |position: usize| self.sections.get(position).filter(|it| it.file == file.number);
-            let pieces = if is_of_file(position).is_some() { file.pieces() } else { Vec::new() };
+            let blocks = if is_of_file(position).is_some() { file.blocks() } else { Vec::new() };
             while let Some(section) = is_of_file(position) {
-                let mut pieces = pieces.get(section.pieces.clone()).unwrap_or_default();
+                let mut blocks = blocks.get(section.blocks.clone()).unwrap_or_default();
                 if position == 0 {
                     let early =
-                        pieces.iter().take_while(|it| it.head.until_unix_ms < self.from_unix_ms).count();
-                    pieces = &pieces[early..];
+                        blocks.iter().take_while(|it| it.head.until_unix_ms < self.from_unix_ms).count();
+                    blocks = &blocks[early..];
                 }
                 position += 1;
                 if position == self.sections.len() {
                     let late =
-                        pieces.iter().rev().take_while(|it| it.times().start() > self.span.end()).count();
-                    let (wanted, late) = pieces.split_at(pieces.len() - late);
-                    next = late.first().map(|piece| piece.head).or(next);
-                    pieces = wanted;
+                        blocks.iter().rev().take_while(|it| it.times().start() > self.span.end()).count();
+                    let (wanted, late) = blocks.split_at(blocks.len() - late);
+                    next = late.first().map(|block| block.head).or(next);
+                    blocks = wanted;
                 }
-                pieces.iter().try_for_each(&mut *take)?;
+                blocks.iter().try_for_each(&mut *take)?;
             }
         }
-        next.map_or(Ok(()), |head| take(&Piece::empty(head)))
+        next.map_or(Ok(()), |head| take(&Block::empty(head)))
     }
 }
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use fogfun_storage::files::{private, unless_missing};
 
-use super::piece::{Head, PIECE_BYTES, Piece};
+use super::block::{BLOCK_BYTES, Block, Header};
 
 pub(super) const DAY_MS: u64 = 24 * 3600 * 1000;
-/// A file is deleted this long after its last piece. It has the pieces of one day at most.
+/// A file is deleted this long after its last block. It has the blocks of one day at most.
 const AGE_MS_MAX: u64 = 7 * DAY_MS;
 /// The size at which the next file begins, unless a sixteenth of the journal is less.
 const FILE_BYTES: u64 = 1024 * 1024;
@@ -28,7 +28,7 @@ pub(super) struct File {
     pub(super) written_unix_ms: u64,
 }
 
-/// Why a piece is not stored.
+/// Why a block is not stored.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotStored {
     #[error("`journal_bytes` is 0")]
@@ -70,7 +70,7 @@ impl Files {
         if self.is_disk_full() { Err(NotStored::DiskFull) } else { Ok(()) }
     }
 
-    /// Appends encoded pieces, and keeps the list of `files` up to date.
+    /// Appends encoded blocks, and keeps the list of `files` up to date.
     pub(super) fn append(
         &self,
         files: &mut Vec<File>,
@@ -146,21 +146,21 @@ impl File {
         Some(Self { number, path: entry.path(), bytes: metadata.len(), written_unix_ms })
     }
 
-    /// Reads no more than the first piece needs, as a rule.
-    pub(super) fn first_head(&self) -> Option<Head> {
-        let first = |bytes_max| Some(self.pieces_within(bytes_max).first()?.head);
-        first(PIECE_BYTES as u64).or_else(|| first(self.bytes))
+    /// Reads no more than the first block needs, as a rule.
+    pub(super) fn first_head(&self) -> Option<Header> {
+        let first = |bytes_max| Some(self.blocks_within(bytes_max).first()?.head);
+        first(BLOCK_BYTES as u64).or_else(|| first(self.bytes))
     }
 
-    /// Returns the pieces that the file had when it was listed, as far as they can be read.
-    pub(super) fn pieces(&self) -> Vec<Piece> {
-        self.pieces_within(self.bytes)
+    /// Returns the blocks that the file had when it was listed, as far as they can be read.
+    pub(super) fn blocks(&self) -> Vec<Block> {
+        self.blocks_within(self.bytes)
     }
 
-    fn pieces_within(&self, bytes_max: u64) -> Vec<Piece> {
+    fn blocks_within(&self, bytes_max: u64) -> Vec<Block> {
         let mut bytes = Vec::new();
         let _shows_as_gap =
             fs::File::open(&self.path).and_then(|it| it.take(bytes_max).read_to_end(&mut bytes));
-        Piece::all_in(&bytes)
+        Block::all_in(&bytes)
     }
 }

@@ -1,19 +1,20 @@
 //! The journal of a board's calls, in `journal/` of the data directory.
 //!
 //! ```text
-//! workers ── committed entries ──▶ thread 0 ──▶ pieces in memory ── writer thread ──▶ files ──▶ stretch
+//! workers ── committed entries ──▶ thread 0 ──▶ blocks in memory ── writer thread ──▶ files ──▶ recording
 //!                                                       └────────▶ search ◀───────────┘
 //! ```
 //! Invariants:
 //! - Thread 0 only copies bytes. Other threads compress, write and search, so no disk delays a record.
 //! - The node needs nothing of the journal, and no error here reaches it.
-//! - Pieces are numbered, so a reader finds each gap without having been told of it.
-//! - The order of the pieces is the journal's order. No reader relies on the clock having run forward.
+//! - Blocks are numbered, so a reader finds each gap without having been told of it.
+//! - The order of the blocks is the journal's order. No reader relies on the clock having run forward.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 
 fogfun_core::tiny_limits_in_tests!();
 
+mod block;
 mod budget;
 mod clock;
 pub mod excerpt;
@@ -21,11 +22,10 @@ mod expiries;
 mod fields;
 mod files;
 mod gaps;
-mod piece;
+pub mod recording;
 mod search;
 mod series;
 mod shown;
-pub mod stretch;
 mod timeline;
 mod writer;
 
@@ -44,16 +44,16 @@ use fogfun_storage::files::PathError;
 use fogfun_worker::io::JournalEntries;
 use smol::channel::Sender;
 
+use self::block::Block;
 use self::clock::Now;
 use self::files::Files;
-use self::piece::Piece;
 use self::search::Search;
 use self::timeline::Timeline;
 use self::writer::{Job, Reply, Writer};
 
-/// How long a node that stops waits for its last piece: as long as for its programs.
+/// How long a node that stops waits for its last block: as long as for its programs.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
-/// How long a board that steps down waits for its last piece. Its clients wait meanwhile, and a sound disk
+/// How long a board that steps down waits for its last block. Its clients wait meanwhile, and a sound disk
 /// needs milliseconds.
 const STEP_DOWN_TIME_MAX: Duration = Duration::from_millis(500);
 /// The searches that may run or wait. Other commands need places at the admin socket too.
@@ -163,8 +163,8 @@ impl Journal {
     fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
         let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
         let files = Files::of(&self.0.data);
-        // In this order, a piece that is written meanwhile is in one of the two at least.
-        let in_memory: Vec<Piece> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
+        // In this order, a block that is written meanwhile is in one of the two at least.
+        let in_memory: Vec<Block> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
         match files.list() {
             Err(error) if in_memory.is_empty() => {
                 AdminReply::Error { text: PathError::at(&files.directory())(error).to_string() }
@@ -176,7 +176,7 @@ impl Journal {
         }
     }
 
-    /// Writes the last piece while `meanwhile` runs. `is_last` says that the piece has all calls until the
+    /// Writes the last block while `meanwhile` runs. `is_last` says that the block has all calls until the
     /// next start.
     pub fn close(&self, is_last: bool, meanwhile: impl FnOnce()) {
         self.wait_for(Job::Close { is_last }, CLOSE_TIME_MAX, meanwhile);

@@ -7,10 +7,10 @@ use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::journal::{Call, Effect, Entry, Event, Gap, Outcome, Sent};
 use fogfun_core::value::{Address, TypedValue};
 
+use super::block::{Block, COMMIT_MS_MAX, Header};
 use super::expiries::Expiries;
 use super::files::File;
 use super::gaps::Gaps;
-use super::piece::{COMMIT_MS_MAX, Head, Piece};
 use super::series::Chart;
 use super::shown::{Shown, has_text, searched};
 use super::timeline::{IN_MEMORY, Section, Timeline, Wanted};
@@ -36,8 +36,8 @@ pub(super) struct Search {
     left_out_ms: Option<u64>,
     /// The newest first.
     clues: Vec<Clue>,
-    /// The piece that was read last, and what was wanted of it.
-    later: Option<(Head, Wanted)>,
+    /// The block that was read last, and what was wanted of it.
+    later: Option<(Header, Wanted)>,
     /// Whether the search has come as far back as the span.
     has_reached_span: bool,
 }
@@ -84,30 +84,30 @@ impl Search {
         }
     }
 
-    /// `in_memory` is empty unless the board is active. It may begin with pieces that are in a file by now.
+    /// `in_memory` is empty unless the board is active. It may begin with blocks that are in a file by now.
     pub(super) fn run(
         mut self,
-        mut in_memory: Vec<Piece>,
+        mut in_memory: Vec<Block>,
         files: &[File],
         timeline: &mut Timeline,
         is_abandoned: &dyn Fn() -> bool,
     ) -> IdCalls {
         let is_active = !in_memory.is_empty();
-        if let Some(stored) = files.last().and_then(|file| file.pieces().pop()) {
+        if let Some(stored) = files.last().and_then(|file| file.blocks().pop()) {
             in_memory
-                .retain(|piece| piece.head.run != stored.head.run || piece.head.number > stored.head.number);
+                .retain(|block| block.head.run != stored.head.run || block.head.number > stored.head.number);
         }
         let has_span = self.query.since_unix_ms.is_some() || self.query.until_unix_ms.is_some();
         if has_span {
-            for piece in &mut in_memory {
-                piece.head = piece.measured(&piece.entries());
+            for block in &mut in_memory {
+                block.head = block.measured(&block.entries());
             }
             timeline.update(files, &in_memory);
             timeline.select(self.query.since_unix_ms, self.query.until_unix_ms, self.now_unix_ms);
         }
         if !is_active {
             // The present is like the start of a run: it follows a gap, unless the node has stopped cleanly.
-            self.later = Some((Head { from_unix_ms: self.now_unix_ms, ..Head::default() }, Wanted::NONE));
+            self.later = Some((Header { from_unix_ms: self.now_unix_ms, ..Header::default() }, Wanted::NONE));
         }
         let sections = |file| has_span.then(|| timeline.of_file(file));
         self.read_file(&in_memory, sections(IN_MEMORY));
@@ -119,14 +119,14 @@ impl Search {
                 Some(sections) if !self.looks_back() && sections.iter().all(|it| it.overlap().is_none()) => {
                     sections.iter().rev().for_each(|it| self.pass(it.first, it.last, &it.wanted));
                 }
-                sections => self.read_file(&file.pieces(), sections),
+                sections => self.read_file(&file.blocks(), sections),
             }
         }
         if self.found.calls.is_empty() && !is_abandoned() {
             timeline.update(files, &in_memory);
             self.found.active = timeline.periods();
         }
-        let oldest = files.iter().find_map(File::first_head).or(in_memory.first().map(|piece| piece.head));
+        let oldest = files.iter().find_map(File::first_head).or(in_memory.first().map(|block| block.head));
         self.finish(oldest.map(|head| head.from_unix_ms))
     }
 
@@ -170,18 +170,18 @@ impl Search {
     }
 
     /// Without `sections`, all times are wanted.
-    fn read_file(&mut self, pieces: &[Piece], sections: Option<&[Section]>) {
-        for (position, piece) in pieces.iter().enumerate().rev() {
+    fn read_file(&mut self, blocks: &[Block], sections: Option<&[Section]>) {
+        for (position, block) in blocks.iter().enumerate().rev() {
             if !(self.wants_calls() || self.looks_back()) {
                 return;
             }
-            let section = sections.unwrap_or_default().iter().find(|it| it.pieces.contains(&position));
-            self.read(piece, section.map_or(&Wanted::ALL, |section| &section.wanted));
+            let section = sections.unwrap_or_default().iter().find(|it| it.blocks.contains(&position));
+            self.read(block, section.map_or(&Wanted::ALL, |section| &section.wanted));
         }
     }
 
-    /// Notes what lies between the pieces from `first` to `last`, and the piece that was read before.
-    fn pass(&mut self, first: Head, last: Head, wanted: &Wanted) {
+    /// Notes what lies between the blocks from `first` to `last`, and the block that was read before.
+    fn pass(&mut self, first: Header, last: Header, wanted: &Wanted) {
         let Some((later, wanted_later)) = self.later.replace((first, wanted.clone())) else { return };
         let is_in_span = wanted.contains(last.until_unix_ms) || wanted_later.contains(later.from_unix_ms);
         if is_in_span && !self.found.has_more && last.step_before(&later).is_some() {
@@ -192,21 +192,21 @@ impl Search {
         }
     }
 
-    fn read(&mut self, piece: &Piece, wanted: &Wanted) {
-        self.pass(piece.head, piece.head, wanted);
-        let is_in_span = self.wants_calls() && wanted.overlaps(&piece.times());
+    fn read(&mut self, block: &Block, wanted: &Wanted) {
+        self.pass(block.head, block.head, wanted);
+        let is_in_span = self.wants_calls() && wanted.overlaps(&block.times());
         self.has_reached_span |= is_in_span;
         let may_match = (is_in_span || self.looks_for_expiries())
-            && self.function_type.iter().chain(&self.id).all(|name| piece.may_have(name));
-        if !may_match && !self.clues.iter().any(|clue| piece.may_have(clue.sender.id())) {
+            && self.function_type.iter().chain(&self.id).all(|name| block.may_have(name));
+        if !may_match && !self.clues.iter().any(|clue| block.may_have(clue.sender.id())) {
             return;
         }
         let mut entries = VecDeque::new();
-        for entry in piece.entries() {
+        for entry in block.entries() {
             entry.sort_into(&mut entries);
         }
         // The clock was set between a call and its commit if their times are far apart.
-        let Head { from_unix_ms, until_unix_ms, .. } = piece.head;
+        let Header { from_unix_ms, until_unix_ms, .. } = block.head;
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
         for entry in entries.iter().rev() {
             let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);

@@ -10,10 +10,10 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue, UnknownFields};
 use tempfile::TempDir;
 
+use super::block::Header;
 use super::excerpt::Excerpt;
 use super::files::{DAY_MS, NotStored};
-use super::piece::Head;
-use super::stretch::{Stretch, StretchError};
+use super::recording::{Recording, RecordingError};
 use super::*;
 
 const BYTES_MAX: u64 = 1024 * 1024;
@@ -49,14 +49,14 @@ fn sends(id: &str, text: &str, delay_us: Option<u64>) -> Vec<Effect> {
     vec![Effect::Send(Sent { target: address(id), value: text.into(), delay_us, token: None })]
 }
 
-/// A stopped node's directory with a piece for each second, from 0 on.
+/// A stopped node's directory with a block for each second, from 0 on.
 fn stored(bodies: Vec<Vec<u8>>) -> Data {
     let data = Data::new();
     let count = bodies.len() as u64;
     for (number, body) in (0..).zip(bodies) {
         let from_unix_ms = number * 1000;
         let is_last = number + 1 == count;
-        let mut piece = Piece::empty(Head {
+        let mut block = Block::empty(Header {
             run: 1,
             number,
             from_unix_ms,
@@ -64,15 +64,15 @@ fn stored(bodies: Vec<Vec<u8>>) -> Data {
             is_last,
             extent: None,
         });
-        piece.body = body;
-        append(&Files::of(data.path()), &piece, wall_ms());
+        block.body = body;
+        append(&Files::of(data.path()), &block, wall_ms());
     }
     data
 }
 
-fn append(files: &Files, piece: &Piece, now_ms: u64) {
+fn append(files: &Files, block: &Block, now_ms: u64) {
     let mut bytes = Vec::new();
-    piece.packed().append_to(&mut bytes);
+    block.packed().append_to(&mut bytes);
     files.append(&mut files.list().unwrap(), &bytes, BYTES_MAX, now_ms).unwrap();
 }
 
@@ -236,14 +236,14 @@ fn a_crash_leaves_a_gap_and_a_clean_stop_does_not() {
 }
 
 #[test]
-fn damage_costs_only_its_own_piece() {
+fn damage_costs_only_its_own_block() {
     let data = stored(vec![reading(0)]);
     let mut whole = Vec::new();
     let mut ends = Vec::new();
     for number in 0..3 {
-        let mut piece = Piece::empty(Head { number, is_last: number == 2, ..Head::default() });
-        piece.body = reading(number);
-        piece.packed().append_to(&mut whole);
+        let mut block = Block::empty(Header { number, is_last: number == 2, ..Header::default() });
+        block.body = reading(number);
+        block.packed().append_to(&mut whole);
         ends.push(whole.len());
     }
     for position in ends[0]..ends[1] {
@@ -285,7 +285,7 @@ fn files_are_private_and_go_by_size_and_by_age() {
     let mode = |path| fs::metadata(data.path().join(path)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode("journal"), mode("journal/00000001")), (0o700, 0o600));
     assert!(matches!(files.check_room(0), Err(NotStored::Off)));
-    append(&files, &Piece::default(), wall_ms() + DAY_MS);
+    append(&files, &Block::default(), wall_ms() + DAY_MS);
     let prune = |bytes_max, now_ms| files.prune(&files.list().unwrap(), bytes_max, Some(now_ms)).unwrap();
     let both = prune(BYTES_MAX, wall_ms() + 6 * DAY_MS);
     assert!(prune(both - 1, wall_ms()) > 0);
@@ -294,20 +294,20 @@ fn files_are_private_and_go_by_size_and_by_age() {
 }
 
 #[test]
-fn a_stretch_is_read_whole_or_not_at_all() {
+fn a_recording_is_read_whole_or_not_at_all() {
     let data = stored((0..9).map(reading).collect());
     let mut bytes = Vec::new();
     Excerpt::find(data.path(), Some(1_000), Some(2_000)).unwrap().unwrap().save(&mut bytes).unwrap();
-    let stretch = Stretch::decode(&bytes).unwrap();
-    assert_eq!((stretch.entries().flatten().count(), stretch.span), (3, 1_000..=2_000));
+    let recording = Recording::decode(&bytes).unwrap();
+    assert_eq!((recording.entries().flatten().count(), recording.span), (3, 1_000..=2_000));
     for position in 0..bytes.len() {
         let mut damaged = bytes.clone();
         damaged[position] ^= 3;
-        match (position, Stretch::decode(&damaged).err()) {
-            (..15, Some(StretchError::Foreign)) | (15, Some(StretchError::Version(2))) => {}
-            (_, error) => assert!(matches!(error, Some(StretchError::Damaged)), "{position}"),
+        match (position, Recording::decode(&damaged).err()) {
+            (..15, Some(RecordingError::Foreign)) | (15, Some(RecordingError::Version(2))) => {}
+            (_, error) => assert!(matches!(error, Some(RecordingError::Damaged)), "{position}"),
         }
-        assert!(Stretch::decode(&bytes[..position]).is_err());
+        assert!(Recording::decode(&bytes[..position]).is_err());
     }
 }
 
@@ -327,8 +327,8 @@ fn a_failed_call_is_written_soon_and_lasting_failures_do_not_wear_the_card() {
         writer.write_due();
         assert!(second > 10 || stored() as u64 == second + 1);
     }
-    let pieces: usize = Files::of(data.path()).list().unwrap().iter().map(|file| file.pieces().len()).sum();
-    assert!((30..=42).contains(&pieces), "{pieces}");
+    let blocks: usize = Files::of(data.path()).list().unwrap().iter().map(|file| file.blocks().len()).sum();
+    assert!((30..=42).contains(&blocks), "{blocks}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Finds a span of time in a journal whose clock has been set back and forth.
 //!
 //! The journal is in the order of its entries. A *section* is a part of one file in which the clock ran
-//! steadily and no piece is missing. A time of a section is in the span if one of these holds:
+//! steadily and no block is missing. A time of a section is in the span if one of these holds:
 //!
 //! | the time is in the span | as happens |
 //! |---|---|
@@ -13,10 +13,10 @@ use std::ops::RangeInclusive;
 
 use fogfun_core::admin::Period;
 
+use super::block::{Block, Header};
 use super::files::{DAY_MS, File};
-use super::piece::{Head, Piece};
 
-/// Stands for the pieces in memory, which follow all files.
+/// Stands for the blocks in memory, which follow all files.
 pub(super) const IN_MEMORY: u64 = u64::MAX;
 /// Two times as the active board count as one if no more than this lies between them.
 const RESTART_MS_MAX: u64 = 60_000;
@@ -33,10 +33,10 @@ pub(super) struct Section {
     pub(super) file: u64,
     /// The size and the date of the file, which tell whether it has changed.
     version: [u64; 2],
-    /// The positions of the pieces in their file.
-    pub(super) pieces: RangeInclusive<usize>,
-    pub(super) first: Head,
-    pub(super) last: Head,
+    /// The positions of the blocks in their file.
+    pub(super) blocks: RangeInclusive<usize>,
+    pub(super) first: Header,
+    pub(super) last: Header,
     pub(super) times: RangeInclusive<u64>,
     pub(super) wanted: Wanted,
 }
@@ -47,7 +47,7 @@ pub(super) struct Wanted([RangeInclusive<u64>; 2]);
 
 impl Timeline {
     /// Reads the files that have changed, one at a time.
-    pub(super) fn update(&mut self, files: &[File], in_memory: &[Piece]) {
+    pub(super) fn update(&mut self, files: &[File], in_memory: &[Block]) {
         let known = std::mem::take(&mut self.sections);
         for file in files {
             let version = [file.bytes, file.written_unix_ms];
@@ -55,19 +55,19 @@ impl Timeline {
             if of_file.first().is_some_and(|section| section.version == version) {
                 self.sections.extend_from_slice(of_file);
             } else {
-                self.add(file.number, version, &file.pieces());
+                self.add(file.number, version, &file.blocks());
             }
         }
         self.add(IN_MEMORY, [0; 2], in_memory);
     }
 
-    fn add(&mut self, file: u64, version: [u64; 2], pieces: &[Piece]) {
-        for (position, piece) in pieces.iter().enumerate() {
-            let head = piece.head;
-            let times = piece.times();
+    fn add(&mut self, file: u64, version: [u64; 2], blocks: &[Block]) {
+        for (position, block) in blocks.iter().enumerate() {
+            let head = block.head;
+            let times = block.times();
             match self.sections.last_mut() {
                 Some(section) if section.file == file && section.is_continued_by(&head) => {
-                    section.pieces = *section.pieces.start()..=position;
+                    section.blocks = *section.blocks.start()..=position;
                     section.last = head;
                     section.times =
                         *times.start().min(section.times.start())..=*times.end().max(section.times.end());
@@ -75,7 +75,7 @@ impl Timeline {
                 _ => self.sections.push(Section {
                     file,
                     version,
-                    pieces: position..=position,
+                    blocks: position..=position,
                     first: head,
                     last: head,
                     times,
@@ -90,7 +90,7 @@ impl Timeline {
         let since = since_unix_ms.unwrap_or(0);
         let until = until_unix_ms.unwrap_or(u64::MAX);
         let mut correction_ms: i64 = 0;
-        let mut later: Option<Head> = None;
+        let mut later: Option<Header> = None;
         for section in self.sections.iter_mut().rev() {
             match later
                 .replace(section.first)
@@ -162,7 +162,7 @@ impl Section {
         Some(*one.start().min(other.start())..=*one.end().max(other.end()))
     }
 
-    fn is_continued_by(&self, next: &Head) -> bool {
+    fn is_continued_by(&self, next: &Header) -> bool {
         self.last.is_followed_by(next) && self.last.step_before(next).is_none()
     }
 }

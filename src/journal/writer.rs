@@ -1,13 +1,13 @@
-//! The pieces that are still in memory, and the thread that writes them.
+//! The blocks that are still in memory, and the thread that writes them.
 //!
 //! | what happens | result |
 //! |---|---|
-//! | the process dies | the open piece is lost, and the next run's first piece shows a gap |
-//! | a call fails | the open piece is written at once, because the process may be about to die |
-//! | the clock is set | the open piece ends by the old clock, and the next one begins by the new |
-//! | a write is torn | readers skip to the next piece |
-//! | the disk hangs or refuses | the newest pieces wait in memory, where `why` finds them |
-//! | the disk fills up | the next piece or alarm makes the thread delete files |
+//! | the process dies | the open block is lost, and the next run's first block shows a gap |
+//! | a call fails | the open block is written at once, because the process may be about to die |
+//! | the clock is set | the open block ends by the old clock, and the next one begins by the new |
+//! | a write is torn | readers skip to the next block |
+//! | the disk hangs or refuses | the newest blocks wait in memory, where `why` finds them |
+//! | the disk fills up | the next block or alarm makes the thread delete files |
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,13 +19,13 @@ use fogfun_core::limits::Limit;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::JournalEntries;
 
+use super::block::{BLOCK_BYTES, Block, Header};
 use super::budget::Budget;
 use super::clock::{Now, StepWatch};
 use super::files::{File, Files, NotStored};
-use super::piece::{Head, PIECE_BYTES, Piece};
 
 /// A crash loses the calls of this time. Each write costs an SD card about 16 KB.
-const PIECE_AGE_MS_MAX: u64 = 60_000;
+const BLOCK_AGE_MS_MAX: u64 = 60_000;
 /// A failed call waits this long for those that fail with it.
 const FAILURE_DELAY_MS: u64 = 200;
 /// Lasting failures cause one write in this time, after [`FAILURE_WRITES_AT_ONCE`].
@@ -33,7 +33,7 @@ const FAILURE_INTERVAL_MS: u64 = 20_000;
 const FAILURE_WRITES_AT_ONCE: u64 = 10;
 /// How often an idle thread looks for old files.
 const PRUNE_INTERVAL_MS: u64 = 3600 * 1000;
-/// The memory for the sealed pieces (chosen: a burst of the workers).
+/// The memory for the sealed blocks (chosen: a burst of the workers).
 const SEALED_BYTES_MAX: Limit<usize> = Limit { real: 2 * 1024 * 1024, tiny: 4 * 1024 };
 
 pub(super) struct Writer {
@@ -42,7 +42,7 @@ pub(super) struct Writer {
     clock: Clock,
     /// No thread holds this lock during I/O.
     buffer: Mutex<Buffer>,
-    /// Only the thread that writes uses it. `None` until the first piece.
+    /// Only the thread that writes uses it. `None` until the first block.
     budget: Mutex<Option<Budget>>,
     /// The admin socket's clients bound the jobs.
     pub(super) jobs: Inbox<(Job, Reply)>,
@@ -62,12 +62,12 @@ pub(super) enum Job {
 }
 
 struct Buffer {
-    sealed: VecDeque<Arc<Piece>>,
+    sealed: VecDeque<Arc<Block>>,
     /// `None` until the board is active.
-    open: Option<Piece>,
-    /// When the open piece must be sealed, by the boot clock. `None` while it is empty.
+    open: Option<Block>,
+    /// When the open block must be sealed, by the boot clock. `None` while it is empty.
     due_ms: Option<u64>,
-    /// Whether the open piece has a failed call.
+    /// Whether the open block has a failed call.
     has_failure: bool,
     /// The time of the boot clock until which the early writes for failures are used up.
     failures_until_ms: u64,
@@ -92,7 +92,7 @@ impl Writer {
     /// Notes that the board has become active.
     pub(super) fn begin(&self, run: u64) {
         let (mut buffer, now) = self.buffer();
-        buffer.open = Some(Piece::empty(Head { run, from_unix_ms: now.unix_ms, ..Head::default() }));
+        buffer.open = Some(Block::empty(Header { run, from_unix_ms: now.unix_ms, ..Header::default() }));
         // Even a run that crashes within its first minute leaves a trace.
         buffer.seal(now.unix_ms);
         self.jobs.wake_up();
@@ -102,11 +102,11 @@ impl Writer {
         let (mut buffer, now) = self.buffer();
         let Some(open) = &mut buffer.open else { return };
         open.body.extend_from_slice(&entries.bytes);
-        if open.body.len() >= PIECE_BYTES {
+        if open.body.len() >= BLOCK_BYTES {
             buffer.seal(now.unix_ms);
             return self.jobs.wake_up();
         }
-        let mut due_ms = now.boot_ms + PIECE_AGE_MS_MAX;
+        let mut due_ms = now.boot_ms + BLOCK_AGE_MS_MAX;
         if entries.has_failure && !buffer.has_failure {
             due_ms = buffer.plan_write_of_failure(now.boot_ms);
         }
@@ -116,8 +116,8 @@ impl Writer {
         }
     }
 
-    /// Returns the pieces that may not be in a file yet, oldest first. An active board has one at least.
-    pub(super) fn unwritten(&self) -> Vec<Arc<Piece>> {
+    /// Returns the blocks that may not be in a file yet, oldest first. An active board has one at least.
+    pub(super) fn unwritten(&self) -> Vec<Arc<Block>> {
         let (buffer, now) = self.buffer();
         let open = buffer.open.clone().map(|mut open| Arc::new(open.seal(now.unix_ms)));
         buffer.sealed.iter().cloned().chain(open).collect()
@@ -153,7 +153,7 @@ impl Writer {
         if buffer.due_ms.is_some_and(|due_ms| due_ms <= now.boot_ms) {
             buffer.seal(now.unix_ms);
         }
-        // A wake-up that only announces the open piece needs no look at the directory.
+        // A wake-up that only announces the open block needs no look at the directory.
         let has_work = !buffer.sealed.is_empty() || buffer.due_ms.is_none();
         drop(buffer);
         if has_work {
@@ -193,26 +193,26 @@ impl Writer {
 
     fn write_sealed(&self, files: &mut Vec<File>) -> Result<(), NotStored> {
         loop {
-            let Some(mut piece) = self.buffer().0.sealed.front().cloned() else { return Ok(()) };
+            let Some(mut block) = self.buffer().0.sealed.front().cloned() else { return Ok(()) };
             self.files.check_room(self.bytes_max)?;
-            if !piece.is_packed() {
-                let packed = Arc::new(self.pack(&piece, files)?);
-                // If the write fails, the next attempt must not thin the piece again.
-                if let Some(first) = self.buffer().0.sealed.front_mut().filter(|it| Arc::ptr_eq(it, &piece)) {
+            if !block.is_packed() {
+                let packed = Arc::new(self.pack(&block, files)?);
+                // If the write fails, the next attempt must not thin the block again.
+                if let Some(first) = self.buffer().0.sealed.front_mut().filter(|it| Arc::ptr_eq(it, &block)) {
                     *first = Arc::clone(&packed);
                 }
-                piece = packed;
+                block = packed;
             }
             let mut bytes = Vec::new();
-            piece.append_to(&mut bytes);
+            block.append_to(&mut bytes);
             self.files.append(files, &bytes, self.bytes_max, (self.clock)().unix_ms)?;
             // The bound may have dropped it meanwhile.
-            self.buffer().0.sealed.pop_front_if(|first| Arc::ptr_eq(first, &piece));
+            self.buffer().0.sealed.pop_front_if(|first| Arc::ptr_eq(first, &block));
         }
     }
 
-    /// Returns the piece as it is stored, and takes its bytes from the budget.
-    fn pack(&self, piece: &Piece, files: &[File]) -> Result<Piece, NotStored> {
+    /// Returns the block as it is stored, and takes its bytes from the budget.
+    fn pack(&self, block: &Block, files: &[File]) -> Result<Block, NotStored> {
         let now = (self.clock)();
         let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
         let budget =
@@ -220,8 +220,8 @@ impl Writer {
         if !budget.has_room(now.boot_ms) {
             return Err(NotStored::OverBudget);
         }
-        let mut thin = Piece::empty(piece.head);
-        thin.body = budget.thin(piece.entries());
+        let mut thin = Block::empty(block.head);
+        thin.body = budget.thin(block.entries());
         let packed = thin.packed();
         let mut bytes = Vec::new();
         packed.append_to(&mut bytes);
@@ -229,7 +229,7 @@ impl Writer {
         Ok(packed)
     }
 
-    /// Locks the buffer and reads the clock. If the clock was set, the open piece ends first.
+    /// Locks the buffer and reads the clock. If the clock was set, the open block ends first.
     fn buffer(&self) -> (MutexGuard<'_, Buffer>, Now) {
         let mut buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
         let now = (self.clock)();
@@ -238,7 +238,7 @@ impl Writer {
             if let Some(open) = &mut buffer.open {
                 open.head.from_unix_ms = now.unix_ms;
             }
-            // An empty piece stores the step, which corrects the times before it.
+            // An empty block stores the step, which corrects the times before it.
             buffer.seal(now.unix_ms);
             self.jobs.wake_up();
         }
@@ -259,16 +259,16 @@ impl Buffer {
     fn seal(&mut self, unix_ms: u64) {
         let Some(open) = &mut self.open else { return };
         open.body.shrink_to_fit();
-        let piece = Arc::new(open.seal(unix_ms));
+        let block = Arc::new(open.seal(unix_ms));
         while self.sealed_bytes() > SEALED_BYTES_MAX.get() {
             self.sealed.pop_front();
         }
-        self.sealed.push_back(piece);
+        self.sealed.push_back(block);
         self.due_ms = None;
         self.has_failure = false;
     }
 
     fn sealed_bytes(&self) -> usize {
-        self.sealed.iter().map(|piece| size_of::<Piece>() + piece.body.len()).sum()
+        self.sealed.iter().map(|block| size_of::<Block>() + block.body.len()).sum()
     }
 }

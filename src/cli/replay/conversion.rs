@@ -20,7 +20,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::{Address, Builtin, TypedValue, Value};
 use fogfun_core::wiring::Wiring;
-use fogfun_journal::stretch::Stretch;
+use fogfun_journal::recording::Recording;
 use fogfun_kafka::config::{KafkaConfig, Topic};
 use fogfun_module::Application;
 use fogfun_mqtt::config::{Retained, SessionConfig, Subscription};
@@ -29,11 +29,11 @@ use fogfun_mqtt::connector::recorded::decode_again;
 const NOTES_MAX: usize = 20;
 
 pub(super) struct Conversion<'a> {
-    stretch: &'a Stretch,
+    recording: &'a Recording,
     /// The ingresses without routers. A router may have made any value of a record.
     ingresses: Vec<Arc<dyn ConnectorConfig>>,
     all: Vec<Arc<dyn ConnectorConfig>>,
-    /// Each function type and method that has got a record in the stretch.
+    /// Each function type and method that has got a record in the recording.
     recorded_methods: OnceCell<Vec<(String, String)>>,
     /// What the replay could not do, in sentences.
     pub(super) notes: Vec<String>,
@@ -49,11 +49,11 @@ enum Reader<'a> {
 type Converted = Result<Envelope, (Refusal, String)>;
 
 impl<'a> Conversion<'a> {
-    pub(super) fn new(application: &Application, stretch: &'a Stretch) -> Self {
+    pub(super) fn new(application: &Application, recording: &'a Recording) -> Self {
         let all = application.connectors();
         let ingresses =
             all.iter().filter(|it| application.make_routers(it.name()).is_empty()).cloned().collect();
-        Self { stretch, ingresses, all, recorded_methods: OnceCell::new(), notes: Vec::new() }
+        Self { recording, ingresses, all, recorded_methods: OnceCell::new(), notes: Vec::new() }
     }
 
     /// Returns `None` if the record stays as it is.
@@ -117,7 +117,7 @@ impl<'a> Conversion<'a> {
     fn recorded_methods(&self) -> &[(String, String)] {
         self.recorded_methods.get_or_init(|| {
             let mut methods = Vec::new();
-            for entry in self.stretch.entries().flatten() {
+            for entry in self.recording.entries().flatten() {
                 let Event::Call(call) = &entry.event else { continue };
                 for method in call.messages.iter().filter_map(|message| header(message, METHOD)) {
                     let pair = (call.address.function_type().to_string(), method.to_owned());

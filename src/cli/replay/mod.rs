@@ -1,4 +1,4 @@
-//! The command `replay`: gets a stretch of a journal, and saves it or runs this folder's code over it.
+//! The command `replay`: gets a recording of a journal, and saves it or runs this folder's code over it.
 
 mod conversion;
 mod lines;
@@ -15,7 +15,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::journal::GapCause;
 use fogfun_host::node::start::require_data;
 use fogfun_journal::excerpt::Excerpt;
-use fogfun_journal::stretch::{Checker, Stretch};
+use fogfun_journal::recording::{Checker, Recording};
 use fogfun_module::{Application, Specification};
 use fogfun_process::clock::wall_ms;
 use fogfun_storage::files::{read_small, replace_file_with};
@@ -58,11 +58,11 @@ pub(super) fn replay(module: Module, arguments: &Replay) -> Result<Exit, Failure
 }
 
 fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
-    let stretch = stretch(arguments)?;
-    print_error(&format!("Replaying the calls {}. Nothing is published.", covered(&stretch.span)));
+    let recording = recording(arguments)?;
+    print_error(&format!("Replaying the calls {}. Nothing is published.", covered(&recording.span)));
     print_error("A function that calls a service or switches a pin by itself will do so again.");
     let application = Arc::new(link(module, arguments)?);
-    let mut new = arguments.accept.then(|| Stretch::new(stretch.span.clone()));
+    let mut new = arguments.accept.then(|| Recording::new(recording.span.clone()));
     let mut shown = Instant::now();
     let mut progress = |percent| {
         if shown.elapsed() >= PROGRESS_INTERVAL {
@@ -71,11 +71,12 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
         }
     };
     let scratch = TemporaryDirectory::guarded()?;
-    let (report, notes) = shell::replay(&application, &stretch, new.as_mut(), &scratch.path, &mut progress)?;
+    let (report, notes) =
+        shell::replay(&application, &recording, new.as_mut(), &scratch.path, &mut progress)?;
     print(&lines::of_report(&report).join("\n"));
     notes.iter().for_each(|note| print(&fit(note, usize::MAX)));
     if report.calls == 0 {
-        return Err(nothing_recorded(&covered(&stretch.span)));
+        return Err(nothing_recorded(&covered(&recording.span)));
     }
     if let (Some(new), Some(path)) = (&mut new, &arguments.file) {
         write(path, &mut |file| Ok(new.save(file)?))?;
@@ -95,18 +96,18 @@ fn link(module: Module, arguments: &Replay) -> Result<Application, Failure> {
     Ok(linked.map_err(|errors| errors.to_string())?)
 }
 
-fn stretch(arguments: &Replay) -> Result<Stretch, Failure> {
+fn recording(arguments: &Replay) -> Result<Recording, Failure> {
     if let Some(path) = &arguments.file {
         let bytes = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        return Ok(Stretch::decode(&bytes).map_err(|error| format!("{}: {error}", path.display()))?);
+        return Ok(Recording::decode(&bytes).map_err(|error| format!("{}: {error}", path.display()))?);
     }
     let Some(board) = &arguments.on else { return Ok(excerpt(arguments)?.read()) };
     let mut bytes = Vec::new();
     fetch(board, arguments, &mut bytes)?;
-    Ok(Stretch::decode(&bytes).map_err(|error| format!("{board}: {error}"))?)
+    Ok(Recording::decode(&bytes).map_err(|error| format!("{board}: {error}"))?)
 }
 
-/// Passes the stretch on as it is read. Returns its span and its size.
+/// Passes the recording on as it is read. Returns its span and its size.
 fn copy(arguments: &Replay, to: &mut dyn Write) -> Result<(RangeInclusive<u64>, u64), Failure> {
     let mut checker = Checker::new(to);
     match &arguments.on {

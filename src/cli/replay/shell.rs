@@ -15,7 +15,7 @@ use fogfun_core::value::key_group::{Placement, WorkerIndex};
 use fogfun_host::http::client::HttpClient;
 use fogfun_host::notes::NotesFile;
 use fogfun_host::programs::Programs;
-use fogfun_journal::stretch::Stretch;
+use fogfun_journal::recording::Recording;
 use fogfun_module::{Application, BoardProfile};
 use fogfun_storage::base::LmdbBase;
 use fogfun_worker::replay::{Replay, ReplayShell, Report};
@@ -25,17 +25,17 @@ use smol::LocalExecutor;
 use super::conversion::Conversion;
 use crate::cli::trial::with_programs_in;
 
-/// The worker cannot evict, so this bounds the states of all ids of a stretch.
+/// The worker cannot evict, so this bounds the states of all ids of a recording.
 const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
 const EMPTY_BASE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Runs `application` over `stretch`, and adds its own calls to `new`. `scratch` is an empty directory.
+/// Runs `application` over `recording`, and adds its own calls to `new`. `scratch` is an empty directory.
 /// `progress` gets the share that is done, in percent. Also returns what the replay could not do, in
 /// sentences.
 pub(crate) fn replay(
     application: &Arc<Application>,
-    stretch: &Stretch,
-    new: Option<&mut Stretch>,
+    recording: &Recording,
+    new: Option<&mut Recording>,
     scratch: &Path,
     progress: &mut dyn FnMut(usize),
 ) -> Result<(Report, Vec<String>), Box<dyn Error>> {
@@ -55,11 +55,11 @@ pub(crate) fn replay(
     let new_worker = || Box::new(Worker::new(config.clone(), reader.clone(), notes.of(config.index)));
     with_programs_in(&scratch.join("sockets"), application, &Arc::default(), |executor, programs, client| {
         smol::block_on(executor.run(programs.all_serve()))?;
-        let conversion = Conversion::new(application, stretch);
+        let conversion = Conversion::new(application, recording);
         let mut shell = Shell { executor, programs, client, new, conversion };
-        let span = stretch.span_of_entries();
+        let span = recording.span_of_entries();
         let mut replay = Replay::new(*span.start(), &new_worker, &mut shell);
-        let pieces = stretch.entries();
+        let pieces = recording.entries();
         let count = pieces.len();
         for (done, entries) in pieces.enumerate() {
             entries.into_iter().try_for_each(|entry| replay.push(entry))?;
@@ -74,7 +74,7 @@ struct Shell<'a, 'n> {
     executor: &'a LocalExecutor<'static>,
     programs: &'a Programs,
     client: HttpClient,
-    new: Option<&'n mut Stretch>,
+    new: Option<&'n mut Recording>,
     conversion: Conversion<'a>,
 }
 

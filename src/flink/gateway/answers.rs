@@ -2,6 +2,8 @@
 //!
 //! All hellos share a partition and an address, so a job that keeps its checkpoints answers each once, in
 //! order. A hello is known by its time alone, because an older `serve` repeats no other field.
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use embassy_time::Instant;
 use minicbor::{Decode, Encode};

@@ -12,6 +12,8 @@
 //!
 //! The guard does not know the steps of the move. Its owner calls [`Guard::hold`] when a check asks for
 //! that and the application has left.
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use embassy_time::Instant;
 use minicbor::{Decode, Encode};

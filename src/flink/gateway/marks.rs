@@ -11,6 +11,8 @@
 //! travels as a trial for the door, which every version of `serve` answers with a receipt under the same key.
 //! The door also names the first mark of the partition that the job's state remembers. If that becomes a
 //! later one, the job has started empty (M7).
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use embassy_time::{Duration, Instant};
 use fogfun_kafka::pair::partition_of;

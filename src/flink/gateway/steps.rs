@@ -12,6 +12,8 @@
 //! - M4: no waiting message moves. All of them have run on the node before the first state leaves.
 //!
 //! Once the application has left, the [guard](super::guard) decides whether Flink's results may pass.
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use std::sync::Arc;
 

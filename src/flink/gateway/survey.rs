@@ -2,6 +2,8 @@
 //!
 //! A *kind* of entry is a function type, a state's name, a value's type, and whether the entry has a subkey.
 //! A function takes all entries of a kind or none, so one trial per kind shows what would stay behind (M5).
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::StateValue;

@@ -2,6 +2,8 @@
 //!
 //! The door remembers only the first mark of each partition, by which the node notices a loss of state (M7).
 //! The reception has one address, which answers hellos and remembers which move has claimed the job (M6).
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use fogfun_core::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use fogfun_core::connector::REPLY_TYPE;

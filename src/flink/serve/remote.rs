@@ -2,6 +2,8 @@
 //!
 //! A failure is judged by the rule in [`blame`], as on a node: a probe shows whether the endpoint works, and
 //! other addresses show whether the function does. Only then is a message to blame.
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use std::sync::Arc;
 

@@ -3,6 +3,8 @@
 //! The protocol knows no tables, and Flink fails its job for good if a state's type or expiry changes. So it
 //! learns nothing of what a function declares. An expired entry reads as absent, and leaves with the next
 //! write. A delayed message makes that write for an address that gets no other.
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use fogfun_core::compute::helper::StateCopy;
 use fogfun_core::function::FunctionError;

@@ -41,7 +41,7 @@ use self::follower::Follower;
 use self::open::{Opened, Standing, seconds};
 use self::reports::ReportRouter;
 use super::error::RunError;
-use super::shell::{Joined, open_signals_and_admin};
+use super::shell::{FollowerHandover, open_signals_and_admin};
 use super::snapshot::Source;
 use super::start::{self, Services, Start};
 use super::threads::{self, StoreJob, StorePath};
@@ -351,7 +351,7 @@ impl Board {
         self.orders.input(MemberInput::RelayFailure(None));
         readiness::watch_modules(&self.application, &self.executor, &services.paths.main, &self.orders);
         readiness::watch_versions(&self.application, &self.executor, &services.paths.main, &self.orders);
-        let joined = Joined {
+        let joined = FollowerHandover {
             executor: Rc::clone(&self.executor),
             programs: self.programs.clone(),
             relay: Arc::clone(&self.relay),

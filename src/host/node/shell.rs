@@ -1,4 +1,4 @@
-//! Thread 0: passes events to worker 0 and the node, and executes their outputs.
+//! Thread 0: passes events to worker 0 and the coordinator, and executes their outputs.
 //!
 //! One turn: handle the pending events → read from sockets → timeouts → invoke → write to sockets → wait for
 //! the next event, input or timeout. The shell never inspects the content of a message.
@@ -49,11 +49,11 @@ use crate::cluster::member::MemberInbox;
 use crate::cluster::member::Order;
 use crate::compute::Compute;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
-use crate::connections::farewells::Farewells;
 use crate::connections::listener::relay::Relay;
 use crate::connections::listener::{self, Ports};
 use crate::connections::network::Network;
 use crate::connections::reactor::Reactor;
+use crate::connections::session_cleanup::SessionCleanup;
 use crate::dry_run;
 use crate::event::{Event, Paths};
 use crate::http::client::HttpClient;
@@ -104,18 +104,18 @@ pub struct ShellConfig {
     /// Set if helper processes may invoke functions.
     pub compute: Option<Compute>,
     /// Set if the board is part of a cluster.
-    pub member: Option<Joined>,
+    pub member: Option<FollowerHandover>,
 }
 
 /// The resources that a board takes over from its time as a follower when it becomes the leader.
-pub struct Joined {
+pub struct FollowerHandover {
     /// The executor that already serves signals and the admin socket.
     pub executor: Rc<LocalExecutor<'static>>,
     pub programs: Programs,
     pub relay: Arc<Relay>,
     /// The open HTTP ports, by their addresses in the module. Clients may wait there.
     pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
-    /// The inbox of the cluster thread, which connects the node, its store and the other boards.
+    /// The inbox of the cluster thread, which connects the coordinator, the store and the other boards.
     pub orders: Arc<Inbox<Order>>,
     /// The invocations during which other boards crashed.
     pub suspects: Vec<Suspect>,
@@ -128,7 +128,7 @@ pub struct Joined {
 pub struct Shell {
     config: ShellConfig,
     clock: Arc<Clock>,
-    /// The node and worker 0.
+    /// The coordinator and worker 0.
     engine: Engine<LmdbReader, WorkerNotes>,
     watchdog: Arc<Watchdog>,
     paths: Paths,
@@ -136,7 +136,7 @@ pub struct Shell {
     /// `None` if this thread always waits in smol's reactor, because it has drivers or calls URLs.
     reactor: Option<Rc<Reactor>>,
     network: Network,
-    farewells: Farewells,
+    session_cleanup: SessionCleanup,
     http: HttpClient,
     programs: Programs,
     drivers: Vec<Box<dyn ConnectorDriver>>,
@@ -233,7 +233,7 @@ impl Shell {
             store,
             reactor,
             network,
-            farewells: Farewells::new(relay),
+            session_cleanup: SessionCleanup::new(relay),
             http,
             programs,
             drivers,
@@ -417,7 +417,7 @@ impl Shell {
         self.clock_proof_due = now + ticks(clock::CLOCK_PROOF_INTERVAL);
         if let Some(wall_ms) = clock::proven_wall_ms() {
             self.config.is_clock_synchronised = true;
-            // The node needs the wall time at `now`, which is the start of the turn.
+            // The coordinator needs the wall time at `now`, which is the start of the turn.
             let wall_ms = wall_ms.saturating_sub((self.clock.now() - now).as_millis());
             self.deliver(now, Delivery::Coordinator(CoordinatorInput::ClockProven { wall_ms }));
             self.drain(now);
@@ -558,7 +558,7 @@ impl Shell {
                 let _pending_or_no_page = self.page_commits.try_send(());
                 self.paths.workers.iter().for_each(|inbox| inbox.push(WorkerInput::Broadcast(broadcast)));
             }
-            Delivery::Coordinator(_) => unreachable!("the node lives on this thread"),
+            Delivery::Coordinator(_) => unreachable!("the coordinator lives on this thread"),
             Delivery::Store(command) => match &self.config.member {
                 Some(member) => member.orders.input(ReplicatedInput::Coordinator(command)),
                 None => self.store.jobs.push(StoreJob::Command(command)),
@@ -575,7 +575,7 @@ impl Shell {
             }
             ShellRequest::Call(call) if self.config.data.is_some() => self.http.call(worker, call),
             ShellRequest::Leave(leaving) if self.config.data.is_some() => {
-                self.farewells.begin(
+                self.session_cleanup.begin(
                     worker,
                     leaving,
                     &self.config.application,
@@ -587,7 +587,7 @@ impl Shell {
             ShellRequest::Call(_) | ShellRequest::Leave(_) => {}
             ShellRequest::Compute { number, request } => {
                 let Some(compute) = &self.config.compute else {
-                    unreachable!("workers share the node's mode")
+                    unreachable!("workers share the coordinator's mode")
                 };
                 compute.push(ComputeInput::Submit(Job { worker, number, request }));
             }

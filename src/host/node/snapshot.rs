@@ -30,14 +30,14 @@ use fogfun_store::audit::{self, weight};
 use fogfun_store::part::{PART_BYTES, Part};
 use fogfun_store::{Mark, StoreStatus, sealed};
 
-use super::kept::Kept;
+use super::snapshot_status::SnapshotStatus;
 use super::threads::{StoreJob, StorePath};
 use super::view::View;
 use crate::operator::admin;
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
-pub struct Head {
+pub struct Header {
     #[n(0)]
     format: u32,
     /// The identity of the cluster, or of a single board's data directory. Message ids and client ids contain
@@ -107,13 +107,13 @@ pub struct Source {
     pub store: StorePath,
     pub reader: LmdbReader,
     pub identity: u64,
-    pub kept: Kept,
+    pub kept: SnapshotStatus,
     /// Serialises snapshots, because the base allows one held view at a time.
     pub turn: Arc<Mutex<()>>,
 }
 
 impl Source {
-    pub(super) fn new(store: StorePath, reader: LmdbReader, identity: u64, kept: Kept) -> Self {
+    pub(super) fn new(store: StorePath, reader: LmdbReader, identity: u64, kept: SnapshotStatus) -> Self {
         Self { store, reader, identity, kept, turn: Arc::default() }
     }
     /// Streams a snapshot, or an error as a line of JSON, on a new thread and at the client's pace.
@@ -177,7 +177,7 @@ pub fn write(held: &View, identity: u64, lacks: Option<String>, to: &mut dyn Wri
     let members = decode_mark(&mark).and_then(|mark| Members::decode(&mark.members));
     let board = members.as_ref().map(|_| identity);
     let identity = members.map_or(identity, |members| members.cluster);
-    let head = Head { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
+    let head = Header { format: FORMAT, identity, made_ms: wall_ms(), mark, sums, board, lacks };
     let mut block = Vec::new();
     let mut from_key = Vec::new();
     let mut sums = Sums::new();
@@ -204,7 +204,7 @@ pub struct Incoming<'r> {
     input: &'r mut dyn Read,
     /// The last block read, still encoded.
     block: Vec<u8>,
-    pub head: Head,
+    pub head: Header,
     pub mark: Mark,
 }
 
@@ -212,7 +212,7 @@ impl<'r> Incoming<'r> {
     pub fn open(input: &'r mut dyn Read) -> Result<Self, ReadError> {
         let mut block = Vec::new();
         read_block(input, &[MAGIC], &mut block)?;
-        let head: Head = sealed::unseal(&block, MAGIC).ok_or(ReadError::HeaderDamaged)?;
+        let head: Header = sealed::unseal(&block, MAGIC).ok_or(ReadError::HeaderDamaged)?;
         if head.format != FORMAT {
             return Err(ReadError::Format(head.format));
         }

@@ -43,10 +43,10 @@ use fogfun_storage::survey::{Boards, Survey, survey};
 use fogfun_store::{OpenError, Recovered, Store, StoreCommand, StoreEvent, StoreLimits};
 
 use super::error::{NoData, RunError};
-use super::kept::Kept;
 use super::pause::Pause;
-use super::shell::{Joined, Shell, ShellConfig};
+use super::shell::{FollowerHandover, Shell, ShellConfig};
 use super::snapshot::{self, Source};
+use super::snapshot_status::SnapshotStatus;
 use super::threads::{self, StorePath, Teardown};
 use super::view::View;
 use super::watchdog::Watchdog;
@@ -72,7 +72,7 @@ pub struct Start {
     /// The address of the live page.
     pub page: Option<std::net::SocketAddr>,
     /// The status of periodic snapshots.
-    pub kept: Kept,
+    pub kept: SnapshotStatus,
     pub compute: compute::Options,
     /// Set if the node runs inside another program, which owns the signals and the service manager.
     pub embedded: Option<Teardown>,
@@ -88,7 +88,7 @@ impl Start {
             reload: None,
             metrics: None,
             page: None,
-            kept: Kept::default(),
+            kept: SnapshotStatus::default(),
             compute: compute::Options::default(),
             embedded: None,
         }
@@ -138,12 +138,12 @@ pub fn ask_at_rest(
     question: AdminRequest,
 ) -> Result<(String, bool), RunError> {
     let first = question.clone();
-    let (line, is_degraded) = converse_at_rest(board, data, &first, move |ask| ask(question))?;
+    let (line, is_degraded) = with_offline_node(board, data, &first, move |ask| ask(question))?;
     Ok((line.ok_or(RunError::NoAnswer)?, is_degraded))
 }
 
 /// Like [`ask_at_rest`], for a `client` that sends several requests. None may change more than `question`.
-pub fn converse_at_rest<T: Send + 'static>(
+pub fn with_offline_node<T: Send + 'static>(
     board: fogfun_module::BoardProfile,
     data: &Path,
     question: &AdminRequest,
@@ -321,7 +321,7 @@ impl Services {
         replayed: Replay,
         reader: &LmdbReader,
         store: StorePath,
-        member: Option<Joined>,
+        member: Option<FollowerHandover>,
     ) -> Result<Shell, RunError> {
         let Self { start, is_served, supervisor, journal, notes, paths, watchdog, compute, ports, metrics } =
             self;

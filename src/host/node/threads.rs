@@ -171,7 +171,7 @@ pub(crate) fn invoke_for_a_turn(
 /// The handle through which thread 0 reaches the store thread.
 #[derive(Debug, Clone)]
 pub struct StorePath {
-    /// The store's inbox. It holds at most one command of the node at a time.
+    /// The store's inbox. It holds at most one command of the coordinator at a time.
     pub jobs: Arc<Inbox<StoreJob>>,
     /// The store's status after its last command.
     pub summary: Arc<Mutex<Option<StoreStatus>>>,

@@ -34,8 +34,8 @@ use fogfun_store::{Base, Disk, Mark, OpenError, found, set_aside};
 
 use self::place::{Destination, PlaceError, name_end};
 use self::writers::delay_in;
-use crate::node::kept::Kept;
 use crate::node::snapshot::{Incoming, ReadError, WAIT_MAX, spawn};
+use crate::node::snapshot_status::SnapshotStatus;
 use crate::node::start;
 use crate::operator::admin;
 
@@ -80,7 +80,7 @@ struct Progress {
 
 impl SnapshotTask {
     /// Runs on its own thread until the process ends, so that a destination that hangs cannot block the node.
-    pub fn spawn(self, kept: Kept) -> io::Result<()> {
+    pub fn spawn(self, kept: SnapshotStatus) -> io::Result<()> {
         kept.begin(self.every);
         let mut progress = Progress::default();
         let body = move || {
@@ -96,7 +96,7 @@ impl SnapshotTask {
     }
 
     /// Makes a snapshot if that is this board's duty, and waits until the next one may be.
-    fn take_turn(&self, progress: &mut Progress, kept: &Kept) -> Result<(), String> {
+    fn take_turn(&self, progress: &mut Progress, kept: &SnapshotStatus) -> Result<(), String> {
         let Some(late) = self.waits_for_others()? else {
             kept.note(Ok(()));
             std::thread::sleep(START_POLL_INTERVAL);

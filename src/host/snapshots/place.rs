@@ -11,7 +11,7 @@ use fogfun_storage::files::{private, sync_directory, unless_missing};
 
 use super::bucket::Bucket;
 pub use super::bucket::BucketError;
-use crate::node::snapshot::{Head, Incoming};
+use crate::node::snapshot::{Header, Incoming};
 
 pub enum Destination {
     Directory(PathBuf),
@@ -101,7 +101,7 @@ impl Destination {
 
     /// Saves a snapshot. Its name appears only when it is complete and durable.
     pub fn save(&self, incoming: Incoming<'_>) -> Result<Saved, PlaceError> {
-        let Head { identity, made_ms, board, .. } = incoming.head;
+        let Header { identity, made_ms, board, .. } = incoming.head;
         // The name has milliseconds, because several snapshots may be made in the same second.
         let time = utc(made_ms);
         let millis = made_ms % 1000;

@@ -55,7 +55,7 @@ impl Board {
         search(&self.data, Some(&self.writer), CallQuery { calls_max: Some(1_000), ..span })
     }
 
-    /// The runtime times of the calls that `why` shows, and of those that a saved stretch replays.
+    /// The runtime times of the calls that `why` shows, and of those that a saved recording replays.
     fn covered(&self, since: u64, until: Option<u64>) -> [Vec<u64>; 2] {
         let shown = self.why(since, until).calls.iter().rev().map(|call| call.at_ms).collect();
         self.writer.carry_out(Job::Flush).unwrap();
@@ -65,9 +65,9 @@ impl Board {
         };
         let mut file = Vec::new();
         excerpt.save(&mut file).unwrap();
-        let stretch = Stretch::decode(&file).unwrap();
-        let calls = stretch.entries().flatten().filter(|entry| matches!(entry.event, Event::Call(_)));
-        let start = *stretch.span_of_entries().start();
+        let recording = Recording::decode(&file).unwrap();
+        let calls = recording.entries().flatten().filter(|entry| matches!(entry.event, Event::Call(_)));
+        let start = *recording.span_of_entries().start();
         let replayed = calls.skip_while(|entry| entry.unix_ms < start);
         [shown, replayed.map(|entry| entry.runtime_ms()).collect()]
     }

@@ -90,7 +90,7 @@ impl Wiring for Application {
         self.listener.is_none().then(|| (fogfun_mqtt::listener::NAME.as_str(), prefix.to_vec()))
     }
 
-    fn obstacle(&self) -> Option<&String> {
+    fn why_not_on_flink(&self) -> Option<&String> {
         self.flink.as_ref()?.outline.obstacles.first()
     }
 

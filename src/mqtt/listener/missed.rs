@@ -14,7 +14,7 @@
 //!
 //! Invariants:
 //! - A client gets a result at most once, after its commit, and before any later record of its topic.
-//! - No result stays here if a later one of its topic is given up.
+//! - Dropping a result also drops the older ones of its topic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;

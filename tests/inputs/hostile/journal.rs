@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use fogfun::admin::CallQuery;
 use fogfun::compute::Mode;
 use fogfun::journal::Entry;
-use fogfun::journal_files::stretch::Stretch;
+use fogfun::journal_files::recording::Recording;
 use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::remote::call::{Call, CallOutcome};
 use fogfun::store::fake::base::SimBase;
@@ -30,14 +30,14 @@ pub fn run(data: &[u8]) {
         1 => make_right(&mut file),
         _ => file = file_of_entries(rest),
     }
-    let Ok(stretch) = Stretch::decode(&file) else { return };
-    let (since, until) = (Some(*stretch.span.start()), Some(*stretch.span.end()));
+    let Ok(recording) = Recording::decode(&file) else { return };
+    let (since, until) = (Some(*recording.span.start()), Some(*recording.span.end()));
     let span =
         CallQuery { since_unix_ms: since, until_unix_ms: until, has_series: true, ..CallQuery::default() };
-    stretch.search(Some((METER.to_string(), "x".to_owned())), span);
-    stretch.search(None, CallQuery { text: Some("a.b".to_owned()), ..CallQuery::default() });
-    stretch.search(None, CallQuery::default());
-    replay(&stretch);
+    recording.search(Some((METER.to_string(), "x".to_owned())), span);
+    recording.search(None, CallQuery { text: Some("a.b".to_owned()), ..CallQuery::default() });
+    recording.search(None, CallQuery::default());
+    replay(&recording);
 }
 
 /// Corrects the checksum of each piece, and that of the file.
@@ -59,15 +59,15 @@ fn make_right(file: &mut [u8]) {
 }
 
 fn file_of_entries(bytes: &[u8]) -> Vec<u8> {
-    let mut stretch = Stretch::new(0..=u64::MAX);
-    Entry::decode_all(bytes).iter().flatten().for_each(|entry| stretch.push(entry));
+    let mut recording = Recording::new(0..=u64::MAX);
+    Entry::decode_all(bytes).iter().flatten().for_each(|entry| recording.push(entry));
     let mut file = Vec::new();
-    stretch.save(&mut file).unwrap();
-    assert!(Stretch::decode(&file).is_ok(), "what was saved can be read");
+    recording.save(&mut file).unwrap();
+    assert!(Recording::decode(&file).is_ok(), "what was saved can be read");
     file
 }
 
-fn replay(stretch: &Stretch) {
+fn replay(recording: &Recording) {
     let config = WorkerConfig {
         index: WorkerIndex(0),
         placement: Placement::new(1),
@@ -80,9 +80,9 @@ fn replay(stretch: &Stretch) {
     };
     let new_worker = || Box::new(Worker::new(config.clone(), SimBase::new(&SimDisk::default()), NoNotes));
     let shell = &mut NoShell;
-    let span = stretch.span_of_entries();
+    let span = recording.span_of_entries();
     let mut replay = Replay::new(*span.start(), &new_worker, shell);
-    if stretch.entries().flatten().try_for_each(|entry| replay.push(entry)).is_ok() {
+    if recording.entries().flatten().try_for_each(|entry| replay.push(entry)).is_ok() {
         let _any_report = replay.finish(*span.end());
     }
 }

@@ -141,7 +141,7 @@ impl Shell {
             uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             outgoing_bytes: self.network.outgoing_bytes() as u64,
             connections_closed_for_not_reading: self.network.closed_for_not_reading,
-            former_sessions: self.farewells.status(),
+            former_sessions: self.session_cleanup.status(),
             http: self.http.status(),
             programs: self.programs.status(),
             journal: self.config.journal.status(),

@@ -12,7 +12,7 @@ use fogfun_mqtt::config::{Broker, Protocol, Role, SessionConfig};
 use fogfun_mqtt::fake_broker::{self, BrokerInput, BrokerOutput, BrokerSettings};
 
 use super::*;
-use crate::node::kept::Kept;
+use crate::node::snapshot_status::SnapshotStatus;
 use crate::node::start::{Purpose, Start, ask_at_rest, assemble};
 
 pub(crate) fn session(
@@ -52,7 +52,7 @@ fn start(data: &Path, yaml: &str) -> Start {
         data: data.to_owned(),
         reload: None,
         metrics: None,
-        kept: Kept::default(),
+        kept: SnapshotStatus::default(),
         compute: crate::compute::Options::default(),
         embedded: None,
         page: None,

@@ -22,7 +22,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if phase != Phase::Here && self.connectors.moving.gateway().is_none() {
             return Err(BaseError::Conflict(NO_GATEWAY.to_owned()));
         }
-        match self.config.application.obstacle() {
+        match self.config.application.why_not_on_flink() {
             Some(why) if phase.has_left() => Err(BaseError::Conflict(format!("{HAS_MOVED}, and {why}"))),
             _ => Ok(()),
         }

@@ -1,4 +1,6 @@
 //! A job that goes back, loses its state or skips records after the move (M7 to M9).
+//!
+//! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_flink::order;

@@ -55,7 +55,7 @@ enum Outcome {
 }
 
 #[derive(Default)]
-pub(crate) struct Farewells {
+pub(crate) struct SessionCleanup {
     /// Knows the other boards' addresses, in a cluster.
     relay: Option<Arc<Relay>>,
     /// Why the last attempt failed, by name and broker.
@@ -64,7 +64,7 @@ pub(crate) struct Farewells {
     tasks: Vec<Task<()>>,
 }
 
-impl Farewells {
+impl SessionCleanup {
     pub(crate) fn new(relay: Option<Arc<Relay>>) -> Self {
         Self { relay, ..Self::default() }
     }

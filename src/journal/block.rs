@@ -1,4 +1,4 @@
-//! A piece of the journal: the entries of up to a minute, which are compressed and written together.
+//! A block of the journal: the entries of up to a minute, which are compressed and written together.
 //!
 //! docs/internals/formats/journal.md has the layout.
 
@@ -16,21 +16,21 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::clock::STEP_MS_MIN;
 
-/// The bytes of entries at which a piece is full (chosen: four windows of deflate).
-pub(super) const PIECE_BYTES: usize = 128 * 1024;
+/// The bytes of entries at which a block is full (chosen: four windows of deflate).
+pub(super) const BLOCK_BYTES: usize = 128 * 1024;
 /// Far more than a worker's burst with the largest call.
 const UNPACKED_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// An entry is older than its piece by the time that its commit has taken, which is less than this as a rule.
+/// An entry is older than its block by the time that its commit has taken, which is less than this as a rule.
 pub(super) const COMMIT_MS_MAX: u64 = 60_000;
-/// With 50 ids, a search for another one unpacks a tenth of the pieces.
+/// With 50 ids, a search for another one unpacks a tenth of the blocks.
 const FILTER_BYTES: usize = 64;
 /// Its last byte is the version of the format.
 const MAGIC: &[u8] = b"FogJ\x01";
 
 #[derive(Encode, Decode, Clone, Default)]
-pub(super) struct Piece {
+pub(super) struct Block {
     #[n(0)]
-    pub(super) head: Head,
+    pub(super) head: Header,
     /// A Bloom filter of the ids and function types that were called. `None` until the body is compressed.
     #[n(1)]
     filter: Option<ByteVec>,
@@ -39,11 +39,11 @@ pub(super) struct Piece {
 }
 
 #[derive(Encode, Decode, Clone, Copy, Default)]
-pub(super) struct Head {
+pub(super) struct Header {
     /// Identifies the start of the node.
     #[n(0)]
     pub(super) run: u64,
-    /// Counts the pieces of a run from 0.
+    /// Counts the blocks of a run from 0.
     #[n(1)]
     pub(super) number: u64,
     #[n(2)]
@@ -53,21 +53,21 @@ pub(super) struct Head {
     /// Whether no call can have followed until the next run.
     #[n(4)]
     pub(super) is_last: bool,
-    /// The earliest and the latest time in the piece, including `from` and `until`. `None` in the pieces of
+    /// The earliest and the latest time in the block, including `from` and `until`. `None` in the blocks of
     /// the first version that had a journal.
     #[n(5)]
     pub(super) extent: Option<(u64, u64)>,
 }
 
-impl Piece {
-    pub(super) fn empty(head: Head) -> Self {
+impl Block {
+    pub(super) fn empty(head: Header) -> Self {
         Self { head, ..Self::default() }
     }
 
-    /// Ends this piece, and leaves the next one in its place.
+    /// Ends this block, and leaves the next one in its place.
     pub(super) fn seal(&mut self, unix_ms: u64) -> Self {
         self.head.until_unix_ms = unix_ms;
-        let next = Head { number: self.head.number + 1, from_unix_ms: unix_ms, extent: None, ..self.head };
+        let next = Header { number: self.head.number + 1, from_unix_ms: unix_ms, extent: None, ..self.head };
         std::mem::replace(self, Self::empty(next))
     }
 
@@ -76,8 +76,8 @@ impl Piece {
     }
 
     /// Returns the head with the extent of the entries.
-    pub(super) fn measured(&self, entries: &[Entry]) -> Head {
-        let Head { from_unix_ms, until_unix_ms, .. } = self.head;
+    pub(super) fn measured(&self, entries: &[Entry]) -> Header {
+        let Header { from_unix_ms, until_unix_ms, .. } = self.head;
         let mut earliest = from_unix_ms.min(until_unix_ms);
         let mut latest = from_unix_ms.max(until_unix_ms);
         for entry in entries {
@@ -85,7 +85,7 @@ impl Piece {
             earliest = earliest.min(entry.unix_ms);
             latest = latest.max(end_ms);
         }
-        Head { extent: Some((earliest, latest)), ..self.head }
+        Header { extent: Some((earliest, latest)), ..self.head }
     }
 
     pub(super) fn packed(&self) -> Self {
@@ -113,7 +113,7 @@ impl Piece {
 
     /// Returns a gap instead if the body is damaged.
     pub(super) fn entries(&self) -> Vec<Entry> {
-        let Head { from_unix_ms, until_unix_ms, .. } = self.head;
+        let Header { from_unix_ms, until_unix_ms, .. } = self.head;
         self.decode().unwrap_or_else(|| vec![Entry::gap(from_unix_ms, until_unix_ms, GapCause::Lost)])
     }
 
@@ -126,7 +126,7 @@ impl Piece {
         Entry::decode_all(&bytes)
     }
 
-    /// The times that the piece's entries may have.
+    /// The times that the block's entries may have.
     pub(super) fn times(&self) -> RangeInclusive<u64> {
         let times = self.head.times();
         if self.head.extent.is_some() || self.body.is_empty() {
@@ -135,13 +135,13 @@ impl Piece {
         times.start().saturating_sub(COMMIT_MS_MAX)..=*times.end()
     }
 
-    /// Whether the piece may have an entry of this id or function type.
+    /// Whether the block may have an entry of this id or function type.
     pub(super) fn may_have(&self, name: &str) -> bool {
         let (byte, mask) = self.bit_of(name);
         self.filter.as_ref().and_then(|filter| filter.get(byte)).is_none_or(|byte| byte & mask != 0)
     }
 
-    /// The seed differs from piece to piece, so that no two names collide in all of them.
+    /// The seed differs from block to block, so that no two names collide in all of them.
     fn bit_of(&self, name: &str) -> (usize, u8) {
         let [byte, bit, ..] = xxh3_64_with_seed(name.as_bytes(), self.head.number).to_le_bytes();
         (usize::from(byte) % FILTER_BYTES, 1 << (bit % 8))
@@ -155,17 +155,17 @@ impl Piece {
         bytes.extend(content);
     }
 
-    /// Returns the whole pieces. The numbers of their neighbours reveal the others.
+    /// Returns the whole blocks. The numbers of their neighbours reveal the others.
     pub(super) fn all_in(mut bytes: &[u8]) -> Vec<Self> {
         std::iter::from_fn(|| Self::take(&mut bytes)).collect()
     }
 
-    /// Returns the next whole piece, and skips any damage before it.
+    /// Returns the next whole block, and skips any damage before it.
     fn take(bytes: &mut &[u8]) -> Option<Self> {
         loop {
-            if let Some((piece, rest)) = Self::split(bytes) {
+            if let Some((block, rest)) = Self::split(bytes) {
                 *bytes = rest;
-                return Some(piece);
+                return Some(block);
             }
             *bytes = bytes.get(1..)?;
         }
@@ -178,14 +178,14 @@ impl Piece {
         if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
             return None;
         }
-        let piece: Self = minicbor::decode(content).ok()?;
-        let latest_ms = piece.head.from_unix_ms.max(piece.head.until_unix_ms).max(*piece.head.times().end());
-        (latest_ms <= TIME_MS_MAX).then_some((piece, rest))
+        let block: Self = minicbor::decode(content).ok()?;
+        let latest_ms = block.head.from_unix_ms.max(block.head.until_unix_ms).max(*block.head.times().end());
+        (latest_ms <= TIME_MS_MAX).then_some((block, rest))
     }
 }
 
-impl Head {
-    /// Returns the gap between this piece and the next one that there is.
+impl Header {
+    /// Returns the gap between this block and the next one that there is.
     pub(super) fn gap_before(&self, next: &Self) -> Option<Entry> {
         let cause = match next.number {
             0 if self.is_last => return None,
@@ -196,7 +196,7 @@ impl Head {
         Some(Entry::gap(self.until_unix_ms, next.from_unix_ms.max(self.until_unix_ms), cause))
     }
 
-    /// By how many milliseconds the clock was set between this piece and the next one that there is. Across a
+    /// By how many milliseconds the clock was set between this block and the next one that there is. Across a
     /// stop or a gap, only a step back shows.
     pub(super) fn step_before(&self, next: &Self) -> Option<i64> {
         let step_ms = next.from_unix_ms.wrapping_sub(self.until_unix_ms).cast_signed();
@@ -204,7 +204,7 @@ impl Head {
         (is_visible && step_ms.unsigned_abs() >= STEP_MS_MIN).then_some(step_ms)
     }
 
-    /// Whether `next` is the very next piece of the same run.
+    /// Whether `next` is the very next block of the same run.
     pub(super) fn is_followed_by(&self, next: &Self) -> bool {
         next.run == self.run && next.number.checked_sub(1) == Some(self.number)
     }

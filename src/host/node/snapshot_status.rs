@@ -7,7 +7,7 @@ use fogfun_cluster::peer_info::SnapshotsInfo;
 use fogfun_core::admin::status::SnapshotsStatus;
 
 #[derive(Clone, Default)]
-pub struct Kept(Arc<Mutex<Shared>>);
+pub struct SnapshotStatus(Arc<Mutex<Shared>>);
 
 #[derive(Default)]
 struct Shared {
@@ -24,7 +24,7 @@ struct Schedule {
     error: Option<String>,
 }
 
-impl Kept {
+impl SnapshotStatus {
     pub fn begin(&self, every: Duration) {
         self.lock().schedule = Some(Schedule { every, well: Instant::now(), error: None });
     }

@@ -1,4 +1,4 @@
-//! A stretch of a journal, with the segment before it: what `replay` runs, and what `--save` keeps.
+//! A recording of a journal, with the segment before it: what `replay` runs, and what `--save` keeps.
 //!
 //! docs/internals/formats/journal.md has the layout of its file.
 
@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use fogfun_core::admin::{CallQuery, IdCalls};
 use fogfun_core::journal::{Entry, TIME_MS_MAX};
 
-use super::piece::{Head, PIECE_BYTES, Piece};
+use super::block::{BLOCK_BYTES, Block, Header};
 use super::search::Search;
 use super::timeline::Timeline;
 
@@ -19,16 +19,16 @@ const HEADER_BYTES: usize = 32;
 /// The CRC-32C of any bytes that end with their own.
 const CHECKSUM_OF_WHOLE: u32 = 0x4867_4BC7;
 
-pub struct Stretch {
-    /// In Unix milliseconds, by the clocks of the first and of the last piece.
+pub struct Recording {
+    /// In Unix milliseconds, by the clocks of the first and of the last block.
     pub span: RangeInclusive<u64>,
-    pub(super) pieces: Vec<Piece>,
-    /// Has the entries that were pushed since the last full piece.
-    open: Piece,
+    pub(super) blocks: Vec<Block>,
+    /// Has the entries that were pushed since the last full block.
+    open: Block,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum StretchError {
+pub enum RecordingError {
     #[error("this is no stretch of a journal; `fogfun replay --save FILE` writes one")]
     Foreign,
     #[error("the file has version {0}, and this FogFun reads version {VERSION}; use a newer FogFun")]
@@ -37,52 +37,52 @@ pub enum StretchError {
     Damaged,
 }
 
-impl Stretch {
+impl Recording {
     pub fn new(span: RangeInclusive<u64>) -> Self {
-        Self { span, pieces: Vec::new(), open: Piece::default() }
+        Self { span, blocks: Vec::new(), open: Block::default() }
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Self, StretchError> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordingError> {
         let mut nowhere = io::sink();
         let mut checker = Checker::new(&mut nowhere);
         checker.note(bytes);
         let span = checker.span()?;
-        let pieces = Piece::all_in(bytes.get(HEADER_BYTES..).unwrap_or_default());
-        Ok(Self { pieces, ..Self::new(span) })
+        let blocks = Block::all_in(bytes.get(HEADER_BYTES..).unwrap_or_default());
+        Ok(Self { blocks, ..Self::new(span) })
     }
 
     /// Adds an entry for [`save`](Self::save).
     pub fn push(&mut self, entry: &Entry) {
         entry.append_to(&mut self.open.body);
-        if self.open.body.len() >= PIECE_BYTES {
+        if self.open.body.len() >= BLOCK_BYTES {
             self.seal();
         }
     }
 
-    /// All pushed entries belong to the stretch, so each piece counts as beginning before its end.
+    /// All pushed entries belong to the recording, so each block counts as beginning before its end.
     fn seal(&mut self) {
-        self.pieces.push(self.open.seal(0).packed());
+        self.blocks.push(self.open.seal(0).packed());
     }
 
     pub fn save(&mut self, to: &mut dyn Write) -> io::Result<()> {
         self.seal();
         let mut saver = Saver::begin(&self.span, to)?;
-        self.pieces.iter().try_for_each(|piece| saver.add(piece))?;
+        self.blocks.iter().try_for_each(|block| saver.add(block))?;
         saver.end()
     }
 
-    /// Returns the entries piece by piece, each after the gap before it, up to the end of the span.
+    /// Returns the entries block by block, each after the gap before it, up to the end of the span.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = Vec<Entry>> {
         let (last_begun, end) = self.last_begun();
-        let mut earlier: Option<Head> = None;
-        self.pieces.iter().enumerate().map(move |(position, piece)| {
-            let mut entries = piece.entries();
+        let mut earlier: Option<Header> = None;
+        self.blocks.iter().enumerate().map(move |(position, block)| {
+            let mut entries = block.entries();
             if last_begun.is_none_or(|last_begun| position >= last_begun) {
                 // The span ends with the last entry that has its time, however late the ones before seem.
                 let last_us = entries.iter().filter(|it| it.unix_ms <= end).map(|it| it.runtime_us).max();
                 entries.retain(|entry| last_us.is_some_and(|last_us| entry.runtime_us <= last_us));
             }
-            let gap = earlier.replace(piece.head).and_then(|earlier| earlier.gap_before(&piece.head));
+            let gap = earlier.replace(block.head).and_then(|earlier| earlier.gap_before(&block.head));
             let is_within =
                 |gap: &Entry| gap.unix_ms <= end || last_begun.is_some_and(|last| position <= last);
             if let Some(gap) = gap.filter(is_within) {
@@ -95,40 +95,40 @@ impl Stretch {
     /// The span by the clocks of its first and its last entry, which may differ from those of its ends.
     pub fn span_of_entries(&self) -> RangeInclusive<u64> {
         let start = *self.span.start();
-        let mut pieces = self.pieces.iter().skip_while(|piece| piece.head.until_unix_ms < start);
+        let mut blocks = self.blocks.iter().skip_while(|block| block.head.until_unix_ms < start);
         let has_begun =
-            pieces.next().is_some_and(|piece| piece.entries().iter().any(|it| it.unix_ms >= start));
-        let next = if has_begun { None } else { pieces.find_map(|piece| piece.entries().into_iter().next()) };
+            blocks.next().is_some_and(|block| block.entries().iter().any(|it| it.unix_ms >= start));
+        let next = if has_begun { None } else { blocks.find_map(|block| block.entries().into_iter().next()) };
         next.map_or(start, |entry| entry.unix_ms.min(start))..=self.last_begun().1
     }
 
-    /// Returns the position of the last piece with entries that begins within the span, and the end of the
-    /// span by that piece's clock.
+    /// Returns the position of the last block with entries that begins within the span, and the end of the
+    /// span by that block's clock.
     fn last_begun(&self) -> (Option<usize>, u64) {
         let mut end = *self.span.end();
-        for (position, Piece { head, body, .. }) in self.pieces.iter().enumerate().rev() {
+        for (position, Block { head, body, .. }) in self.blocks.iter().enumerate().rev() {
             if head.from_unix_ms > end {
                 continue;
             }
             if !body.is_empty() {
                 return (Some(position), end);
             }
-            let earlier = position.checked_sub(1).map(|earlier| self.pieces[earlier].head);
+            let earlier = position.checked_sub(1).map(|earlier| self.blocks[earlier].head);
             end = end.saturating_sub_signed(earlier.and_then(|it| it.step_before(head)).unwrap_or(0));
         }
         (None, end)
     }
 
-    /// Answers `why` from the stretch, which lets a fuzzer reach the search without files.
+    /// Answers `why` from the recording, which lets a fuzzer reach the search without files.
     pub fn search(&self, address: Option<(String, String)>, query: CallQuery) -> IdCalls {
         let (function_type, id) = address.unzip();
         let found = IdCalls { now_ms: TIME_MS_MAX, ..IdCalls::default() };
         let search = Search::new(function_type, id, query, found, *self.span.end());
-        search.run(self.pieces.clone(), &[], &mut Timeline::default(), &|| false)
+        search.run(self.blocks.clone(), &[], &mut Timeline::default(), &|| false)
     }
 }
 
-/// Writes the file of a stretch, piece by piece.
+/// Writes the file of a recording, block by block.
 pub(super) struct Saver<'a>(Checker<'a>);
 
 impl<'a> Saver<'a> {
@@ -140,9 +140,9 @@ impl<'a> Saver<'a> {
         Ok(Self(file))
     }
 
-    pub(super) fn add(&mut self, piece: &Piece) -> io::Result<()> {
+    pub(super) fn add(&mut self, block: &Block) -> io::Result<()> {
         let mut bytes = Vec::new();
-        piece.append_to(&mut bytes);
+        block.append_to(&mut bytes);
         self.0.write_all(&bytes)
     }
 
@@ -152,7 +152,7 @@ impl<'a> Saver<'a> {
     }
 }
 
-/// Passes the file of a stretch on, and checks it on the way.
+/// Passes the file of a recording on, and checks it on the way.
 pub struct Checker<'a> {
     to: &'a mut dyn Write,
     header: Vec<u8>,
@@ -165,18 +165,18 @@ impl<'a> Checker<'a> {
         Self { to, header: Vec::new(), checksum: 0, bytes: 0 }
     }
 
-    /// Returns the span if all that was written is one whole stretch.
-    pub fn span(&self) -> Result<RangeInclusive<u64>, StretchError> {
-        match self.header.strip_prefix(MAGIC).ok_or(StretchError::Foreign)? {
-            [version, ..] if *version != VERSION => Err(StretchError::Version(*version)),
+    /// Returns the span if all that was written is one whole recording.
+    pub fn span(&self) -> Result<RangeInclusive<u64>, RecordingError> {
+        match self.header.strip_prefix(MAGIC).ok_or(RecordingError::Foreign)? {
+            [version, ..] if *version != VERSION => Err(RecordingError::Version(*version)),
             [_, times @ ..] if self.checksum == CHECKSUM_OF_WHOLE => match times.as_chunks() {
                 (&[start, end], _) => {
                     let [start, end] = [start, end].map(|bytes| u64::from_le_bytes(bytes).min(TIME_MS_MAX));
                     Ok(start..=end)
                 }
-                _ => Err(StretchError::Damaged),
+                _ => Err(RecordingError::Damaged),
             },
-            _ => Err(StretchError::Damaged),
+            _ => Err(RecordingError::Damaged),
         }
     }
 
