@@ -74,7 +74,7 @@ pub(super) fn of_other_code(cluster: &ClusterStatus, platform: &Platform) -> Opt
     let advice = match platform {
         Platform::Pod => pod::ROLLOUT,
         _ => {
-            "During an upgrade this is expected: go on with the next board. Otherwise put the same files on every board and restart each, or your functions may behave differently after a failover."
+            "During an upgrade this is expected: go on with the next board. Otherwise run `fogfun deploy` again, or put the same files on every board and restart each. Until then your functions may behave differently after a failover."
         }
     };
     (!reported.is_empty()).then(|| Need::new(AlarmKind::TwoPrograms, reported.join("; "), advice))
