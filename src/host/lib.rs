@@ -1,5 +1,6 @@
 //! The shell around the state machines: it reads clocks, sockets, files and signals for them. Apart from it,
-//! only the command line (`cli` and `main`) uses the operating system, which `tests/tidy.rs` checks.
+//! only the crates `process`, `storage` and `journal` and the command line use the operating system, which
+//! `tests/tidy.rs` checks.
 //!
 //! ```text
 //!   sockets ─┐                        ┌─ worker 0 ──┐
