@@ -124,14 +124,20 @@ pub(super) fn read_files(
     }
 }
 
-impl Declared<EndpointConfig> {
-    /// Returns whether the endpoint has secrets in files.
-    pub fn has_secrets(&self) -> bool {
+/// The secrets of an endpoint that are in files.
+pub trait EndpointSecrets {
+    fn has_secrets(&self) -> bool;
+
+    /// Rereads the secret files. Returns the updated settings, or `None` if a file is unusable.
+    fn read_again(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Option<Arc<EndpointConfig>>;
+}
+
+impl EndpointSecrets for Declared<EndpointConfig> {
+    fn has_secrets(&self) -> bool {
         self.files.iter().any(|file| matches!(file.used_as, FileUse::KeyPassword | FileUse::Header(_)))
     }
 
-    /// Rereads the secret files. Returns the updated settings, or `None` if a file is unusable.
-    pub fn read_again(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Option<Arc<EndpointConfig>> {
+    fn read_again(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Option<Arc<EndpointConfig>> {
         let mut again = self.clone();
         let mut report = Report::new(Arc::default());
         read_files(&mut again, read, &mut report);

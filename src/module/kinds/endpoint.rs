@@ -18,6 +18,7 @@ use crate::declared::{Declared, FileUse, NamedFile};
 use crate::endpoint::check_header_value;
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::yaml::Yaml;
 
 /// The version of the endpoint kind, which determines how the transport is configured.
@@ -36,7 +37,7 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
     };
     let mut fields = Fields::of(spec, what, report)?;
     let mut files = Vec::new();
-    let functions = fields.required("functions", "example/*").and_then(|node| served(node, report));
+    let functions = fields.required("functions", "example/*").and_then(|node| keys::served(node, report));
     let url = match fields.optional("program") {
         Some(node) => {
             if let Some(url) = fields.optional("urlPathTemplate") {
@@ -72,37 +73,6 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
     let on_failure = on_failure.unwrap_or_default();
     let config = EndpointConfig { functions, url, batch, transport, retry, on_failure };
     Some(Declared::new(config, spec, files))
-}
-
-/// One function, `namespace/name`, or all of a namespace, `namespace/*`.
-pub(super) fn served(node: &Yaml, report: &mut Report) -> Option<Served> {
-    let text = fields::text(node, report)?;
-    let served = match text.strip_suffix("/*") {
-        Some(namespace) if !namespace.is_empty() && !namespace.contains(['*', '/']) => {
-            if text.len() > FUNCTION_TYPE_BYTES_MAX {
-                return report.reject(node.place, format!("the namespace `{namespace}` is too long"), None);
-            }
-            Served::Namespace(namespace.to_owned())
-        }
-        None if !text.contains('*') => Served::Function(fields::type_name(node, report)?),
-        _ => {
-            let message = format!("`{text}` is neither a function nor a namespace");
-            let help = "`namespace/name` is one function, `namespace/*` all of a namespace; a star stands for a whole name";
-            return report.reject(node.place, message, help.to_owned());
-        }
-    };
-    let namespace = match &served {
-        Served::Function(function_type) => function_type.namespace(),
-        Served::Namespace(namespace) => namespace,
-    };
-    if namespace == RESERVED_NAMESPACE {
-        return report.reject(
-            node.place,
-            format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"),
-            None,
-        );
-    }
-    Some(served)
 }
 
 fn url(node: &Yaml, functions: Option<&Served>, report: &mut Report) -> Option<UrlTemplate> {

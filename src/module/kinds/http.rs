@@ -14,6 +14,7 @@ use super::endpoint;
 use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::yaml::Yaml;
 
 pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
@@ -103,7 +104,7 @@ fn targets(node: &Yaml, report: &mut Report) -> Vec<Served> {
         let help = "without `targets` every function can be addressed".to_owned();
         report.add(node.place, "`targets` must not be empty", help);
     }
-    nodes.iter().filter_map(|node| endpoint::served(node, report)).collect()
+    nodes.iter().filter_map(|node| keys::served(node, report)).collect()
 }
 
 fn function_methods(node: &Yaml, report: &mut Report) -> Vec<(TypeName, String)> {

@@ -18,6 +18,7 @@ use super::mqtt;
 use crate::declared::{Declared, FileUse, NamedFile};
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::yaml::{Entry, Value, Yaml};
 
 mod service;
@@ -41,7 +42,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
     let secret_files: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
     let timeout = fields.duration("timeout", TIMEOUT_MIN, TIMEOUT_MAX, report).unwrap_or(TIMEOUT);
     let is_plain = url.as_ref().is_some_and(|url| !url.is_tls());
-    let tls = mqtt::tls_files(&mut fields, is_plain.then_some("http"), &mut files, report);
+    let tls = keys::tls_files(&mut fields, is_plain.then_some("http"), &mut files, report);
     fields.finish(report);
     let url = url?;
     let private = headers.iter().filter(|(name, _)| ![ACCEPT, CONTENT_TYPE].contains(name));

@@ -13,6 +13,7 @@ use super::{mqtt, mqtt_ingress};
 use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::yaml::{Value, Yaml};
 
 mod cluster;
@@ -65,7 +66,7 @@ pub(super) fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<K
     let bytes_max = properties.size("max.request.size", report).unwrap_or(usize::MAX);
     let egress = Egress {
         topic: fields.optional("topic").and_then(|node| topic_name(node, report)),
-        format: fields.optional("format").and_then(|node| mqtt::format(node, report)).unwrap_or(Format::Raw),
+        format: fields.optional("format").and_then(|node| keys::format(node, report)).unwrap_or(Format::Raw),
         batch_bytes_max: bytes_max.min(BATCH_BYTES_MAX),
     };
     finish(spec, fields, properties, Role::Egress(egress), report)
@@ -139,12 +140,12 @@ fn topics(node: &Yaml, report: &mut Report) -> Vec<Topic> {
 fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     let mut fields = Fields::of(node, "a topic", report)?;
     let name = fields.required("topic", "names").and_then(|node| topic_name(node, report));
-    let format = fields.optional("format").map_or(Some(Format::Raw), |node| mqtt::format(node, report));
-    let value_type = mqtt_ingress::value_type(&mut fields, format, report);
+    let format = fields.optional("format").map_or(Some(Format::Raw), |node| keys::format(node, report));
+    let value_type = keys::value_type(&mut fields, format, report);
     if value_type.as_deref() == Some(RECORD_TYPENAME) {
         report.add(fields.place(), format!("`{RECORD_TYPENAME}` describes MQTT records only"), None);
     }
-    let targets = mqtt_ingress::targets(fields.optional("targets"), report);
+    let targets = keys::targets(fields.optional("targets"), report);
     let ignored = fields.optional("ignoreOffsetsOf").and_then(|node| fields::items(node, report));
     let ignored = ignored.into_iter().flatten().filter_map(|node| fields::type_name(node, report)).collect();
     let skip_to = fields.optional("skipTo").map(|node| skip_to(node, report)).unwrap_or_default();

@@ -16,6 +16,7 @@ use crate::broker_url::BrokerUrl;
 use crate::declared::{FileUse, NamedFile};
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::yaml::Yaml;
 
 /// Reads the fields that both kinds share. Returns a session even if fields are invalid, so that the checks
@@ -57,12 +58,6 @@ pub(super) fn qos(fields: &mut Fields<'_>, report: &mut Report) -> Qos {
     fields.one_of("qos", &words, report).unwrap_or(Qos::ExactlyOnce)
 }
 
-pub(super) fn format(node: &Yaml, report: &mut Report) -> Option<Format> {
-    let words =
-        [("raw", Format::Raw), ("text", Format::Text), ("json", Format::Json), ("number", Format::Number)];
-    fields::one_of(node, &words, report)
-}
-
 pub(super) fn template(node: &Yaml, report: &mut Report) -> Option<TopicTemplate> {
     let text = fields::text(node, report)?;
     let template = TopicTemplate::parse(text);
@@ -76,22 +71,14 @@ pub(super) fn login(
     files: &mut Vec<NamedFile>,
     report: &mut Report,
 ) -> Option<String> {
-    let user_node = fields.optional("user");
-    let user = user_node.and_then(|node| fields::text(node, report)).map(str::to_owned);
+    let user = keys::login(fields, files, report);
     if let Some(node) = fields.optional("passwordFile")
-        && file(Some(node), FileUse::Password, files, report).is_some()
+        && files.iter().any(|file| file.place == node.place)
         && protocol == Protocol::V311
-        && user_node.is_none()
+        && fields.optional("user").is_none()
     {
         let message = format!("a password ({}) without `user`", node.text().unwrap_or_default());
         report.add(node.place, message, "add `user`: MQTT 3.1.1 requires it with a password".to_owned());
-    }
-    if let Some(node) = fields.optional("password") {
-        let help =
-            "write it into a file that only FogFun can read, and name it: `passwordFile: …`".to_owned();
-        // Point to the key: a value on its own line would be printed unmasked.
-        let place = fields.key_place("password").unwrap_or(node.place);
-        report.add(place, "a password must not be written in module.yaml", help);
     }
     user
 }
@@ -129,47 +116,10 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
     let protocols = [("5", Protocol::V5), ("3.1.1", Protocol::V311)];
     let protocol = fields.one_of("protocol", &protocols, report).unwrap_or(Protocol::V5);
     let tls = url.as_ref().is_some_and(|url| url.tls);
-    let tls_files = tls_files(fields, (url.is_some() && !tls).then_some("mqtt"), files, report);
+    let tls_files = keys::tls_files(fields, (url.is_some() && !tls).then_some("mqtt"), files, report);
     let without_url = if is_listener { LISTENER } else { "" };
     let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
     Broker { host, port, protocol, tls: tls.then_some(tls_files) }
-}
-
-/// Reads the keys that name the files for TLS. `plain_scheme` is the address's scheme, if that has no TLS.
-pub(super) fn tls_files(
-    fields: &mut Fields<'_>,
-    plain_scheme: Option<&str>,
-    files: &mut Vec<NamedFile>,
-    report: &mut Report,
-) -> TlsFiles {
-    let ca_node = fields.optional("caFile");
-    let certificate_node = fields.optional("clientCertificateFile");
-    let key_node = fields.optional("clientKeyFile");
-    let ca = file(ca_node, FileUse::Ca, files, report);
-    let certificate = file(certificate_node, FileUse::ClientCertificate, files, report);
-    let key = file(key_node, FileUse::ClientKey, files, report);
-    if let (Some(scheme), Some(node)) = (plain_scheme, ca_node.or(certificate_node).or(key_node)) {
-        let help = format!("did you mean `{scheme}s://`?");
-        report.add(node.place, format!("this file is for TLS, but `{scheme}://` does not use TLS"), help);
-    }
-    match (certificate_node, key_node) {
-        (Some(node), None) => report.add(node.place, "a client certificate requires `clientKeyFile`", None),
-        (None, Some(node)) => report.add(node.place, "a client key requires `clientCertificateFile`", None),
-        _ => {}
-    }
-    TlsFiles { ca, client: certificate.zip(key), key_password: None }
-}
-
-pub(super) fn file(
-    node: Option<&Yaml>,
-    used_as: FileUse,
-    files: &mut Vec<NamedFile>,
-    report: &mut Report,
-) -> Option<PathBuf> {
-    let node = node?;
-    let path = fields::path(node, report)?;
-    files.push(NamedFile { used_as, path: path.clone(), place: node.place });
-    Some(path)
 }
 
 pub(super) fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {

@@ -6,6 +6,7 @@ use super::{home_assistant, mqtt};
 use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::yaml::Yaml;
 
 pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {
@@ -19,7 +20,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         Some(_) => fields.required("format", "number"),
         None => fields.optional("format"),
     };
-    let format = format_node.and_then(|node| mqtt::format(node, report));
+    let format = format_node.and_then(|node| keys::format(node, report));
     if let (None, Some(node)) = (topic_node, format_node) {
         let message = "`format` requires the egress to have a `topic`";
         report.add(node.place, message, "add `topic: …`, or leave `format` out".to_owned());

@@ -14,8 +14,8 @@ use super::{id_template, mqtt};
 use crate::declared::Declared;
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
-use crate::suggest;
 use crate::yaml::{Value, Yaml};
+use crate::{keys, suggest};
 
 pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;
@@ -96,9 +96,9 @@ impl Topic {
         let qos = mqtt::qos(&mut fields, report);
         let retained_words = [("taken", Retained::Taken), ("ignored", Retained::Ignored)];
         let retained = fields.one_of("retained", &retained_words, report);
-        let format = fields.optional("format").map_or(Some(Format::Raw), |node| mqtt::format(node, report));
-        let value_type = value_type(&mut fields, format, report);
-        let targets = targets(fields.optional("targets"), report);
+        let format = fields.optional("format").map_or(Some(Format::Raw), |node| keys::format(node, report));
+        let value_type = keys::value_type(&mut fields, format, report);
+        let targets = keys::targets(fields.optional("targets"), report);
         let method = fields.optional("method").and_then(|node| fields::text(node, report)).map(SmolStr::from);
         let context = Context { pattern: pattern.as_ref(), format, protocol };
         let id = id(&mut fields, &context, !targets.is_empty(), report);
@@ -133,70 +133,6 @@ fn pattern(node: &Yaml, report: &mut Report) -> Option<TopicPattern> {
     TopicPattern::parse(text)
         .map_err(|error| report.add(node.place, format!("`{text}` is not a valid topic: {error}"), None))
         .ok()
-}
-
-pub(super) fn targets(node: Option<&Yaml>, report: &mut Report) -> Vec<TypeName> {
-    let nodes = node.and_then(|node| fields::items(node, report)).unwrap_or_default();
-    let mut targets = Vec::new();
-    for node in nodes {
-        let Some(target) = fields::type_name(node, report) else {
-            continue;
-        };
-        if targets.contains(&target) {
-            let help = "a record goes to each target once".to_owned();
-            report.add(node.place, format!("the target `{target}` appears twice"), help);
-            continue;
-        }
-        targets.push(target);
-    }
-    targets
-}
-
-pub(super) fn value_type(
-    fields: &mut Fields<'_>,
-    format: Option<Format>,
-    report: &mut Report,
-) -> Option<SmolStr> {
-    let says_nothing = fields.key_place("format").is_none() && fields.key_place("valueType").is_none();
-    let node = match format {
-        Some(Format::Raw) if says_nothing => {
-            let help = "add `format: number`, `json` or `text`; for bytes, `valueType: example/reading`";
-            report.add(fields.place(), "a topic lacks `format`", help.to_owned());
-            fields.optional("valueType")
-        }
-        Some(Format::Raw) => fields.required("valueType", "example/reading"),
-        _ => fields.optional("valueType"),
-    };
-    let Some(node) = node else {
-        return (format == Some(Format::Json)).then(|| JSON_TYPENAME.into());
-    };
-    let text = fields::text(node, report)?;
-    let allowed: &[&str] = match format? {
-        Format::Raw => &BUILTINS,
-        Format::Text => &[String::TYPENAME],
-        Format::Number => &[f64::TYPENAME, f32::TYPENAME, i32::TYPENAME, i64::TYPENAME, JSON_TYPENAME],
-        Format::Json => &[],
-    };
-    let is_builtin = text.starts_with(BUILTIN_NAMESPACE);
-    if text == RECORD_TYPENAME || allowed.contains(&text) || !is_builtin && format != Some(Format::Number) {
-        return Some(text.into());
-    }
-    let (message, help) = match format? {
-        Format::Raw => (format!("there is no built-in type `{text}`"), suggest::help(text, BUILTINS)),
-        Format::Number => (
-            format!("`format: number` cannot produce `{text}`"),
-            suggest::help(text, allowed.iter().copied()),
-        ),
-        Format::Text => (
-            format!("`format: text` cannot produce `{text}`"),
-            format!("leave `valueType` out for `{}`, or name a type of your own", String::TYPENAME),
-        ),
-        Format::Json => (
-            format!("`format: json` cannot produce `{text}`"),
-            "name a type of your own; the value is the JSON text as it comes".into(),
-        ),
-    };
-    report.reject(node.place, message, help)
 }
 
 fn id(fields: &mut Fields<'_>, context: &Context<'_>, needed: bool, report: &mut Report) -> IdSource {
@@ -340,11 +276,6 @@ fn property(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<S
     }
     Some(name.to_owned())
 }
-
-const BUILTIN_NAMESPACE: &str = "io.statefun.types/";
-
-const BUILTINS: [&str; 6] =
-    [bool::TYPENAME, i32::TYPENAME, i64::TYPENAME, f32::TYPENAME, f64::TYPENAME, String::TYPENAME];
 
 /// Somewhat more than the 20 records that a broker usually has in flight. Each id adds 8 bytes to what every
 /// record of the scope writes.

@@ -13,6 +13,7 @@ use crate::board::BoardProfile;
 use crate::declared::{Declared, FileUse, NamedFile};
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::users::Users;
 use crate::yaml::{Value, Yaml};
 
@@ -26,8 +27,8 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     let tls_node = fields.optional("tls");
     let mut config = ListenerConfig {
         address: address_node.and_then(|node| http::ip_address(node, report)),
-        users_file: mqtt::file(fields.optional("usersFile"), FileUse::Users, &mut files, report),
-        access_file: mqtt::file(fields.optional("accessFile"), FileUse::Access, &mut files, report),
+        users_file: keys::file(fields.optional("usersFile"), FileUse::Users, &mut files, report),
+        access_file: keys::file(fields.optional("accessFile"), FileUse::Access, &mut files, report),
         tls: tls_node.and_then(|node| read_tls(node, &mut files, report)),
         packet_bytes_max: fields
             .number("packetBytesMax", 1_024, PACKET_BYTES_MAX, report)
@@ -95,8 +96,8 @@ fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Opt
     let mut fields = Fields::of(node, "`tls`", report)?;
     let port = fields.number("port", 1, u16::MAX, report).unwrap_or(TLS_PORT);
     let certificate = fields.required("certificateFile", "server.pem");
-    let certificate_file = mqtt::file(certificate, FileUse::ServerCertificate, files, report);
-    let key_file = mqtt::file(fields.required("keyFile", "server.key"), FileUse::ServerKey, files, report);
+    let certificate_file = keys::file(certificate, FileUse::ServerCertificate, files, report);
+    let key_file = keys::file(fields.required("keyFile", "server.key"), FileUse::ServerKey, files, report);
     fields.finish(report);
     Some(TlsConfig { port, certificate_file: certificate_file?, key_file: key_file? })
 }

@@ -41,7 +41,7 @@ use fogfun_core::value::credentials::TlsFiles;
 use fogfun_engine::Delivery;
 use fogfun_http::Whole;
 use fogfun_http::client::{Failure, Headers, InvalidHeader};
-use fogfun_module::{Declared, Specification};
+use fogfun_module::{Declared, EndpointSecrets as _, Specification};
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 use hyper::{Request, Response};

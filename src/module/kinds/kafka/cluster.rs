@@ -10,6 +10,7 @@ use super::word;
 use crate::declared::{FileUse, NamedFile};
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::kinds::mqtt;
 use crate::yaml::Yaml;
 
@@ -44,7 +45,7 @@ pub(super) fn read<'n>(
         let message = "this protocol does not use the document's `user` or its files for TLS";
         report.add(node.place, message, "`SASL_SSL` uses both".to_owned());
     }
-    let user = mqtt::login(fields, Protocol::V5, files, report);
+    let user = keys::login(fields, files, report);
     let password_file = files.first().map(|file| (file.path.clone(), file.place));
     if let Some((_, place)) = password_file.as_ref()
         && !is_sasl
@@ -115,8 +116,8 @@ fn tls<'n>(
     let key_password =
         properties.take("ssl.key.password").and_then(|node| password(node, node.text()?, report));
     TlsFiles {
-        ca: mqtt::file(fields.optional("caFile").or(trusted), FileUse::Ca, files, report),
-        client: mqtt::file(certificate, FileUse::ClientCertificate, files, report).zip(mqtt::file(
+        ca: keys::file(fields.optional("caFile").or(trusted), FileUse::Ca, files, report),
+        client: keys::file(certificate, FileUse::ClientCertificate, files, report).zip(keys::file(
             key,
             FileUse::ClientKey,
             files,

@@ -15,7 +15,7 @@ use super::suggest;
 use super::yaml::{Entry, Value, Yaml, quotes};
 
 /// A mapping that is being read.
-pub(crate) struct Fields<'n> {
+pub struct Fields<'n> {
     entries: &'n [Entry],
     place: Span,
     what: &'static str,
@@ -25,19 +25,19 @@ pub(crate) struct Fields<'n> {
 
 impl<'n> Fields<'n> {
     /// The fields of `node`; `what` names the mapping in errors.
-    pub(crate) fn of(node: &'n Yaml, what: &'static str, report: &mut Report) -> Option<Self> {
+    pub fn of(node: &'n Yaml, what: &'static str, report: &mut Report) -> Option<Self> {
         let Value::Mapping(entries) = &node.value else {
             return expected(node.place, "a mapping", &node.value, report);
         };
         Some(Self { entries, place: node.begin(), what, known: Vec::new(), missing: Vec::new() })
     }
 
-    pub(crate) fn place(&self) -> Span {
+    pub fn place(&self) -> Span {
         self.place
     }
 
     /// Returns the value of `key`, unless it is missing or null.
-    pub(crate) fn optional(&mut self, key: &'static str) -> Option<&'n Yaml> {
+    pub fn optional(&mut self, key: &'static str) -> Option<&'n Yaml> {
         if !self.known.contains(&key) {
             self.known.push(key);
         }
@@ -46,7 +46,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Reads an optional whole number.
-    pub(crate) fn number<T: FromStr + PartialOrd + std::fmt::Display>(
+    pub fn number<T: FromStr + PartialOrd + std::fmt::Display>(
         &mut self,
         key: &'static str,
         least: T,
@@ -57,7 +57,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Reads an optional duration.
-    pub(crate) fn duration(
+    pub fn duration(
         &mut self,
         key: &'static str,
         least: Duration,
@@ -68,7 +68,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Reads an optional word, and returns its meaning.
-    pub(crate) fn one_of<T: Copy>(
+    pub fn one_of<T: Copy>(
         &mut self,
         key: &'static str,
         words: &[(&str, T)],
@@ -78,7 +78,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Returns the value of `key`. If it is missing, [`finish`](Self::finish) reports that with `example`.
-    pub(crate) fn required(&mut self, key: &'static str, example: &'static str) -> Option<&'n Yaml> {
+    pub fn required(&mut self, key: &'static str, example: &'static str) -> Option<&'n Yaml> {
         let found = self.optional(key);
         if found.is_none() {
             self.missing.push((key, example));
@@ -87,22 +87,22 @@ impl<'n> Fields<'n> {
     }
 
     /// Accepts these keys without validating their values.
-    pub(crate) fn skip(&mut self, keys: &[&'static str]) {
+    pub fn skip(&mut self, keys: &[&'static str]) {
         self.known.extend(keys);
     }
 
     /// Returns whether the mapping has keys that have not been requested so far.
-    pub(crate) fn has_others(&self) -> bool {
+    pub fn has_others(&self) -> bool {
         self.entries.iter().any(|entry| !self.known.contains(&entry.key.as_str()))
     }
 
     /// Returns the position of the key, as opposed to its value.
-    pub(crate) fn key_place(&self, key: &str) -> Option<Span> {
+    pub fn key_place(&self, key: &str) -> Option<Span> {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| entry.key_place)
     }
 
     /// Reports missing and unknown keys. A misspelt required key is reported only as unknown.
-    pub(crate) fn finish(self, report: &mut Report) {
+    pub fn finish(self, report: &mut Report) {
         let mut misspelt = Vec::new();
         for entry in self.entries {
             if self.known.contains(&entry.key.as_str()) {
@@ -121,7 +121,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Like [`finish`](Self::finish), but only warns of unknown keys. `homes` says where some keys belong.
-    pub(crate) fn finish_leniently(self, homes: &[(&[&str], &str)], report: &mut Report) {
+    pub fn finish_leniently(self, homes: &[(&[&str], &str)], report: &mut Report) {
         for Entry { key, key_place, .. } in
             self.entries.iter().filter(|it| !self.known.contains(&it.key.as_str()))
         {
@@ -151,7 +151,7 @@ impl<'n> Fields<'n> {
     }
 }
 
-pub(crate) fn items<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
+pub fn items<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml]> {
     match &node.value {
         Value::Sequence(items) => Some(items),
         other => expected(node.place, "a list", other, report),
@@ -159,7 +159,7 @@ pub(crate) fn items<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n [Yaml
 }
 
 /// Reads a non-empty string.
-pub(crate) fn text<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
+pub fn text<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.is_empty() => {
             report.reject(node.place, "this value must not be empty", None)
@@ -180,22 +180,22 @@ pub(crate) fn text<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
 }
 
 /// A path, relative to the directory of the file that names it.
-pub(crate) fn path(node: &Yaml, report: &mut Report) -> Option<PathBuf> {
+pub fn path(node: &Yaml, report: &mut Report) -> Option<PathBuf> {
     text(node, report).map(|text| report.beside(text))
 }
 
 /// A name with its namespace: `example/fridge`.
-pub(crate) fn type_name(node: &Yaml, report: &mut Report) -> Option<TypeName> {
+pub fn type_name(node: &Yaml, report: &mut Report) -> Option<TypeName> {
     let text = text(node, report)?;
     let help = || "for example `example/fridge`".to_owned();
     TypeName::parse(text).map_err(|error| report.add(node.place, error.to_string(), help())).ok()
 }
 
-pub(crate) fn boolean(node: &Yaml, report: &mut Report) -> Option<bool> {
+pub fn boolean(node: &Yaml, report: &mut Report) -> Option<bool> {
     one_of(node, &[("true", true), ("false", false)], report)
 }
 
-pub(crate) fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Report) -> Option<T> {
+pub fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Report) -> Option<T> {
     let all: Vec<String> = words.iter().map(|(word, _)| format!("`{word}`")).collect();
     let all = all.join(" or ");
     let Value::Text(text) = &node.value else {
@@ -210,7 +210,7 @@ pub(crate) fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Rep
 }
 
 /// A whole number from `least` to `most`.
-pub(crate) fn number<T>(node: &Yaml, least: T, most: T, report: &mut Report) -> Option<T>
+pub fn number<T>(node: &Yaml, least: T, most: T, report: &mut Report) -> Option<T>
 where
     T: FromStr + PartialOrd + std::fmt::Display,
 {
@@ -226,12 +226,7 @@ where
 }
 
 /// A duration as StateFun writes it, from `least` to `most`.
-pub(crate) fn duration(
-    node: &Yaml,
-    least: Duration,
-    most: Duration,
-    report: &mut Report,
-) -> Option<Duration> {
+pub fn duration(node: &Yaml, least: Duration, most: Duration, report: &mut Report) -> Option<Duration> {
     let text = text(node, report)?;
     let Some(duration) = parse_duration(text) else {
         let message = format!("expected a duration, found {}", node.value.describe());
@@ -248,7 +243,7 @@ pub(crate) fn duration(
 }
 
 /// Reports a value of the wrong kind, unless it has been reported as broken. Returns `None` for that value.
-pub(crate) fn expected<T>(place: Span, wanted: &str, found: &Value, report: &mut Report) -> Option<T> {
+pub fn expected<T>(place: Span, wanted: &str, found: &Value, report: &mut Report) -> Option<T> {
     if *found != Value::Broken {
         report.add(place, format!("expected {wanted}, found {}", found.describe()), None);
     }

@@ -3,15 +3,15 @@
 //! A comment such as `  # app.py:12` names the origin of its own line, and of the next lines without one.
 
 /// The line between a module's own documents and the wiring.
-pub(crate) const SEPARATOR: &str = "--- # The application has printed the rest.";
+pub const SEPARATOR: &str = "--- # The application has printed the rest.";
 
 /// The number of the [`SEPARATOR`]'s line, counted from 1.
-pub(crate) fn separator_line(text: &str) -> Option<usize> {
+pub fn separator_line(text: &str) -> Option<usize> {
     text.lines().position(|line| line == SEPARATOR).map(|index| index + 1)
 }
 
 /// Returns the file and the line that have caused the line with this number.
-pub(crate) fn find(text: &str, number: usize) -> Option<(&str, usize)> {
+pub fn find(text: &str, number: usize) -> Option<(&str, usize)> {
     let wiring = text.lines().take(number).skip(separator_line(text)?);
     wiring.filter_map(split).last().map(|(_, file, line)| (file, line))
 }

@@ -3,11 +3,10 @@
 //! Many checks need all documents, the board or the program. The document is kept with its settings so that
 //! these later errors can still name a line.
 
-use std::fmt;
-use std::io;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::text::decode_unicode;
@@ -20,19 +19,19 @@ pub struct Declared<T: ?Sized> {
     /// The settings without their source.
     pub config: Arc<T>,
     /// The document's `spec:` node.
-    pub(super) spec: Yaml,
-    pub(super) files: Vec<NamedFile>,
+    pub spec: Yaml,
+    pub files: Vec<NamedFile>,
 }
 
 impl<T> Declared<T> {
-    pub(super) fn new(config: T, spec: &Yaml, files: Vec<NamedFile>) -> Self {
+    pub fn new(config: T, spec: &Yaml, files: Vec<NamedFile>) -> Self {
         Self { config: Arc::new(config), spec: spec.clone(), files }
     }
 }
 
 impl<T: ?Sized> Declared<T> {
     /// Returns the value that the document sets explicitly at `path`, which is `key` or `key/key`.
-    pub(super) fn explicit(&self, path: &str) -> Option<&Yaml> {
+    pub fn explicit(&self, path: &str) -> Option<&Yaml> {
         let explicit = path.split('/').try_fold(&self.spec, |node, key| node.find(key))?;
         (explicit.value != Value::Null).then_some(explicit)
     }
@@ -47,7 +46,7 @@ impl<T: ?Sized> Declared<T> {
     }
 
     /// Returns the position of the first of `paths` that the document sets, or else of the document's start.
-    pub(super) fn place(&self, paths: &[&str]) -> Span {
+    pub fn place(&self, paths: &[&str]) -> Span {
         let explicit = paths.iter().find_map(|path| self.explicit(path));
         explicit.map_or_else(|| self.spec.begin(), |node| node.place)
     }
@@ -76,14 +75,14 @@ impl<T: fmt::Debug + ?Sized> fmt::Debug for Declared<T> {
 
 /// A file that a document refers to. It is read at startup.
 #[derive(Debug, Clone)]
-pub(super) struct NamedFile {
-    pub(super) used_as: FileUse,
-    pub(super) path: PathBuf,
-    pub(super) place: Span,
+pub struct NamedFile {
+    pub used_as: FileUse,
+    pub path: PathBuf,
+    pub place: Span,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FileUse {
+pub enum FileUse {
     Password,
     Ca,
     ClientCertificate,
@@ -99,11 +98,7 @@ pub(super) enum FileUse {
 
 impl NamedFile {
     /// Reads the file, and reports a failure.
-    pub(super) fn read(
-        &self,
-        read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-        report: &mut Report,
-    ) -> Option<Vec<u8>> {
+    pub fn read(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, report: &mut Report) -> Option<Vec<u8>> {
         let add_error = |error: io::Error| {
             let path = self.path.display();
             let can_be_created =
@@ -114,7 +109,7 @@ impl NamedFile {
         read(&self.path).map_err(add_error).ok()
     }
 
-    pub(super) fn secret(&self, bytes: Vec<u8>, report: &mut Report) -> Option<String> {
+    pub fn secret(&self, bytes: Vec<u8>, report: &mut Report) -> Option<String> {
         let path = self.path.display();
         let is_text = decode_unicode(&bytes).is_some();
         let Some(Secret(secret)) = Secret::of_file(bytes) else {
@@ -128,7 +123,7 @@ impl NamedFile {
         Some(secret)
     }
 
-    pub(super) fn check_pem(&self, bytes: &[u8], report: &mut Report) {
+    pub fn check_pem(&self, bytes: &[u8], report: &mut Report) {
         if !bytes.windows(PEM_BEGIN.len()).any(|window| window == PEM_BEGIN) {
             report.add(self.place, format!("`{}` is not a PEM file", self.path.display()), None);
         }

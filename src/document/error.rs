@@ -21,13 +21,14 @@ use super::origin;
 /// remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadErrors {
-    pub(super) errors: Vec<LoadError>,
+    #[doc(hidden)]
+    pub errors: Vec<LoadError>,
     omitted: usize,
 }
 
 impl LoadErrors {
     /// Creates a single error without a position, for example for an unreadable file.
-    pub(crate) fn of_file(file: &str, message: impl Into<String>, help: Option<String>) -> Self {
+    pub fn of_file(file: &str, message: impl Into<String>, help: Option<String>) -> Self {
         let mut report = Report::new(Arc::new(Source::new(file, "")));
         report.add(Span::NOWHERE, message, help);
         report.into_errors()
@@ -63,9 +64,9 @@ impl fmt::Display for LoadErrors {
 pub struct LoadError {
     severity: Severity,
     file: String,
-    pub(super) place: Span,
+    pub place: Span,
     source_line: String,
-    pub(super) message: String,
+    pub message: String,
     help: Option<String>,
 }
 
@@ -107,32 +108,32 @@ impl fmt::Display for LoadError {
 
 /// A span within one line of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Span {
+pub struct Span {
     /// The line, counted from 1. Zero means no position.
-    pub(crate) line: usize,
+    pub line: usize,
     /// The column in characters, counted from 1. Zero means the whole line.
-    pub(crate) column: usize,
+    pub column: usize,
     /// How many characters an error marks.
-    pub(crate) length: usize,
+    pub length: usize,
 }
 
 impl Span {
-    pub(crate) const NOWHERE: Self = Self { line: 0, column: 0, length: 0 };
+    pub const NOWHERE: Self = Self { line: 0, column: 0, length: 0 };
 }
 
 #[derive(Debug, PartialEq, Eq, Default)]
-pub(crate) struct Source {
+pub struct Source {
     file: String,
     text: String,
 }
 
 impl Source {
-    pub(crate) fn new(file: &str, text: &str) -> Self {
+    pub fn new(file: &str, text: &str) -> Self {
         Self { file: file.to_owned(), text: text.to_owned() }
     }
 
     /// Converts a byte range into a position.
-    pub(crate) fn place(&self, range: std::ops::Range<usize>) -> Span {
+    pub fn place(&self, range: std::ops::Range<usize>) -> Span {
         let before = self.text.get(..range.start).unwrap_or(&self.text);
         let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
         let covered = self.text.get(range).unwrap_or_default();
@@ -150,20 +151,20 @@ impl Source {
 
 /// Gathers errors while a file is read.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub struct Report {
     source: Arc<Source>,
     errors: Vec<LoadError>,
     omitted: usize,
     /// Bounded by the number of values in the file.
     warnings: Vec<LoadError>,
     /// The environment variable `TZ`, which schedules go by unless they name a zone.
-    pub(crate) time_zone: Option<String>,
+    pub time_zone: Option<String>,
     /// The values of the environment variables that the file uses. They may be secrets.
-    pub(crate) variables: Vec<String>,
+    pub variables: Vec<String>,
 }
 
 impl Report {
-    pub(crate) fn new(source: Arc<Source>) -> Self {
+    pub fn new(source: Arc<Source>) -> Self {
         Self {
             source,
             errors: Vec::new(),
@@ -175,12 +176,12 @@ impl Report {
     }
 
     /// Resolves a path relative to the file's directory.
-    pub(crate) fn beside(&self, path: &str) -> PathBuf {
+    pub fn beside(&self, path: &str) -> PathBuf {
         Path::new(&self.source.file).parent().unwrap_or(Path::new("")).join(path)
     }
 
     /// Names the line of `place`, for a message about another place.
-    pub(crate) fn line(&self, place: Span) -> String {
+    pub fn line(&self, place: Span) -> String {
         match origin::find(&self.source.text, place.line) {
             Some((file, line)) => format!("line {line} of {file}"),
             None => format!("line {}", place.line),
@@ -188,11 +189,11 @@ impl Report {
     }
 
     /// Whether a Python application has printed the line of `place`.
-    pub(crate) fn is_wiring(&self, place: Span) -> bool {
+    pub fn is_wiring(&self, place: Span) -> bool {
         origin::find(&self.source.text, place.line).is_some()
     }
 
-    pub(crate) fn add(&mut self, place: Span, message: impl Into<String>, help: impl Into<Option<String>>) {
+    pub fn add(&mut self, place: Span, message: impl Into<String>, help: impl Into<Option<String>>) {
         if self.errors.len() >= LOAD_ERRORS_MAX {
             self.omitted += 1;
             return;
@@ -207,7 +208,7 @@ impl Report {
     }
 
     /// Adds an error, and returns `None` for the value that could not be read.
-    pub(crate) fn reject<T>(
+    pub fn reject<T>(
         &mut self,
         place: Span,
         message: impl Into<String>,
@@ -218,25 +219,25 @@ impl Report {
     }
 
     /// Adds a warning, which does not prevent the start.
-    pub(crate) fn warn(&mut self, place: Span, message: impl Into<String>, help: impl Into<Option<String>>) {
+    pub fn warn(&mut self, place: Span, message: impl Into<String>, help: impl Into<Option<String>>) {
         let warning = self.load_error(Severity::Warning, place, message.into(), help.into());
         self.warnings.push(warning);
     }
 
     /// The warnings so far, in the order of the file.
-    pub(crate) fn take_warnings(&mut self) -> Vec<LoadError> {
+    pub fn take_warnings(&mut self) -> Vec<LoadError> {
         in_order(std::mem::take(&mut self.warnings))
     }
 
     /// Adds an error that only matters if nothing else is wrong.
-    pub(crate) fn add_unless_any(&mut self, place: Span, message: &str, help: String) {
+    pub fn add_unless_any(&mut self, place: Span, message: &str, help: String) {
         if self.errors.is_empty() {
             self.add(place, message, help);
         }
     }
 
     /// Returns `value`, or the errors if there are any.
-    pub(crate) fn finish<T>(self, value: T) -> Result<T, LoadErrors> {
+    pub fn finish<T>(self, value: T) -> Result<T, LoadErrors> {
         if self.errors.is_empty() { Ok(value) } else { Err(self.into_errors()) }
     }
 
@@ -269,7 +270,7 @@ impl Report {
 }
 
 /// Suggests one of the `known` names for `word`, or gives `remedy` if no name is known.
-pub(crate) fn help_or(word: &str, known: &[&str], remedy: &str) -> String {
+pub fn help_or(word: &str, known: &[&str], remedy: &str) -> String {
     if known.is_empty() { remedy.to_owned() } else { super::suggest::help(word, known.iter().copied()) }
 }
 
@@ -310,7 +311,7 @@ fn without_secrets(line: &str) -> String {
 }
 
 /// Masks the password in URLs such as `mqtt://user:password@host`.
-pub(crate) fn without_url_password(text: &str) -> String {
+pub fn without_url_password(text: &str) -> String {
     let ends_word = |character: char| character.is_whitespace() || "\"'`".contains(character);
     let of_word = |word: &str| {
         let authority = word.find("://").map_or(0, |scheme| scheme + "://".len());

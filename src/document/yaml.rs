@@ -19,14 +19,14 @@ use super::error::{Report, Span, without_url_password};
 use super::pasted;
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Yaml {
-    pub(crate) place: Span,
-    pub(crate) value: Value,
+pub struct Yaml {
+    pub place: Span,
+    pub value: Value,
 }
 
 /// The content of a node. Scalars are untyped; the caller interprets them.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Value {
+pub enum Value {
     /// Nothing, `~` or `null`.
     Null,
     /// Any other scalar, variables replaced.
@@ -38,38 +38,38 @@ pub(crate) enum Value {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Entry {
-    pub(crate) key: String,
-    pub(crate) key_place: Span,
-    pub(crate) value: Yaml,
+pub struct Entry {
+    pub key: String,
+    pub key_place: Span,
+    pub value: Yaml,
 }
 
 impl Yaml {
     /// The entries of a mapping; none for another value.
-    pub(crate) fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[Entry] {
         if let Value::Mapping(entries) = &self.value { entries } else { &[] }
     }
 
-    pub(crate) fn find(&self, key: &str) -> Option<&Self> {
+    pub fn find(&self, key: &str) -> Option<&Self> {
         self.entries().iter().find(|entry| entry.key == key).map(|entry| &entry.value)
     }
 
     /// The entries of a document's `spec`, if that is a mapping.
-    pub(crate) fn spec_mut(&mut self) -> Option<&mut Vec<Entry>> {
+    pub fn spec_mut(&mut self) -> Option<&mut Vec<Entry>> {
         let Value::Mapping(parts) = &mut self.value else { return None };
         let spec = parts.iter_mut().find(|part| part.key == "spec")?;
         if let Value::Mapping(entries) = &mut spec.value.value { Some(entries) } else { None }
     }
 
     /// The items of the list under a key of a mapping; none if there is no such list.
-    pub(crate) fn items_of(&self, key: &str) -> &[Self] {
+    pub fn items_of(&self, key: &str) -> &[Self] {
         match self.find(key).map(|node| &node.value) {
             Some(Value::Sequence(items)) => items,
             _ => &[],
         }
     }
 
-    pub(crate) fn text(&self) -> Option<&str> {
+    pub fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Text(text) => Some(text),
             _ => None,
@@ -77,14 +77,14 @@ impl Yaml {
     }
 
     /// The position for errors about the whole node. For a mapping, that is its first key.
-    pub(crate) fn begin(&self) -> Span {
+    pub fn begin(&self) -> Span {
         self.entries().first().map_or(self.place, |entry| entry.key_place)
     }
 }
 
 impl Value {
     /// Describes the value for an error message.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             Self::Null => "nothing".into(),
             Self::Text(text) => {
@@ -103,7 +103,7 @@ impl Value {
 }
 
 /// Reads all non-empty documents. Without `environment`, variables are not substituted.
-pub(crate) fn read(
+pub fn read(
     text: &str,
     environment: Option<&dyn Fn(&str) -> Option<String>>,
     report: &mut Report,
@@ -430,7 +430,7 @@ fn needs_quotes(line: &str) -> Option<String> {
 }
 
 /// Returns help that shows how to quote `text`.
-pub(crate) fn quotes(text: &str) -> String {
+pub fn quotes(text: &str) -> String {
     let first: String = text.chars().take(1).collect();
     format!("a string that begins with `{first}` needs quotes: `'{text}'`")
 }

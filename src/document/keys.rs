@@ -1,0 +1,169 @@
+//! The keys that documents of several kinds have: formats, targets, logins and the files for TLS.
+
+use std::path::PathBuf;
+
+use fogfun_core::connector::format::{Format, JSON_TYPENAME, RECORD_TYPENAME};
+use fogfun_core::limits::FUNCTION_TYPE_BYTES_MAX;
+use fogfun_core::remote::config::Served;
+use fogfun_core::value::credentials::TlsFiles;
+use fogfun_core::value::{TypeName, Value, suggest};
+use fogfun_core::wiring::RESERVED_NAMESPACE;
+use smol_str::SmolStr;
+
+use crate::declared::{FileUse, NamedFile};
+use crate::error::Report;
+use crate::fields::{self, Fields};
+use crate::yaml::Yaml;
+
+pub fn format(node: &Yaml, report: &mut Report) -> Option<Format> {
+    let words =
+        [("raw", Format::Raw), ("text", Format::Text), ("json", Format::Json), ("number", Format::Number)];
+    fields::one_of(node, &words, report)
+}
+
+pub fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut Report) -> Option<SmolStr> {
+    let says_nothing = fields.key_place("format").is_none() && fields.key_place("valueType").is_none();
+    let node = match format {
+        Some(Format::Raw) if says_nothing => {
+            let help = "add `format: number`, `json` or `text`; for bytes, `valueType: example/reading`";
+            report.add(fields.place(), "a topic lacks `format`", help.to_owned());
+            fields.optional("valueType")
+        }
+        Some(Format::Raw) => fields.required("valueType", "example/reading"),
+        _ => fields.optional("valueType"),
+    };
+    let Some(node) = node else {
+        return (format == Some(Format::Json)).then(|| JSON_TYPENAME.into());
+    };
+    let text = fields::text(node, report)?;
+    let allowed: &[&str] = match format? {
+        Format::Raw => &BUILTINS,
+        Format::Text => &[String::TYPENAME],
+        Format::Number => &[f64::TYPENAME, f32::TYPENAME, i32::TYPENAME, i64::TYPENAME, JSON_TYPENAME],
+        Format::Json => &[],
+    };
+    let is_builtin = text.starts_with(BUILTIN_NAMESPACE);
+    if text == RECORD_TYPENAME || allowed.contains(&text) || !is_builtin && format != Some(Format::Number) {
+        return Some(text.into());
+    }
+    let (message, help) = match format? {
+        Format::Raw => (format!("there is no built-in type `{text}`"), suggest::help(text, BUILTINS)),
+        Format::Number => (
+            format!("`format: number` cannot produce `{text}`"),
+            suggest::help(text, allowed.iter().copied()),
+        ),
+        Format::Text => (
+            format!("`format: text` cannot produce `{text}`"),
+            format!("leave `valueType` out for `{}`, or name a type of your own", String::TYPENAME),
+        ),
+        Format::Json => (
+            format!("`format: json` cannot produce `{text}`"),
+            "name a type of your own; the value is the JSON text as it comes".into(),
+        ),
+    };
+    report.reject(node.place, message, help)
+}
+
+pub fn targets(node: Option<&Yaml>, report: &mut Report) -> Vec<TypeName> {
+    let nodes = node.and_then(|node| fields::items(node, report)).unwrap_or_default();
+    let mut targets = Vec::new();
+    for node in nodes {
+        let Some(target) = fields::type_name(node, report) else {
+            continue;
+        };
+        if targets.contains(&target) {
+            let help = "a record goes to each target once".to_owned();
+            report.add(node.place, format!("the target `{target}` appears twice"), help);
+            continue;
+        }
+        targets.push(target);
+    }
+    targets
+}
+
+/// One function, `namespace/name`, or all of a namespace, `namespace/*`.
+pub fn served(node: &Yaml, report: &mut Report) -> Option<Served> {
+    let text = fields::text(node, report)?;
+    let served = match text.strip_suffix("/*") {
+        Some(namespace) if !namespace.is_empty() && !namespace.contains(['*', '/']) => {
+            if text.len() > FUNCTION_TYPE_BYTES_MAX {
+                return report.reject(node.place, format!("the namespace `{namespace}` is too long"), None);
+            }
+            Served::Namespace(namespace.to_owned())
+        }
+        None if !text.contains('*') => Served::Function(fields::type_name(node, report)?),
+        _ => {
+            let message = format!("`{text}` is neither a function nor a namespace");
+            let help = "`namespace/name` is one function, `namespace/*` all of a namespace; a star stands for a whole name";
+            return report.reject(node.place, message, help.to_owned());
+        }
+    };
+    let namespace = match &served {
+        Served::Function(function_type) => function_type.namespace(),
+        Served::Namespace(namespace) => namespace,
+    };
+    if namespace == RESERVED_NAMESPACE {
+        return report.reject(
+            node.place,
+            format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"),
+            None,
+        );
+    }
+    Some(served)
+}
+
+/// Reads `user` and `passwordFile`.
+pub fn login(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Option<String> {
+    let user = fields.optional("user").and_then(|node| fields::text(node, report)).map(str::to_owned);
+    file(fields.optional("passwordFile"), FileUse::Password, files, report);
+    if let Some(node) = fields.optional("password") {
+        let help =
+            "write it into a file that only FogFun can read, and name it: `passwordFile: …`".to_owned();
+        // Point to the key: a value on its own line would be printed unmasked.
+        let place = fields.key_place("password").unwrap_or(node.place);
+        report.add(place, "a password must not be written in module.yaml", help);
+    }
+    user
+}
+
+/// Reads the keys that name the files for TLS. `plain_scheme` is the address's scheme, if that has no TLS.
+pub fn tls_files(
+    fields: &mut Fields<'_>,
+    plain_scheme: Option<&str>,
+    files: &mut Vec<NamedFile>,
+    report: &mut Report,
+) -> TlsFiles {
+    let ca_node = fields.optional("caFile");
+    let certificate_node = fields.optional("clientCertificateFile");
+    let key_node = fields.optional("clientKeyFile");
+    let ca = file(ca_node, FileUse::Ca, files, report);
+    let certificate = file(certificate_node, FileUse::ClientCertificate, files, report);
+    let key = file(key_node, FileUse::ClientKey, files, report);
+    if let (Some(scheme), Some(node)) = (plain_scheme, ca_node.or(certificate_node).or(key_node)) {
+        let help = format!("did you mean `{scheme}s://`?");
+        report.add(node.place, format!("this file is for TLS, but `{scheme}://` does not use TLS"), help);
+    }
+    match (certificate_node, key_node) {
+        (Some(node), None) => report.add(node.place, "a client certificate requires `clientKeyFile`", None),
+        (None, Some(node)) => report.add(node.place, "a client key requires `clientCertificateFile`", None),
+        _ => {}
+    }
+    TlsFiles { ca, client: certificate.zip(key), key_password: None }
+}
+
+pub fn file(
+    node: Option<&Yaml>,
+    used_as: FileUse,
+    files: &mut Vec<NamedFile>,
+    report: &mut Report,
+) -> Option<PathBuf> {
+    let node = node?;
+    let path = fields::path(node, report)?;
+    files.push(NamedFile { used_as, path: path.clone(), place: node.place });
+    Some(path)
+}
+
+const BUILTINS: [&str; 6] =
+    [bool::TYPENAME, i32::TYPENAME, i64::TYPENAME, f32::TYPENAME, f64::TYPENAME, String::TYPENAME];
+
+const BUILTIN_NAMESPACE: &str = "io.statefun.types/";
