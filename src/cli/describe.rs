@@ -7,8 +7,6 @@ use fogfun_core::remote::config::{Served, UrlTemplate};
 use fogfun_core::remote::extension::NamedZone;
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
-use fogfun_http::egress::EgressConfig as HttpEgressConfig;
-use fogfun_kafka::config::Role as KafkaRole;
 use fogfun_module::Specification;
 use fogfun_mqtt::config::{Format, IdPart, IdSource, Retained, Role, Subscription};
 use fogfun_schedule::SchedulesConfig;
@@ -44,27 +42,12 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
             }
         }
     }
-    let mut kafka_topics = Vec::new();
-    let mut producers = Vec::new();
-    for kafka in &module.kafka {
-        for topic in kafka.topics_read() {
-            kafka_topics.push(topic_in(
-                &topic.name,
-                &topic.targets,
-                topic.format,
-                topic.value_type.as_deref(),
-            ));
-        }
-        if let KafkaRole::Egress(egress) = &kafka.role {
-            producers.push(topic_out(&kafka.name, egress.topic.as_deref(), egress.format));
-        }
-    }
     let mut schedules = Vec::new();
     for (_, config) in module.of_kind::<SchedulesConfig>() {
         schedules.extend(describe_schedules(&config, span));
     }
     let targets = module.target_functions();
-    json!({
+    let mut all = json!({
         "schedules": schedules,
         "timeZone": module.named_zone().as_ref().map(describe_zone),
         "targets": targets.iter().map(|target| target.as_str()).collect::<Vec<_>>(),
@@ -72,22 +55,17 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
         "egresses": egresses,
         "mqttEgresses": publishers,
         "mqttTopics": subscriptions,
-        "kafkaEgresses": producers,
-        "kafkaTopics": kafka_topics,
-        "httpEgresses": module.of_kind().iter().map(|(_, config)| describe_http(config)).collect::<Vec<_>>(),
-    })
-}
-
-/// Has only the shapes of the path and the headers, because their texts may contain secrets.
-fn describe_http(config: &HttpEgressConfig) -> Value {
-    let headers: Vec<_> =
-        config.headers.iter().map(|(name, value)| json!([name.as_str(), value.shape()])).collect();
-    json!({
-        "id": config.name.as_str(),
-        "format": config.format.name(),
-        "path": config.url.path().shape(),
-        "headers": headers,
-    })
+        "kafkaEgresses": [],
+        "kafkaTopics": [],
+        "httpEgresses": [],
+    });
+    for (list, entry) in module.connectors().iter().flat_map(|config| config.describe()) {
+        match &mut all[list] {
+            Value::Array(entries) => entries.push(entry),
+            absent => *absent = json!([entry]),
+        }
+    }
+    all
 }
 
 fn describe_schedules(config: &SchedulesConfig, span: Option<&Range<u64>>) -> Vec<Value> {
@@ -156,20 +134,11 @@ fn id_parts(source: &IdSource) -> Vec<Value> {
 
 fn topic_in(topic: &str, targets: &[TypeName], format: Format, value_type: Option<&str>) -> Value {
     let targets: Vec<_> = targets.iter().map(|target| target.as_str()).collect();
-    json!({"topic": topic, "targets": targets, "format": name_of(format), "valueType": value_type})
+    json!({"topic": topic, "targets": targets, "format": format.name(), "valueType": value_type})
 }
 
 fn topic_out(egress: &TypeName, topic: Option<&str>, format: Format) -> Value {
-    json!({"id": egress.as_str(), "topic": topic, "format": name_of(format)})
-}
-
-fn name_of(format: Format) -> &'static str {
-    match format {
-        Format::Raw => "raw",
-        Format::Text => "text",
-        Format::Json => "json",
-        Format::Number => "number",
-    }
+    json!({"id": egress.as_str(), "topic": topic, "format": format.name()})
 }
 
 /// The ticks of one schedule in one answer; the harness asks again for more. Chosen: about 200 KB of JSON.

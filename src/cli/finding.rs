@@ -1,5 +1,6 @@
 //! One line of the report of `doctor`: what was checked, the verdict, and the advice.
 
+use fogfun_core::connector::probe::{Grade, Verdict};
 use serde::Serialize;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -45,5 +46,15 @@ impl Finding {
 
     pub(super) fn damage(check: &str, text: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { is_damage: true, ..Self::fail(check, text, advice) }
+    }
+}
+
+impl From<Verdict> for Finding {
+    fn from(Verdict { check, text, grade }: Verdict) -> Self {
+        match grade {
+            Grade::Ok => Self::ok(&check, text),
+            Grade::Warn { advice } => Self::warn(&check, text, advice),
+            Grade::Fail { advice } => Self::fail(&check, text, advice),
+        }
     }
 }

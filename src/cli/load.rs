@@ -9,9 +9,7 @@ use argh::FromArgs;
 use fogfun_cluster::raft::TURN;
 use fogfun_host::cluster::key::ClusterKey;
 use fogfun_host::cluster::replace::{end_process, replace_process};
-use fogfun_host::compute;
 use fogfun_host::connections::tls;
-use fogfun_host::dry_run;
 use fogfun_host::node::member::{self, ClusterOptions};
 use fogfun_host::node::snapshot_status::SnapshotStatus;
 use fogfun_host::node::start::{self, Start};
@@ -19,7 +17,7 @@ use fogfun_host::operator::{admin, page};
 use fogfun_host::programs::is_under_dev;
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
-use fogfun_http::egress::EgressConfig as HttpEgressConfig;
+use fogfun_host::{compute, dry_run};
 use fogfun_module::{AUTO_BOARD, Application, BoardProfile, Specification, parse_duration};
 use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::NoThread;
@@ -131,10 +129,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let boards = arguments.boards.filter(|boards| [3, 5, 7].contains(boards));
     let boards = boards.ok_or_else(|| usage("--peers needs --boards 3, 5 or 7, the size of the cluster"))?;
     let peers: Vec<String> = peers.split(',').map(|peer| peer.trim().to_owned()).collect();
-    let mqtt = application.at_brokers.iter().map(|session| (&session.broker.host, session.broker.place()));
-    let kafka = application.kafka_clusters().into_iter().flat_map(|(_, cluster)| &cluster.bootstrap);
-    let mut brokers = mqtt.chain(kafka.map(|address| (&address.host, address.to_string())));
-    if let Some((_, place)) = brokers.find(|(host, _)| is_this_machine(host))
+    if let Some(place) = application.brokers().into_iter().find(|broker| is_this_machine(&broker.host))
         && !peers.iter().all(|peer| is_this_machine(peer))
     {
         return Err(usage(&format!(
@@ -220,10 +215,8 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     }
     let application = link(module, &name, &text, &board, None)?;
     print_warnings(&application);
-    let sessions =
-        application.at_brokers.iter().map(|session| (session.name.as_str(), session.broker.tls.as_ref()));
-    let kafka =
-        application.kafka_clusters().into_iter().map(|(name, cluster)| (name.as_str(), cluster.tls.as_ref()));
+    let connectors = application.connectors();
+    let connectors = connectors.iter().map(|config| (config.name().as_str(), config.tls_files()));
     let metrics = application.metrics.iter().map(|metrics| ("metrics", metrics.broker.tls.as_ref()));
     let endpoints = application.endpoints.iter().map(|endpoint| {
         (
@@ -231,11 +224,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
             Some(&endpoint.transport.tls).filter(|files| files.ca.is_some() || files.client.is_some()),
         )
     });
-    let http = application.of_kind::<HttpEgressConfig>();
-    let http = http.iter().map(|(_, egress)| {
-        (egress.name.as_str(), Some(&egress.tls).filter(|files| files.ca.is_some() || files.client.is_some()))
-    });
-    for (name, files) in sessions.chain(kafka).chain(metrics).chain(endpoints).chain(http) {
+    for (name, files) in connectors.chain(metrics).chain(endpoints) {
         files.map(tls::config).transpose().map_err(|error| format!("{name}: {error}"))?;
     }
     if let Some(tls) = application.listener.as_ref().and_then(|listener| listener.tls.as_ref()) {
@@ -247,7 +236,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     }
     print(&format!("valid: {name}"));
     print_contents(&application);
-    for obstacle in application.flink.iter().flat_map(|flink| &flink.outline.obstacles) {
+    for obstacle in &application.flink_obstacles {
         print(&format!("It cannot move to Flink: {obstacle}"));
     }
     print_next_ticks(&application);

@@ -3,11 +3,13 @@
 //! Many checks need all documents, the board or the program. The document is kept with its settings so that
 //! these later errors can still name a line.
 
+use std::any::Any;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, io};
 
+use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::text::decode_unicode;
 
@@ -26,6 +28,34 @@ pub struct Declared<T: ?Sized> {
 impl<T> Declared<T> {
     pub fn new(config: T, spec: &Yaml, files: Vec<NamedFile>) -> Self {
         Self { config: Arc::new(config), spec: spec.clone(), files }
+    }
+}
+
+impl<T: ConnectorConfig> Declared<T> {
+    /// Forgets the type of the settings.
+    pub fn erase(self) -> Declared<dyn ConnectorConfig> {
+        Declared { config: self.config, spec: self.spec, files: self.files }
+    }
+}
+
+impl Declared<dyn ConnectorConfig> {
+    pub fn downcast<T: ConnectorConfig>(&self) -> Option<Declared<T>> {
+        let config = Arc::clone(&self.config) as Arc<dyn Any + Send + Sync>;
+        Some(Declared { config: config.downcast().ok()?, spec: self.spec.clone(), files: self.files.clone() })
+    }
+
+    /// Checks the secrets and the files for TLS. It keeps nothing, because each connection reads its own.
+    pub fn check_files(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, report: &mut Report) {
+        for file in &self.files {
+            let Some(bytes) = file.read(read, report) else { continue };
+            if file.used_as != FileUse::Password {
+                file.check_pem(&bytes, report);
+            } else if let Some(secret) = file.secret(bytes, report)
+                && let Err(what) = self.check_secret(&secret)
+            {
+                report.add(file.place, format!("`{}` {what}", file.path.display()), None);
+            }
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //! escape. Substitution applies to scalars after parsing, so a variable cannot add keys or shift positions.
 
 /// Replaces every variable in `text`. The error is (message, help).
-pub fn substitute(
+pub(crate) fn substitute(
     text: &str,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<String, (String, String)> {

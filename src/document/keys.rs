@@ -1,5 +1,6 @@
 //! The keys that documents of several kinds have: formats, targets, logins and the files for TLS.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use fogfun_core::connector::format::{Format, JSON_TYPENAME, RECORD_TYPENAME};
@@ -110,6 +111,12 @@ pub fn served(node: &Yaml, report: &mut Report) -> Option<Served> {
         );
     }
     Some(served)
+}
+
+pub fn ip_address(node: &Yaml, report: &mut Report) -> Option<IpAddr> {
+    let text = fields::text(node, report)?;
+    let help = "for example `127.0.0.1`, `::1`, or `0.0.0.0` for every interface".to_owned();
+    text.parse().map_err(|_| report.add(node.place, format!("`{text}` is not an IP address"), help)).ok()
 }
 
 /// Reads `user` and `passwordFile`.

@@ -8,12 +8,13 @@
 fogfun_core::tiny_limits_in_tests!();
 
 pub mod declared;
-pub mod environment;
+mod environment;
 pub mod error;
 pub mod fields;
 pub mod keys;
 pub mod origin;
-pub mod pasted;
+mod pasted;
+pub mod protocol;
 pub mod yaml;
 
 use fogfun_core::value::suggest;

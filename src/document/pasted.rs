@@ -3,7 +3,7 @@
 //! YAML takes them for ordinary letters. A value with one is only warned of, because it may be meant.
 
 /// Returns the warning and its help for a value that was written without YAML's quotes.
-pub fn of_plain_value(text: &str) -> Option<(String, String)> {
+pub(crate) fn of_plain_value(text: &str) -> Option<(String, String)> {
     let Some(quote) = text.chars().next().filter(|first| QUOTES.contains(first)) else {
         return of_value(text);
     };
@@ -11,7 +11,7 @@ pub fn of_plain_value(text: &str) -> Option<(String, String)> {
 }
 
 /// Returns the warning and its help for a value with a character that cannot be seen.
-pub fn of_value(text: &str) -> Option<(String, String)> {
+pub(crate) fn of_value(text: &str) -> Option<(String, String)> {
     // Between words, a no-break space is ordinary typography.
     let is_padded = text.starts_with(NO_BREAK_SPACE) || text.ends_with(NO_BREAK_SPACE);
     let found = text.chars().find(|letter| INVISIBLE.contains(letter));
@@ -21,7 +21,7 @@ pub fn of_value(text: &str) -> Option<(String, String)> {
 }
 
 /// Returns a likely cause of an error in this line.
-pub fn help_for_line(line: &str) -> Option<String> {
+pub(crate) fn help_for_line(line: &str) -> Option<String> {
     let code = line.split(" #").next().unwrap_or(line);
     if code.contains(QUOTES) {
         return Some(format!("this line has typographic quotes: {QUOTES_HELP}"));

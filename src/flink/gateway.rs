@@ -8,11 +8,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::ConnectorStatus;
-use fogfun_core::admin::{AlarmKind, DeadLetterKind};
+use fogfun_core::admin::{AlarmKind, ConnectorStatus, DeadLetterKind};
 use fogfun_core::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use fogfun_core::connector::io::{self, ConnectorInput, Intake, Notice, SessionStart};
-use fogfun_core::connector::moving::{FAILED, GATEWAY, OPERATION, PHASE_KEY, RELAYED, TIMER};
+use fogfun_core::connector::moving::{
+    FAILED, FunctionsLeft, GATEWAY, LaggingBoards, OPERATION, PHASE_KEY, RELAYED, TIMER,
+};
 use fogfun_core::connector::{
     Condition, Connector, MessageId, Opening, Outgoing, REPLY_TYPE, Reason, SendError, Stored,
     UNDECODED_TYPENAME, WorkerApi,
@@ -27,7 +28,7 @@ use fogfun_core::value::message::Message;
 use fogfun_kafka::pair::{Pair, PairConfig};
 
 use super::parcel::{Parcel, key_of};
-use super::{FlinkConfig, FunctionsLeft, LaggingBoards, order};
+use super::{FlinkConfig, order};
 
 mod answers;
 mod guard;

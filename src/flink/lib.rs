@@ -25,6 +25,7 @@ fogfun_core::tiny_limits_in_tests!();
 pub mod files;
 mod gateway;
 pub mod parcel;
+pub mod reader;
 pub mod serve;
 pub mod topics;
 
@@ -33,11 +34,13 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::connector::format::Format;
 use fogfun_core::connector::moving::GATEWAY;
-use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, Opening};
+use fogfun_core::connector::probe::{PeerProbe, Purpose};
+use fogfun_core::connector::{BrokerAddress, Connector, ConnectorConfig, ConnectorRole, Opening};
 use fogfun_core::limits::Limit;
 use fogfun_core::remote::config::{EndpointConfig, RetryPolicy};
 use fogfun_core::remote::extension::NamedZone;
 use fogfun_core::value::TypeName;
+use fogfun_core::value::credentials::TlsFiles;
 use fogfun_kafka::config::{Cluster, Egress, KafkaConfig, Role};
 pub use gateway::outdated;
 
@@ -76,6 +79,13 @@ pub struct Deployment {
     pub retry: RetryPolicy,
     /// The time zone that the module names.
     pub zone: Option<NamedZone>,
+}
+
+/// All that keeps an application from running on Flink.
+#[derive(Debug, thiserror::Error)]
+#[error("The application cannot run on Flink:\n- {}", obstacles.join("\n- "))]
+pub struct UnfitForFlink {
+    pub obstacles: Vec<String>,
 }
 
 /// Where records enter and leave.
@@ -123,12 +133,6 @@ impl FlinkConfig {
 
     pub fn topic_out(&self) -> String {
         topic_out(&self.name)
-    }
-
-    /// An egress for each of the two topics, with which `doctor` probes them. A node may keep another `name`.
-    pub fn probes(&self, name: Option<&str>) -> [Arc<KafkaConfig>; 2] {
-        let named = self.named(name.unwrap_or(&self.name));
-        [named.topic_in(), named.topic_out()].map(|topic| probe(&self.cluster, topic))
     }
 }
 
@@ -182,15 +186,24 @@ impl ConnectorConfig for FlinkConfig {
     fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector> {
         Box::new(gateway::Gateway::new(now, self, opening))
     }
+
+    fn tls_files(&self) -> Option<&TlsFiles> {
+        self.cluster.tls.as_ref()
+    }
+
+    fn brokers(&self) -> Vec<BrokerAddress> {
+        self.cluster.bootstrap.clone()
+    }
+
+    /// Probes each of the two topics as an egress. A node that has begun to move keeps the name of that time.
+    fn probes(self: Arc<Self>, purpose: Purpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
+        let Purpose::Doctor(status) = purpose else { return Vec::new() };
+        let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
+        let named = self.named(kept.unwrap_or(&self.name));
+        let topics = [named.topic_in(), named.topic_out()];
+        topics.into_iter().flat_map(|topic| probe(&self.cluster, topic).probes(purpose, seed)).collect()
+    }
 }
-
-/// The parcel by which the shell of a cluster tells the gateway which boards could not go on with a move.
-#[derive(Debug)]
-pub struct LaggingBoards(pub Vec<String>);
-
-/// The parcel by which the gateway tells the shell that the node calls no function any more.
-#[derive(Debug)]
-pub struct FunctionsLeft;
 
 /// What `fogfun flink move` tells the gateway, as the names of triggers.
 pub mod order {

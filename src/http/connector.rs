@@ -3,6 +3,7 @@
 //! The connector runs on every worker, and a record goes to the owner of its target, which also stores the
 //! target's idempotency keys. As in StateFun's playground, replies and fetchable records are not durable.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use embassy_time::Instant;
@@ -10,8 +11,8 @@ use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::id::RepeatKey;
 use fogfun_core::connector::io::Parcel;
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Outgoing, Residence, SendError, Taken,
-    WorkerApi,
+    Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Outgoing, Residence, SendError, StandIn,
+    Taken, WorkerApi,
 };
 use fogfun_core::remote::config::Served;
 use fogfun_core::value::message::Headers;
@@ -78,6 +79,18 @@ impl ConnectorConfig for HttpConfig {
 
     fn flow_name(&self) -> &str {
         "http"
+    }
+
+    fn http_port(&self) -> Option<SocketAddr> {
+        Some(self.listen)
+    }
+
+    fn sockets_max(&self) -> usize {
+        1
+    }
+
+    fn stand_in(&self, free_port: Option<SocketAddr>) -> StandIn {
+        StandIn::Other(Arc::new(Self { listen: free_port.unwrap_or(self.listen), ..self.clone() }))
     }
 }
 

@@ -19,6 +19,7 @@ pub mod client;
 pub mod config;
 pub mod connector;
 pub mod egress;
+pub mod reader;
 pub mod server;
 
 /// A request's or an answer's body, in one piece.

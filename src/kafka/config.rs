@@ -1,8 +1,8 @@
 //! The settings of a Kafka ingress or egress.
 
-use std::fmt;
 use std::path::PathBuf;
 
+pub use fogfun_core::connector::BrokerAddress;
 use fogfun_core::connector::format::Format;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
@@ -56,19 +56,6 @@ pub struct Cluster {
     pub client_id: String,
     pub tls: Option<TlsFiles>,
     pub login: Option<Login>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BrokerAddress {
-    pub host: String,
-    pub port: u16,
-}
-
-impl fmt::Display for BrokerAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { host, port } = self;
-        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
-    }
 }
 
 #[derive(Clone, Debug)]

@@ -27,23 +27,31 @@ pub mod pair;
 mod probe;
 mod producer;
 mod quota;
+pub mod reader;
 mod sasl;
 mod topics;
 pub mod values;
 pub mod wire;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use brokers::Brokers;
-use config::{KafkaConfig, Role};
+use config::{Ingress, KafkaConfig, LATEST, Role, Start};
 use embassy_time::Instant;
 use fogfun_core::admin::WorkerStatus;
-use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, Opening};
+use fogfun_core::connector::probe::{PeerProbe, Purpose};
+use fogfun_core::connector::{
+    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, NOT_AN_EGRESS, Opening, Outgoing, Source,
+    StandIn,
+};
 use fogfun_core::remote::config::Served;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
 pub use probe::{PrepareError, Probe, Unusable, Usable};
-pub use producer::{RecordError, producer_record, shown_record};
+pub use producer::{RecordError, producer_record};
+use serde_json::json;
 pub use topics::{NewTopic, PreparedTopic, TopicRefusal};
 
 impl ConnectorConfig for KafkaConfig {
@@ -121,6 +129,66 @@ impl ConnectorConfig for KafkaConfig {
         for topic in self.topics_read() {
             status.offsets.push((self.home_id().to_owned(), values::topic_number(&topic.name)));
         }
+    }
+
+    fn tls_files(&self) -> Option<&TlsFiles> {
+        self.cluster.tls.as_ref()
+    }
+
+    fn brokers(&self) -> Vec<BrokerAddress> {
+        self.cluster.bootstrap.clone()
+    }
+
+    fn sources(&self) -> Vec<Source<'_>> {
+        let sources = self.topics_read().iter().map(|topic| Source {
+            topic: &topic.name,
+            format: topic.format,
+            value_type: topic.value_type.as_ref(),
+            targets: &topic.targets,
+        });
+        sources.collect()
+    }
+
+    fn describe(&self) -> Vec<(&'static str, serde_json::Value)> {
+        let mut entries = Vec::new();
+        for Source { topic, format, value_type, targets } in self.sources() {
+            let targets: Vec<_> = targets.iter().map(TypeName::as_str).collect();
+            let entry =
+                json!({"topic": topic, "targets": targets, "format": format.name(), "valueType": value_type});
+            entries.push(("kafkaTopics", entry));
+        }
+        if let Role::Egress(egress) = &self.role {
+            let entry =
+                json!({"id": self.name.as_str(), "topic": egress.topic, "format": egress.format.name()});
+            entries.push(("kafkaEgresses", entry));
+        }
+        entries
+    }
+
+    fn login(&self) -> Option<String> {
+        let user = self.cluster.login.as_ref().map_or("", |login| &login.user);
+        Some(format!("{user}@{}", self.place()))
+    }
+
+    fn probes(self: Arc<Self>, purpose: Purpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
+        let probe = Probe::new(self, seed);
+        vec![Box::new(match purpose {
+            Purpose::Login => probe,
+            Purpose::Doctor(_) => probe.with_rights(),
+        })]
+    }
+
+    /// An ingress reads without a group, from the end of its topics.
+    fn stand_in(&self, _: Option<SocketAddr>) -> StandIn {
+        let Role::Ingress(ingress) = &self.role else { return StandIn::Printer };
+        let ingress = Ingress { group: None, start: Start::Time(LATEST), ..ingress.clone() };
+        StandIn::Other(Arc::new(Self { role: Role::Ingress(ingress), ..self.clone() }))
+    }
+
+    fn show(&self, value: &Outgoing<'_>) -> Result<(String, Vec<u8>), String> {
+        let Role::Egress(egress) = &self.role else { return Err(NOT_AN_EGRESS.to_owned()) };
+        let (topic, record) = producer::shown_record(egress, value).map_err(|error| error.to_string())?;
+        Ok((topic.into(), record))
     }
 }
 

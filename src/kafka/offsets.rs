@@ -5,6 +5,7 @@
 //! unused under another id, the node refuses to start until the module says `storedAs` or `ignoreOffsetsOf`.
 
 use std::any::Any;
+use std::sync::Arc;
 
 use fogfun_core::admin::WorkerStatus;
 use fogfun_core::connector::{ConnectorConfig, KeptKeys, Leftover, Retired, Stored};
@@ -19,9 +20,7 @@ pub fn retire(leftover: Leftover<'_>) -> Retired {
     if unused.topics.is_empty() {
         return Retired::of_outbox(leftover);
     }
-    let module: Vec<&KafkaConfig> =
-        leftover.module.iter().filter_map(|config| (&**config as &dyn Any).downcast_ref()).collect();
-    unused.refusals = refusals(&module, &unused.topics);
+    unused.refusals = refusals(leftover.module, &unused.topics);
     Retired { kept: Some(Box::new(unused)), ..Retired::of_outbox(leftover) }
 }
 
@@ -79,13 +78,15 @@ pub fn describe_gap(missed: i64) -> String {
 }
 
 /// Returns why a module must not start while these ids have offsets in the topics with these numbers.
-pub fn refusals(module: &[&KafkaConfig], stored: &[(String, u64)]) -> Vec<String> {
+pub fn refusals(module: &[Arc<dyn ConnectorConfig>], stored: &[(String, u64)]) -> Vec<String> {
+    let module: Vec<&KafkaConfig> =
+        module.iter().filter_map(|config| (&**config as &dyn Any).downcast_ref()).collect();
     let mut refusals = Vec::new();
     for (id, number) in stored {
         if module.iter().any(|config| config.home_id() == id && config.read(*number).is_some()) {
             continue;
         }
-        for config in module {
+        for config in &module {
             let is_unanswered = |topic: &&Topic| topic.ignored.iter().all(|ignored| ignored.as_str() != id);
             let Some(Topic { name: topic, .. }) = config.read(*number).filter(is_unanswered) else {
                 continue;

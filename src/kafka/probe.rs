@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
+use fogfun_core::connector::moving::GATEWAY;
+use fogfun_core::connector::probe::{Grade, PeerProbe, Verdict};
 
 use super::BATCH_BYTES_MOST;
 use super::brokers::{Answer, Brokers};
@@ -50,11 +52,6 @@ impl Probe {
         Self { preparation: Some(Preparation::new(wanted)), ..self }
     }
 
-    pub fn handle_input(&mut self, input: ConnectorInput) {
-        self.brokers.handle_input(NOW, input);
-        self.take_answers();
-    }
-
     fn take_answers(&mut self) {
         while let Some(answer) = self.brokers.poll_answer() {
             match (answer, &mut self.preparation) {
@@ -64,39 +61,6 @@ impl Probe {
                 _ => {}
             }
         }
-    }
-
-    /// The probe has ended when it has no requests, and awaits no answer.
-    pub fn take_requests(&mut self) -> Vec<SocketRequest> {
-        let brokers = &mut self.brokers;
-        brokers.channels.values_mut().for_each(|channel| channel.throttled_until = None);
-        brokers.advance(NOW);
-        brokers.channels.range_mut(0..).for_each(|(_, channel)| channel.open(&mut brokers.sockets));
-        if brokers.with_rights && brokers.failure().is_none() {
-            let config = Arc::clone(&brokers.sockets.config);
-            match &config.role {
-                Role::Egress(_) if self.has_producer_id => {}
-                Role::Egress(_) => brokers.ask_for_producer_id(NOW),
-                Role::Ingress(ingress) => {
-                    if let (Some(group), None) = (&ingress.group, self.group_rights) {
-                        brokers.ask_for_group_rights(NOW, group);
-                    }
-                }
-            }
-        }
-        while let Some(preparation) = &mut self.preparation
-            && let Some((id, request)) = preparation.next_request(&self.brokers)
-        {
-            self.brokers.ask(NOW, id, request);
-            // A request that fails as it is sent has its answer at once.
-            self.take_answers();
-        }
-        std::mem::take(&mut self.brokers.sockets.requests)
-    }
-
-    pub fn awaits(&self, connection: ConnectionNumber) -> bool {
-        let mut channels = self.brokers.channels.values();
-        channels.any(|channel| channel.number() == Some(connection) && channel.asked().is_some())
     }
 
     /// Why a broker does not answer, or refuses the login. A missing topic is no failure.
@@ -152,6 +116,70 @@ impl Probe {
         topics.map(move |(name, _)| format!("the user lacks the right {operation:?} on the topic `{name}`"))
     }
 }
+
+impl PeerProbe for Probe {
+    fn take_requests(&mut self) -> Vec<SocketRequest> {
+        let brokers = &mut self.brokers;
+        brokers.channels.values_mut().for_each(|channel| channel.throttled_until = None);
+        brokers.advance(NOW);
+        brokers.channels.range_mut(0..).for_each(|(_, channel)| channel.open(&mut brokers.sockets));
+        if brokers.with_rights && brokers.failure().is_none() {
+            let config = Arc::clone(&brokers.sockets.config);
+            match &config.role {
+                Role::Egress(_) if self.has_producer_id => {}
+                Role::Egress(_) => brokers.ask_for_producer_id(NOW),
+                Role::Ingress(ingress) => {
+                    if let (Some(group), None) = (&ingress.group, self.group_rights) {
+                        brokers.ask_for_group_rights(NOW, group);
+                    }
+                }
+            }
+        }
+        while let Some(preparation) = &mut self.preparation
+            && let Some((id, request)) = preparation.next_request(&self.brokers)
+        {
+            self.brokers.ask(NOW, id, request);
+            // A request that fails as it is sent has its answer at once.
+            self.take_answers();
+        }
+        std::mem::take(&mut self.brokers.sockets.requests)
+    }
+
+    fn handle_input(&mut self, input: ConnectorInput) {
+        self.brokers.handle_input(NOW, input);
+        self.take_answers();
+    }
+
+    fn awaits(&self, connection: ConnectionNumber) -> bool {
+        let mut channels = self.brokers.channels.values();
+        channels.any(|channel| channel.number() == Some(connection) && channel.asked().is_some())
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        let place = self.brokers.sockets.config.cluster.place();
+        Some(format!("There is no connection to Kafka at {place}: {}", self.failure()?))
+    }
+
+    fn verdict(self: Box<Self>) -> Verdict {
+        let config = Arc::clone(&self.brokers.sockets.config);
+        let (text, grade) = match self.finish() {
+            Ok(Usable { brokers, warnings }) if warnings.is_empty() => {
+                (format!("reached all brokers ({brokers}) and topics"), Grade::Ok)
+            }
+            Ok(Usable { warnings, .. }) => (warnings.join("; "), Grade::Warn { advice: ADVICE_FOR_RIGHTS }),
+            Err(error) if config.name == GATEWAY => {
+                (error.to_string(), Grade::Fail { advice: ADVICE_FOR_GATEWAY })
+            }
+            Err(error) => (error.to_string(), Grade::Fail { advice: ADVICE }),
+        };
+        let text = format!("{}: {text}", config.cluster.place());
+        Verdict { check: format!("kafka {}", config.name), text, grade }
+    }
+}
+
+const ADVICE: &str = "correct module.yaml, or Kafka's listeners, topics or rights. The node waits for it";
+const ADVICE_FOR_RIGHTS: &str = "grant that right at Kafka (docs/reference/kafka.md)";
+const ADVICE_FOR_GATEWAY: &str = "run `fogfun flink files`, which creates the topics, or correct module.yaml, or Kafka's listeners or rights";
 
 /// All that keeps a connector from working with a Kafka.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

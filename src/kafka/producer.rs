@@ -36,7 +36,8 @@ mod record;
 
 use lane::{Lane, Need};
 use record::Record;
-pub use record::{RecordError, partition_of, producer_record, shown_record};
+pub(crate) use record::shown_record;
+pub use record::{RecordError, partition_of, producer_record};
 
 pub(super) struct Producer {
     name: TypeName,

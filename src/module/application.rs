@@ -12,9 +12,8 @@ use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::Served;
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::{TypeName, TypedValue};
-use fogfun_core::wiring::RESERVED_NAMESPACE;
-use fogfun_core::wiring::{Binding, Wiring};
-use fogfun_http::config::{HttpRole, Targets};
+use fogfun_core::wiring::{Binding, RESERVED_NAMESPACE, Wiring};
+use fogfun_http::config::{HttpConfig, HttpRole, Targets};
 use fogfun_http::server::request::Functions;
 use fogfun_mqtt::config::Role;
 use smol_str::SmolStr;
@@ -26,9 +25,8 @@ use super::suggest;
 mod bind;
 mod dry_run;
 mod flink;
+mod obstacles;
 mod wiring;
-
-pub use flink::UnfitForFlink;
 
 /// The Rust part of an application: functions, routers and operations. Its `module.yaml` declares the
 /// ingresses and egresses.
@@ -146,6 +144,8 @@ pub struct Application {
     pub operations: BTreeMap<TypeName, Arc<dyn AsyncOperation>>,
     /// Whether this is a dry run, in which no result leaves the node.
     pub is_dry: bool,
+    /// Why an application with a gateway cannot move to Flink.
+    pub flink_obstacles: Vec<String>,
 }
 
 impl Deref for Application {
@@ -180,10 +180,7 @@ impl Application {
         application.check_targets(&mut report);
         application.check_renames(&mut report);
         application.egresses = application.connectors_of(Direction::Out);
-        let outline = application.flink.is_some().then(|| application.outline());
-        if let Some((flink, outline)) = application.specification.flink.as_mut().zip(outline) {
-            Arc::make_mut(&mut flink.config).outline = outline;
-        }
+        application.outline_for_gateway();
         report.finish(application)
     }
 
@@ -302,18 +299,20 @@ impl Application {
                 }
             }
         }
-        for kafka in self.kafka.iter().filter(|kafka| !self.routers.contains_key(&kafka.name)) {
-            for topic in kafka.spec.items_of("topics").iter().filter(|it| it.items_of("targets").is_empty()) {
+        let with_topics = self.others.iter().filter(|other| !other.sources().is_empty());
+        for ingress in with_topics.filter(|ingress| !self.routers.contains_key(ingress.name())) {
+            for topic in ingress.spec.items_of("topics").iter().filter(|it| it.items_of("targets").is_empty())
+            {
                 let message = format!(
                     "records of this topic go nowhere: it has no `targets`, and the application binds no router of `{}`",
-                    kafka.name
+                    ingress.name()
                 );
                 report.add(topic.begin(), message, "list `targets` in the topic's entry".to_owned());
             }
         }
         let binds_nothing = self.functions.is_empty() && self.namespaces.is_empty();
         if binds_nothing {
-            for http in &self.http {
+            for http in self.others.iter().filter_map(|other| other.downcast::<HttpConfig>()) {
                 if matches!(&http.role, HttpRole::Ingress(ingress) if ingress.targets == Targets::Every) {
                     let message =
                         format!("records of `{}` go nowhere: the module has no functions", http.name);
@@ -428,7 +427,7 @@ impl fmt::Debug for Application {
         f.debug_struct("Application")
             .field("sessions", &self.at_brokers)
             .field("endpoints", &self.endpoints)
-            .field("http", &self.http)
+            .field("others", &self.others)
             .field("functions", &self.functions.keys().collect::<Vec<_>>())
             .field("namespaces", &self.namespaces.keys().collect::<Vec<_>>())
             .field("routers", &self.routers.keys().collect::<Vec<_>>())

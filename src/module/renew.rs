@@ -12,6 +12,8 @@ use fogfun_mqtt::client::session;
 use fogfun_store::Base;
 use fogfun_store::part::Part;
 
+use crate::protocols::PROTOCOLS;
+
 /// Advances the message ids of key groups that went back in time, far beyond any that may have been used
 /// since, and further each time. Also makes their sessions start clean, and ends those of the listener's
 /// clients. Otherwise new records would be taken for duplicates. A gateway to Flink waits for the operator.
@@ -34,7 +36,8 @@ pub fn renew(
         let key = PHASE_KEY.to_vec();
         if group == PHASE_KEY.group()
             && reader.get(&key, &mut value)?
-            && let Some(value) = fogfun_flink::outdated(&value)
+            && let Some(protocol) = PROTOCOLS.iter().find(|protocol| protocol.owns(&PHASE_KEY))
+            && let Some(value) = protocol.outdated(&value).map_err(BaseError::Conflict)?
         {
             encode_record(&mut records, &key, Some(&value));
         }

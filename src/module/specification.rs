@@ -20,9 +20,10 @@ use super::declared::{FileUse, NamedFile};
 use super::error::{LoadErrors, Report, Source, Span};
 use super::fields::{self, Fields};
 use super::kinds::{
-    KINDS, Specification, TIME_KIND, TimeSettings, check_files_of_http_egress, merge_wiring, read_zone_file,
-    separate_ids, share_broker, twice,
+    KINDS, Specification, TIME_KIND, TimeSettings, kind_names, merge_wiring, read_zone_file, share_broker,
+    twice,
 };
+use super::protocols::PROTOCOLS;
 use super::yaml::{self, Value, Yaml};
 use super::{endpoint, suggest, translate};
 
@@ -60,7 +61,9 @@ impl Specification {
         {
             documents = translate::modern(only, &mut report);
         }
-        separate_ids(&mut documents, &mut report);
+        for protocol in PROTOCOLS {
+            protocol.adjust(&mut documents, &mut report);
+        }
         // Schedules need the module's time zone, wherever its document stands.
         let is_of_time = |document: &&Yaml| document.find("kind").and_then(Yaml::text) == Some(TIME_KIND);
         let (of_time, others): (Vec<_>, Vec<_>) = documents.iter().partition(is_of_time);
@@ -74,7 +77,10 @@ impl Specification {
         module.check_client_ids(&mut report);
         module.check_ports(&mut report);
         module.check_endpoints(&mut report);
-        module.check_stored_ids(&mut report);
+        let declared = module.declared();
+        for protocol in PROTOCOLS {
+            protocol.check(&declared, &mut report);
+        }
         module.warnings = report.take_warnings();
         // Use the default board until `with_board`. Its warnings are discarded, since it may not apply.
         let unheard = &mut Report::new(Arc::clone(&module.source));
@@ -158,14 +164,10 @@ impl Specification {
             Arc::make_mut(&mut metrics.config).password = Some(password);
         }
         self.check_files_of_listener(read, &mut report);
-        for files in self.kafka.iter().map(|it| &it.files).chain(self.flink.iter().map(|it| &it.files)) {
-            // Only checks the files: each connection reads its own.
-            read_password(files, read, &mut report);
-        }
         for endpoint in &mut self.endpoints {
             endpoint::read_files(endpoint, read, &mut report);
         }
-        self.others.iter().for_each(|other| check_files_of_http_egress(other, read, &mut report));
+        self.others.iter().chain(&self.gateway).for_each(|other| other.check_files(read, &mut report));
         self.others.iter_mut().for_each(|other| read_zone_file(other, read, &mut report));
         self.warnings.extend(report.take_warnings());
         report.finish(self)
@@ -203,13 +205,19 @@ impl Specification {
             report.add(kind_node.place, message, help);
             return;
         }
-        let Some(known) = KINDS.iter().find(|known| known.name == kind.as_str()) else {
-            let help = suggest::help(kind.as_str(), KINDS.iter().map(|known| known.name));
-            report.add(kind_node.place, format!("unknown kind `{kind}`"), help);
+        let kind = kind.as_str();
+        let names = kind_names();
+        if !names.contains(&kind) {
+            report.add(kind_node.place, format!("unknown kind `{kind}`"), suggest::help(kind, names));
             return;
-        };
-        if let Some(spec) = spec.filter(|spec| spec.value != Value::Broken) {
+        }
+        let Some(spec) = spec.filter(|spec| spec.value != Value::Broken) else { return };
+        if let Some(known) = KINDS.iter().find(|known| known.name == kind) {
             (known.read)(spec, self, report);
+        } else if let Some(protocol) = PROTOCOLS.iter().find(|protocol| protocol.kinds().contains(&kind))
+            && let Some(read) = protocol.read(kind, spec, report)
+        {
+            self.add(kind, read, report);
         }
     }
 
@@ -275,15 +283,13 @@ impl Specification {
     }
 
     fn check_ports(&self, report: &mut Report) {
-        for (index, http) in self.http.iter().enumerate() {
-            for earlier in self.http.iter().take(index) {
-                let ours = http.listen;
-                let theirs = earlier.listen;
+        for (index, (http, ours)) in self.declared_ports().enumerate() {
+            for (earlier, theirs) in self.declared_ports().take(index) {
                 let same_address =
                     ours.ip() == theirs.ip() || ours.ip().is_unspecified() || theirs.ip().is_unspecified();
                 if same_address && ours.port() == theirs.port() {
-                    let first = &earlier.name;
-                    let second = &http.name;
+                    let first = earlier.name();
+                    let second = http.name();
                     let port = ours.port();
                     let message = format!("`{first}` and `{second}` listen on the same port {port}");
                     let help = format!("the first is in {}", report.line(earlier.place(&["port"])));

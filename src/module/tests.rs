@@ -17,6 +17,7 @@ mod endpoints;
 mod entities;
 mod http_egress;
 mod http_requests;
+mod kafka;
 mod kafka_offsets;
 mod pasted;
 mod schedules;
@@ -367,9 +368,9 @@ fn the_reference_shows_what_loads() {
             "io.statefun.endpoints.v2/http\nspec: {{transport: {{type: io.statefun.transports.v1/{name}, nothing-like-it: 1}}}}"
         )
     };
-    let specs = super::kinds::KINDS.iter().map(|kind| {
-        assert!(reference.contains(&format!("`{}`", kind.name)), "the reference lacks {}", kind.name);
-        format!("{}\nspec: {{nothing-like-it: 1}}", kind.name)
+    let specs = super::kinds::kind_names().into_iter().map(|kind| {
+        assert!(reference.contains(&format!("`{kind}`")), "the reference lacks {kind}");
+        format!("{kind}\nspec: {{nothing-like-it: 1}}")
     });
     let specs: Vec<_> = specs.collect();
     let entity = "fogfun.mqtt.v1/egress\nspec: {topic: a, homeAssistant: {nothing-like-it: 1}}".to_owned();

@@ -7,12 +7,13 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SocketRequest};
 use fogfun_core::connector::{
-    Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing,
-    SendError, WorkerApi,
+    BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, NOT_AN_EGRESS, Opening,
+    Outgoing, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
 
 use super::client::session::{RecoveredSession, Session, SessionOutput};
@@ -86,6 +87,23 @@ impl ConnectorConfig for SessionConfig {
 
     fn addressees(&self, undecoded: &Envelope) -> Vec<Address> {
         recorded::addressees(self, undecoded)
+    }
+
+    fn tls_files(&self) -> Option<&TlsFiles> {
+        self.broker.tls.as_ref()
+    }
+
+    fn brokers(&self) -> Vec<BrokerAddress> {
+        let address = BrokerAddress { host: self.broker.host.clone(), port: self.broker.port };
+        if self.has_session() { vec![address] } else { Vec::new() }
+    }
+
+    fn has_session(&self) -> bool {
+        !self.broker.is_listener()
+    }
+
+    fn sockets_max(&self) -> usize {
+        usize::from(self.has_session())
     }
 }
 

@@ -164,18 +164,15 @@ impl Application {
     }
 
     fn note_addresses(&mut self, module: &Specification) {
-        let mqtt = module.at_brokers.iter().map(|session| (&session.broker.host, session.broker.port));
-        let kafka = module.kafka_clusters().into_iter().flat_map(|(_, cluster)| &cluster.bootstrap);
-        let mut brokers = mqtt.chain(kafka.map(|address| (&address.host, address.port)));
-        self.local_broker = brokers.find(|(host, _)| is_this_machine(host)).map(|(_, port)| port);
+        self.local_broker = module.brokers().iter().find(|it| is_this_machine(&it.host)).map(|it| it.port);
         if let Some(listener) = &module.listener {
             self.has_local_listener = listener.is_loopback();
             self.ports.push(listener.port);
             self.ports
                 .extend(listener.tls.as_ref().map(|tls| tls.port).filter(|port| *port != listener.port));
         }
-        let open = module.http.iter().filter(|http| !http.listen.ip().is_loopback());
-        self.ports.extend(open.map(|http| http.listen.port()));
+        let open = module.http_ports().into_iter().filter(|(_, address)| !address.ip().is_loopback());
+        self.ports.extend(open.map(|(_, address)| address.port()));
     }
 
     fn add_login(&mut self, source: &ModuleFile, whole: &str, boards: &[Facts]) -> Result<(), Failure> {

@@ -2,7 +2,6 @@
 
 use fogfun_core::remote::config::Served;
 use fogfun_http::config::{Dialect, HttpConfig, HttpRole, Targets};
-use fogfun_kafka::config::KafkaConfig;
 use fogfun_mqtt::config::{Format, IdPart, IdSource, Subscription};
 use serde_json::Value;
 
@@ -10,14 +9,6 @@ use serde_json::Value;
 pub(super) fn record(subscription: &Subscription) -> String {
     let topic = subscription.pattern.example();
     format!("{topic} {}", payload(&topic, subscription.format, Some(&subscription.id)))
-}
-
-/// Returns a command that sends a record to `kafka`, if that is an ingress.
-pub(super) fn kcat(kafka: &KafkaConfig) -> Option<String> {
-    let topic = kafka.topics_read().first()?;
-    let payload = payload(&topic.name, topic.format, None);
-    let place = kafka.cluster.place();
-    Some(format!("echo 'kitchen:{payload}' | kcat -P -K: -b {place} -t {}", topic.name))
 }
 
 /// Returns a command that sends a record to `http`, if that is an ingress of FogFun's own kind.
@@ -42,7 +33,7 @@ pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
         .then(|| format!("curl -d your_field=1 http://{place}{path}/{function}/kitchen{method}"))
 }
 
-fn payload(topic: &str, format: Format, id: Option<&IdSource>) -> String {
+pub(super) fn payload(topic: &str, format: Format, id: Option<&IdSource>) -> String {
     match format {
         Format::Number => "21.5".to_owned(),
         Format::Text | Format::Raw => "hello".to_owned(),
@@ -85,19 +76,7 @@ fn add_field(mut json: &mut Value, pointer: &str) {
 
 #[cfg(test)]
 mod tests {
-    use fogfun_module::Specification;
-
     use super::*;
-
-    #[test]
-    fn a_kafka_ingress_gets_a_record_with_a_key_in_its_format() {
-        let yaml = "kind: io.statefun.kafka.v1/ingress\n\
-                    spec: {id: a/in, address: 'k:1', topics: [{topic: t, format: json, targets: [a/f]}]}\n---\n\
-                    kind: io.statefun.kafka.v1/egress\nspec: {id: a/out, address: 'k:1', topic: out}";
-        let module = Specification::parse("m", yaml, &|_| None).unwrap();
-        let commands: Vec<_> = module.kafka.iter().filter_map(|kafka| kcat(kafka)).collect();
-        assert_eq!(commands, [r#"echo 'kitchen:{"your_field": 1}' | kcat -P -K: -b k:1 -t t"#]);
-    }
 
     #[test]
     fn only_a_topic_of_temperatures_gets_a_temperature() {

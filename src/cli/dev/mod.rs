@@ -22,6 +22,7 @@ mod debugger;
 mod edits;
 mod examples;
 mod files;
+mod hints;
 mod keyboard;
 mod mode;
 mod node;
@@ -33,7 +34,6 @@ use std::path::Path;
 use std::time::Instant;
 
 use fogfun_core::admin::wording::with_data;
-use fogfun_http::egress::EgressConfig;
 use fogfun_module::{BoardProfile, Module, Specification, without_origins};
 use fogfun_storage::dev_mark;
 
@@ -161,11 +161,8 @@ impl Runner<'_> {
             ));
         }
         if self.mode == Mode::Undecided {
-            for (_, egress) in specification.of_kind::<EgressConfig>() {
-                print(&format!(
-                    "`{}` sends real HTTP requests. Give --dry-run to only print them.",
-                    egress.name
-                ));
+            for egress in hints::http_egresses(&specification) {
+                print(&format!("`{egress}` sends real HTTP requests. Give --dry-run to only print them."));
             }
         }
         self.records.connect(&specification, self.mode)?;

@@ -23,6 +23,7 @@ use smol::channel::Sender;
 use super::broker::TemporaryBroker;
 use super::console::Console;
 use super::examples;
+use super::hints::KafkaHints;
 use super::mode::Mode;
 use super::watched::Watched;
 use crate::cli::load::is_this_machine;
@@ -43,11 +44,7 @@ pub(super) struct Records {
     clocks: Vec<Arc<SchedulesConfig>>,
     /// A command that sends a record to the first HTTP ingress.
     webhook: Option<String>,
-    /// The topics that the module's Kafka ingresses and egresses name.
-    kafka_topics: Vec<String>,
-    has_kafka: bool,
-    /// A command that sends a record to the first Kafka ingress.
-    kcat: Option<String>,
+    kafka: KafkaHints,
     is_prompt_due: bool,
 }
 
@@ -78,7 +75,9 @@ impl Records {
         }
         brokers.extend(listener_as_broker(specification));
         let running = brokers.iter().find(|broker| !self.is_temporary(broker) && is_running(broker));
-        running.map(Broker::place).or_else(|| Some(specification.kafka_clusters().first()?.1.place()))
+        let connectors = specification.connectors();
+        let other = connectors.iter().find(|config| !config.has_session() && !config.brokers().is_empty());
+        running.map(Broker::place).or_else(|| other.map(|config| config.place()))
     }
 
     /// Replaces the clients by one for the listener and one for each broker. Starts missing local brokers.
@@ -90,11 +89,8 @@ impl Records {
         self.connections.clear();
         self.is_prompt_due = true;
         self.clocks = specification.of_kind().into_iter().map(|(_, config)| config).collect();
-        self.webhook = specification.http.iter().find_map(|http| examples::webhook(http));
-        self.kafka_topics =
-            specification.kafka.iter().flat_map(|it| it.topics()).map(str::to_owned).collect();
-        self.has_kafka = !specification.kafka.is_empty();
-        self.kcat = specification.kafka.iter().find_map(|kafka| examples::kcat(kafka));
+        self.webhook = specification.of_kind().iter().find_map(|(_, http)| examples::webhook(http));
+        self.kafka = KafkaHints::of(specification, mode);
         if mode == Mode::DryRun {
             self.prepare_dry_run(specification);
             return Ok(());
@@ -132,11 +128,8 @@ impl Records {
     }
 
     fn prepare_dry_run(&mut self, specification: &Specification) {
-        // These commands would reach the service.
+        // This command would reach the service.
         self.webhook = None;
-        self.kcat = None;
-        self.kafka_topics.clear();
-        self.has_kafka = specification.kafka.iter().any(|kafka| !kafka.topics_read().is_empty());
         self.dry_topics.clear();
         for session in specification.mqtt() {
             let Role::Ingress { subscriptions } = &session.role else { continue };
@@ -160,12 +153,12 @@ impl Records {
                     "To send a record over HTTP, run in another terminal, for example:\n    {command}"
                 ));
             }
-            if let Some(command) = &self.kcat {
+            if let Some(command) = &self.kafka.kcat {
                 print(&format!(
                     "To send a record to Kafka, run in another terminal, for example:\n    {command}"
                 ));
             }
-            if self.has_kafka {
+            if self.kafka.has_records {
                 print("Kafka's records are not shown here. `fogfun why` shows what a function got and sent.");
             }
             if let Some(name) = self.schedule_names().first() {
@@ -240,7 +233,7 @@ impl Records {
             connection.subscriptions.iter().any(|subscription| subscription.pattern.captures(topic).is_some())
         };
         let Some(connection) = self.connections.iter().find(subscribes) else {
-            if self.kafka_topics.iter().any(|known| known == topic) {
+            if self.kafka.topics.iter().any(|known| known == topic) {
                 return Err(format!(
                     "`{topic}` is a Kafka topic; write to it with a Kafka client, such as kcat"
                 ));

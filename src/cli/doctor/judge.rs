@@ -4,17 +4,10 @@ use std::path::Path;
 
 use fogfun_advice::judgement;
 use fogfun_advice::metrics::{HostSensors, THROTTLED_FLAGS};
-use fogfun_core::admin::AlarmKind;
-use fogfun_core::admin::sentences::connection_cause;
-use fogfun_core::admin::{Platform, Status};
-use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::moving::GATEWAY;
+use fogfun_core::admin::{AlarmKind, Platform, Status};
 use fogfun_host::connections::broker_probe::Broker;
 use fogfun_host::connections::mqtt_client::ClientError;
 use fogfun_host::ram;
-use fogfun_http::egress::{BodyFormat, Cause, EgressConfig, Outcome};
-use fogfun_kafka::config::KafkaConfig;
-use fogfun_kafka::{Unusable, Usable};
 use fogfun_module::BoardProfile;
 use fogfun_mqtt::client::reason::describe_connack;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig};
@@ -218,54 +211,6 @@ pub(super) fn descriptors(
         (_, Some(text)) => Finding::warn(name, text, format!("{raise}, or lower `connectionsMax`")),
         (Some(max), None) => Finding::ok(name, format!("{max}, {needed} are needed")),
         (None, None) => Finding::ok(name, "no limit"),
-    }
-}
-
-/// `probed` is the number of brokers, or what is wrong.
-pub(super) fn kafka(config: &KafkaConfig, probed: Result<Usable, Unusable>) -> Finding {
-    let name = format!("kafka {}", config.name);
-    let place = config.place();
-    match probed {
-        Ok(Usable { brokers, warnings }) if warnings.is_empty() => {
-            Finding::ok(&name, format!("{place}: reached all brokers ({brokers}) and topics"))
-        }
-        Ok(Usable { warnings, .. }) => {
-            let advice = "grant that right at Kafka (docs/reference/kafka.md)";
-            Finding::warn(&name, format!("{place}: {}", warnings.join("; ")), advice)
-        }
-        Err(error) => {
-            let advice = match config.name == GATEWAY {
-                true => {
-                    "run `fogfun flink files`, which creates the topics, or correct module.yaml, or Kafka's listeners or rights"
-                }
-                false => "correct module.yaml, or Kafka's listeners, topics or rights. The node waits for it",
-            };
-            Finding::fail(&name, format!("{place}: {error}"), advice)
-        }
-    }
-}
-
-pub(super) fn http_egress(config: &EgressConfig, probed: Outcome) -> Finding {
-    let name = format!("http {}", config.name);
-    let place = config.place();
-    match probed {
-        Outcome::Taken if config.format == BodyFormat::Influx => {
-            Finding::ok(&name, format!("{place}: takes an empty batch"))
-        }
-        Outcome::Taken => Finding::ok(&name, format!("{place}: connected; path and login were not tried")),
-        Outcome::Failed(failure) if failure.cause.is_refusal() => {
-            let advice = "correct the egress's `url`, unless the server only objects to the empty batch";
-            Finding::warn(&name, format!("{place}: to an empty batch, {}", failure.text), advice)
-        }
-        Outcome::Failed(failure) => {
-            let advice =
-                "check that the server is running, and the egress's `url` and login. Results wait for it";
-            let cause = match failure.cause {
-                Cause::Unreachable => connection_cause(&failure.text, &place),
-                _ => &failure.text,
-            };
-            Finding::fail(&name, format!("{place}: {cause}"), advice)
-        }
     }
 }
 

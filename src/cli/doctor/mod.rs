@@ -8,15 +8,14 @@ mod writes;
 
 use std::path::Path;
 
-use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording::with_data_in;
-use fogfun_core::admin::{AdminRequest, FlinkStatus, Status};
+use fogfun_core::admin::{AdminRequest, AlarmKind, FlinkStatus, Status, WorkerStatus};
+use fogfun_core::connector::probe::Purpose;
 use fogfun_host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
-use fogfun_host::connections::{broker_probe, kafka_probe};
-use fogfun_host::http::egress;
+use fogfun_host::connections::{broker_probe, probe};
+use fogfun_host::drivers::DRIVERS;
 use fogfun_host::node::start;
 use fogfun_host::sensors;
-use fogfun_http::egress::{EgressConfig, REQUESTS_MAX};
 use fogfun_module::{BoardProfile, Specification};
 use fogfun_process::clock;
 use fogfun_process::platform::platform;
@@ -167,21 +166,22 @@ fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
     findings
 }
 
-/// Logs in at each MQTT broker and at Kafka, and tries the server of each HTTP egress.
+/// Logs in at each MQTT broker, and lets the other connectors and their drivers try their peers.
 fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Finding> {
     let mut findings = Vec::new();
     for session in &specification.at_brokers {
         findings.extend(judge::broker(session, &broker_probe::probe(session)));
     }
-    let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
-    let gateway = specification.flink.iter().flat_map(|flink| flink.probes(kept));
-    for kafka in specification.kafka.iter().map(|kafka| kafka.config.clone()).chain(gateway) {
-        findings.push(judge::kafka(&kafka, kafka_probe::examine(&kafka)));
+    for config in specification.connectors() {
+        for mut each in config.probes(Purpose::Doctor(status), fastrand::u64(..)) {
+            probe::run(&mut *each);
+            findings.push(each.verdict().into());
+        }
     }
     // Flink's two topics are probed one by one, mostly with the same finding.
     findings.dedup();
-    for (_, config) in specification.of_kind::<EgressConfig>() {
-        findings.push(judge::http_egress(&config, egress::probe(&config)));
+    for examine in DRIVERS.iter().filter_map(|driver| driver.examine) {
+        findings.extend(examine(specification).into_iter().map(Finding::from));
     }
     findings
 }
@@ -269,8 +269,9 @@ fn offsets(specification: &Specification, status: &Status) -> Vec<Finding> {
         let advice = "the node does not start with this module";
         findings.push(Finding::fail("offsets", refusal.as_str(), advice));
     }
-    let has_ingress = specification.kafka.iter().any(|kafka| !kafka.topics_read().is_empty());
-    if has_ingress && status.is_standby() {
+    let mut of_module = WorkerStatus::default();
+    specification.connectors().iter().for_each(|config| config.add_status(&mut of_module));
+    if !of_module.offsets.is_empty() && status.is_standby() {
         findings
             .push(Finding::ok("offsets", "not compared with the module: only the active board can do that"));
     }
@@ -292,7 +293,7 @@ fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<F
 /// Names what Flink cannot run of a module with its document. Only a running node says if it has moved.
 fn for_flink(specification: &Specification, status: &Status) -> Vec<Finding> {
     let has_left = status.flink().is_some_and(FlinkStatus::has_left);
-    let obstacles = specification.flink.iter().flat_map(|_| specification.obstacles_in_documents());
+    let obstacles = specification.gateway.iter().flat_map(|_| specification.obstacles_in_documents());
     let finding = |text| match has_left {
         true => Finding::fail("flink", text, "the node has moved, and does not start with this module"),
         false => Finding::warn("flink", text, "a move is refused, and a moved node does not start with this"),
@@ -321,17 +322,14 @@ fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
         let how = platform().unless_contained(" (see `ss -ltnp`)");
         format!("stop the program that has the port{how}, or choose another `port`")
     };
-    specification
-        .http
-        .iter()
-        .map(|http| of(http.name.as_str(), http.listen, advice))
-        .chain(listener)
-        .collect()
+    let http =
+        specification.http_ports().into_iter().map(|(name, address)| of(name.as_str(), address, advice));
+    http.chain(listener).collect()
 }
 
 /// Sockets that a module may have open at the same time.
 fn connections(specification: &Specification) -> u64 {
     let endpoints = specification.endpoints.iter().map(|endpoint| u64::from(endpoint.transport.pool_size));
-    let requests = specification.of_kind::<EgressConfig>().len() * REQUESTS_MAX;
-    (specification.at_brokers.len() + specification.http.len() + requests) as u64 + endpoints.sum::<u64>()
+    let of_connectors: usize = specification.connectors().iter().map(|config| config.sockets_max()).sum();
+    of_connectors as u64 + endpoints.sum::<u64>()
 }

@@ -4,11 +4,14 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use fogfun_core::admin::{FlinkStatus, FlinkStep, Status};
 use fogfun_flink::files::{self, MODULE, Serving};
 use fogfun_flink::{Deployment, Edge, next_name, topics};
-use fogfun_host::connections::kafka_probe::prepare_topic;
+use fogfun_host::connections::probe;
+use fogfun_kafka::config::KafkaConfig;
+use fogfun_kafka::{NewTopic, PrepareError, PreparedTopic, Probe};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::platform::platform;
 use fogfun_storage::files::read_small_text;
@@ -281,6 +284,13 @@ fn measure_offset(
 
 /// How often the node is asked for its time (chosen).
 const CLOCK_READINGS: usize = 5;
+
+/// Creates the topic of an egress if it is missing, and otherwise finds out how it is set up.
+fn prepare_topic(config: &Arc<KafkaConfig>, wanted: NewTopic) -> Result<PreparedTopic, PrepareError> {
+    let mut preparation = Probe::new(Arc::clone(config), fastrand::u64(..)).with_topic(wanted);
+    probe::run(&mut preparation);
+    preparation.finish_topic()
+}
 
 #[cfg(test)]
 mod tests {

@@ -14,6 +14,7 @@ use std::task::Poll;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::server;
+use fogfun_flink::UnfitForFlink;
 use fogfun_flink::serve::{Endpoint, Exchange, Next};
 use fogfun_host::event::Event;
 use fogfun_host::http::client::HttpClient;
@@ -21,7 +22,7 @@ use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody}
 use fogfun_host::operator::alarms::Alarms;
 use fogfun_http::server::answer;
 use fogfun_http::server::request::{Refusal, refuse_pages};
-use fogfun_module::{Application, UnfitForFlink};
+use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::notify::Supervisor;
 use fogfun_process::{clock, signals};

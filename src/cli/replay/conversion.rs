@@ -13,15 +13,14 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::format::{DecodeError, Format, JSON_TYPENAME, RECORD_TYPENAME};
+use fogfun_core::connector::{ConnectorConfig, Source};
 use fogfun_core::journal::{Event, Refusal};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::{Address, Builtin, TypedValue, Value};
 use fogfun_core::wiring::Wiring;
 use fogfun_journal::recording::Recording;
-use fogfun_kafka::config::{KafkaConfig, Topic};
 use fogfun_module::Application;
 use fogfun_mqtt::config::{Retained, SessionConfig, Subscription};
 use fogfun_mqtt::connector::recorded::decode_again;
@@ -43,7 +42,7 @@ pub(super) struct Conversion<'a> {
 #[derive(Clone, Copy)]
 enum Reader<'a> {
     Mqtt(&'a Subscription),
-    Kafka(&'a Topic),
+    Other(Source<'a>),
 }
 
 type Converted = Result<Envelope, (Refusal, String)>;
@@ -92,9 +91,9 @@ impl<'a> Conversion<'a> {
                 let takes =
                     |it: &&Subscription| it.targets.contains(function_type) && it.pattern.matches(topic);
                 readers.extend(session.subscriptions().iter().filter(takes).map(Reader::Mqtt));
-            } else if !is_mqtt && let Some(kafka) = any.downcast_ref::<KafkaConfig>() {
-                let takes = |it: &&Topic| it.targets.contains(function_type) && it.name == topic;
-                readers.extend(kafka.topics_read().iter().filter(takes).map(Reader::Kafka));
+            } else if !is_mqtt {
+                let takes = |it: &Source<'_>| it.targets.contains(function_type) && it.topic == topic;
+                readers.extend(ingress.sources().into_iter().filter(takes).map(Reader::Other));
             }
         }
         if let Some(route) = header(record, "route") {
@@ -169,7 +168,7 @@ impl<'a> Reader<'a> {
     fn settings(self) -> (&'a str, Format, Option<&'a str>) {
         match self {
             Self::Mqtt(it) => (&it.pattern.text, it.format, it.value_type.as_deref()),
-            Self::Kafka(it) => (&it.name, it.format, it.value_type.as_deref()),
+            Self::Other(it) => (it.topic, it.format, it.value_type.map(|name| name.as_str())),
         }
     }
 
@@ -191,9 +190,9 @@ impl<'a> Reader<'a> {
     fn decode(self, record: &Envelope, payload: Bytes) -> Result<Envelope, DecodeError> {
         match self {
             Self::Mqtt(subscription) => decode_again(subscription, record, payload),
-            Self::Kafka(Topic { format, value_type, .. }) => {
-                let corrected = format.check(&payload, value_type.as_deref())?;
-                let value = format.decode(&corrected.unwrap_or(payload), value_type.clone())?;
+            Self::Other(Source { format, value_type, .. }) => {
+                let corrected = format.check(&payload, value_type.map(|name| name.as_str()))?;
+                let value = format.decode(&corrected.unwrap_or(payload), value_type.cloned())?;
                 Ok(Envelope { value, ..record.clone() })
             }
         }
@@ -202,7 +201,7 @@ impl<'a> Reader<'a> {
     fn method(self) -> Option<&'a str> {
         match self {
             Self::Mqtt(subscription) => subscription.method.as_deref(),
-            Self::Kafka(_) => None,
+            Self::Other(_) => None,
         }
     }
 }

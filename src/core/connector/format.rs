@@ -46,6 +46,16 @@ pub enum Format {
 }
 
 impl Format {
+    /// The name in `module.yaml`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Raw => "raw",
+            Self::Text => "text",
+            Self::Json => "json",
+            Self::Number => "number",
+        }
+    }
+
     /// Checks the size of a payload that has arrived, and its syntax if it is JSON. Returns a corrected
     /// payload if it needs one.
     #[inline]

@@ -21,6 +21,7 @@
 //! docs/internals/decisions/0018-one-seam-for-connectors.md the reasons.
 
 pub mod addressed;
+mod answers;
 pub mod format;
 pub mod id;
 pub mod io;
@@ -28,17 +29,21 @@ pub mod ledger;
 mod leftover;
 mod message_id;
 pub mod moving;
+pub mod probe;
 pub mod queue;
 mod worker_api;
 
 use std::any::Any;
 use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub use answers::{BrokerAddress, Source, StandIn};
 use embassy_time::Instant;
 use io::{ConnectorInput, Parcel, SessionStart};
 pub use leftover::{KeptKeys, Leftover, Retired};
 pub use message_id::MessageId;
+use probe::{PeerProbe, Purpose};
 pub use worker_api::*;
 
 use crate::admin::{ConnectorStatus, WorkerStatus};
@@ -46,9 +51,11 @@ use crate::remote::config::Served;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
+use crate::value::credentials::TlsFiles;
 use crate::value::{Address, TypeName};
 
-/// The settings of one ingress or egress.
+/// The settings of one ingress or egress. The worker, the shell and the commands ask them all that depends
+/// on the kind. Only the first four methods have no default.
 pub trait ConnectorConfig: Any + Debug + Send + Sync {
     /// The `id` in `module.yaml`.
     fn name(&self) -> &TypeName;
@@ -124,6 +131,69 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// Adds what the connector stores to its worker's status. `doctor` compares another module with that.
     fn add_status(&self, _status: &mut WorkerStatus) {}
+
+    /// The files for TLS, which `check` loads.
+    fn tls_files(&self) -> Option<&TlsFiles> {
+        None
+    }
+
+    /// Checks the content of a secret file that the document names. The error follows the file's name.
+    fn check_secret(&self, _secret: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// The brokers that must be the same for all boards of a cluster, and so cannot be on `localhost`.
+    fn brokers(&self) -> Vec<BrokerAddress> {
+        Vec::new()
+    }
+
+    /// Whether a login takes over a session at the peer. In a cluster, the connector then gets the first
+    /// bytes of a connection only after a check that this board still leads.
+    fn has_session(&self) -> bool {
+        false
+    }
+
+    /// The address at which the connector serves HTTP. A follower passes its clients on to the leader.
+    fn http_port(&self) -> Option<SocketAddr> {
+        None
+    }
+
+    /// The sockets for which `doctor` reserves file descriptors.
+    fn sockets_max(&self) -> usize {
+        0
+    }
+
+    /// The topics of an ingress whose records have the header `offset`. `replay` decodes those anew.
+    fn sources(&self) -> Vec<Source<'_>> {
+        Vec::new()
+    }
+
+    /// The entries for `check --describe`, each with the name of its list. They must contain no secret.
+    fn describe(&self) -> Vec<(&'static str, serde_json::Value)> {
+        Vec::new()
+    }
+
+    /// Names peer and user, if the boards of a cluster compare whether their [probes](Self::probes) log in.
+    /// The connector then reports [`Reached`](io::SocketRequest::Reached).
+    fn login(&self) -> Option<String> {
+        None
+    }
+
+    fn probes(self: Arc<Self>, _purpose: Purpose<'_>, _seed: u64) -> Vec<Box<dyn PeerProbe>> {
+        Vec::new()
+    }
+
+    /// A connector with an [HTTP port](Self::http_port) gets a `free_port`, since a service may have its own.
+    fn stand_in(&self, _free_port: Option<SocketAddr>) -> StandIn {
+        if self.role() == ConnectorRole::Egress { StandIn::Printer } else { StandIn::Same }
+    }
+
+    /// The topic and the payload that a dry run prints for a value, or why the egress cannot send it.
+    fn show(&self, value: &Outgoing<'_>) -> Result<(String, Vec<u8>), String> {
+        let value = &value.envelope.value;
+        let text = format::Format::Text.encode(value);
+        Ok((self.name().to_string(), text.map_or_else(|_| value.bytes().to_vec(), |text| text.to_vec())))
+    }
 }
 
 /// What a connector is to the rest of the module. All but an ingress have an outbox, which the worker bounds.

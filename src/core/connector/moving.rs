@@ -113,6 +113,14 @@ pub struct Census {
     pub received: u64,
 }
 
+/// The parcel by which the shell of a cluster tells the gateway which boards could not go on with a move.
+#[derive(Debug)]
+pub struct LaggingBoards(pub Vec<String>);
+
+/// The parcel by which the gateway tells the shell that the node calls no function any more.
+#[derive(Debug)]
+pub struct FunctionsLeft;
+
 /// The type of a message that goes to the gateway in place of its target, which becomes its caller. The
 /// bytes are those of an unsent message.
 pub const RELAYED: &str = "fogfun.types/relayed";

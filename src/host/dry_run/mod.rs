@@ -9,20 +9,20 @@
 //! | an HTTP egress | the egress, whose server prints each request instead of performing it |
 //! | a listener, metrics, a gateway to Flink | nothing |
 //!
+//! Apart from MQTT, each connector chooses its own [`StandIn`].
+//!
 //! Invariant: no part that could publish a record, store a session or report an offset is opened.
 
 mod stand_in;
 mod subscriber;
 
-use std::any::Any;
 use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};
-use fogfun_http::config::HttpConfig;
-use fogfun_kafka::config::{KafkaConfig, LATEST, Role, Start};
+use fogfun_core::connector::{ConnectorConfig, StandIn};
+use fogfun_core::value::TypeName;
 use fogfun_module::Application;
 use fogfun_process::logger::printable;
 use fogfun_process::{NoThread, spawn_thread};
@@ -48,26 +48,19 @@ pub fn prepare(application: &mut Application) -> Result<(), NoFreePort> {
 }
 
 fn replace_other(config: &Arc<dyn ConnectorConfig>) -> Result<Arc<dyn ConnectorConfig>, NoFreePort> {
-    let any: &dyn Any = &**config;
-    if let Some(kafka) = any.downcast_ref::<KafkaConfig>() {
-        return Ok(replace_kafka(kafka.clone()));
-    }
-    let Some(http) = any.downcast_ref::<HttpConfig>() else { return Ok(Arc::clone(config)) };
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
-    let listen = free.map_err(|source| NoFreePort { name: http.name.to_string(), source })?;
-    print(&format!("In this dry run, `{}` listens at http://{listen}", http.name));
-    Ok(Arc::new(HttpConfig { listen, ..http.clone() }))
+    let free_port = config.http_port().map(|_| free_port(config.name())).transpose()?;
+    Ok(match config.stand_in(free_port) {
+        StandIn::Same => Arc::clone(config),
+        StandIn::Other(other) => other,
+        StandIn::Printer => Arc::new(StandInConfig::Printer(Arc::clone(config))),
+    })
 }
 
-fn replace_kafka(mut kafka: KafkaConfig) -> Arc<dyn ConnectorConfig> {
-    match &mut kafka.role {
-        Role::Egress(egress) => Arc::new(StandInConfig::KafkaEgress(kafka.name, egress.clone())),
-        Role::Ingress(ingress) => {
-            ingress.group = None;
-            ingress.start = Start::Time(LATEST);
-            Arc::new(kafka)
-        }
-    }
+fn free_port(name: &TypeName) -> Result<SocketAddr, NoFreePort> {
+    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
+    let listen = free.map_err(|source| NoFreePort { name: name.to_string(), source })?;
+    print(&format!("In this dry run, `{name}` listens at http://{listen}"));
+    Ok(listen)
 }
 
 pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
@@ -117,6 +110,7 @@ pub struct NoFreePort {
 
 #[cfg(test)]
 mod tests {
+    use fogfun_kafka::config::{KafkaConfig, LATEST, Role, Start};
     use fogfun_module::{Module, Specification};
 
     use super::*;

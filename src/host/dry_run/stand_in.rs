@@ -26,7 +26,8 @@ use fogfun_mqtt::publish::ReceivedPublish;
 #[derive(Debug)]
 pub(super) enum StandInConfig {
     Mqtt(Declared<SessionConfig>),
-    KafkaEgress(TypeName, fogfun_kafka::config::Egress),
+    /// An egress of another kind.
+    Printer(Arc<dyn ConnectorConfig>),
 }
 
 /// A parcel from the subscriber of an ingress. Its other parcels are each a [`Publish`].
@@ -51,14 +52,14 @@ impl ConnectorConfig for StandInConfig {
     fn name(&self) -> &TypeName {
         match self {
             Self::Mqtt(session) => &session.name,
-            Self::KafkaEgress(name, _) => name,
+            Self::Printer(egress) => egress.name(),
         }
     }
 
     fn role(&self) -> ConnectorRole {
         match self {
             Self::Mqtt(session) => session.role(),
-            Self::KafkaEgress(..) => ConnectorRole::Egress,
+            Self::Printer(_) => ConnectorRole::Egress,
         }
     }
 
@@ -140,9 +141,8 @@ impl Connector for StandIn {
                     .map_err(|error| SendError::Unfit(error.to_string()))?;
                 show("out", &record.topic, &record.payload, worker);
             }
-            StandInConfig::KafkaEgress(_, egress) => {
-                let (topic, record) = fogfun_kafka::shown_record(egress, &value)
-                    .map_err(|error| SendError::Unfit(error.to_string()))?;
+            StandInConfig::Printer(egress) => {
+                let (topic, record) = egress.show(&value).map_err(SendError::Unfit)?;
                 show("out", &topic, &record, worker);
             }
         }

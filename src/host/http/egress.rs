@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fogfun_core::connector::format::Format;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};
+use fogfun_core::connector::probe::Verdict;
 use fogfun_core::remote::call::CallFailure;
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::url::Url;
@@ -26,6 +27,7 @@ use fogfun_http::client::{Failure, redirect};
 use fogfun_http::egress::{
     Answered, BodyFormat, Cause, EgressConfig, Filled, Mask, OWN_HEADERS, Outcome, REQUESTS_MAX, Request,
 };
+use fogfun_module::Specification;
 use fogfun_process::clock::wall_ms;
 use fogfun_process::inbox::Inbox;
 use fogfun_storage::files::read_small;
@@ -52,9 +54,13 @@ pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     })
 }
 
+pub(crate) fn examine(module: &Specification) -> Vec<Verdict> {
+    module.of_kind::<EgressConfig>().iter().map(|(_, config)| config.verdict(&probe(config))).collect()
+}
+
 /// Tries an egress for `doctor`, without giving its server a record. It connects, and with `format: influx`
 /// it sends an empty batch, which also tests the URL and the login.
-pub fn probe(config: &Arc<EgressConfig>) -> Outcome {
+fn probe(config: &Arc<EgressConfig>) -> Outcome {
     let executor = Rc::new(LocalExecutor::new());
     let egress = Egress::new(Arc::clone(config), &executor, &Arc::new(Inbox::default()));
     smol::block_on(executor.run(async {

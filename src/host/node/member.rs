@@ -46,20 +46,17 @@ use super::snapshot::Source;
 use super::start::{self, Services, Start};
 use super::threads::{self, StoreJob, StorePath};
 use super::{closing, readiness};
-use crate::clock_file;
 use crate::cluster::copy::{self, Copier};
 use crate::cluster::key::ClusterKey;
-use crate::cluster::member::MemberInbox;
-use crate::cluster::member::{MemberThread, Names, Order, Wiring};
+use crate::cluster::member::{MemberInbox, MemberThread, Names, Order, Wiring};
 use crate::cluster::{outside, replace};
-use crate::compute;
 use crate::connections::listener::Ports;
 use crate::connections::listener::relay::Relay;
 use crate::connections::relay_probe::{Relayed, probe};
 use crate::http::ingress::relay::HttpRelay;
 use crate::operator::{admin, page};
 use crate::programs::Programs;
-use crate::sensors;
+use crate::{clock_file, compute, sensors};
 
 /// The cluster options of this board.
 pub struct ClusterOptions {
@@ -321,7 +318,7 @@ impl Board {
 
     /// Tests the ports of the active board to which this board passes clients on. Never returns.
     async fn probe_relays(&self) -> Result<Option<Lead>, String> {
-        if self.application.listener.is_none() && self.application.http.is_empty() {
+        if self.application.listener.is_none() && self.application.http_ports().is_empty() {
             return std::future::pending().await;
         }
         let look = || {
@@ -397,5 +394,5 @@ impl Board {
 
 /// The name and the address of each of the module's HTTP ports.
 fn http_ports(application: &Application) -> Vec<(String, SocketAddr)> {
-    application.http.iter().map(|port| (port.name.as_str().to_owned(), port.listen)).collect()
+    application.http_ports().into_iter().map(|(name, address)| (name.as_str().to_owned(), address)).collect()
 }

@@ -11,11 +11,11 @@ use fogfun_cluster::MemberInput;
 use fogfun_cluster::peer_info::Fault;
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminRequest};
-use fogfun_core::connector::io::Parcel;
-use fogfun_core::connector::moving::GATEWAY;
+use fogfun_core::connector::ConnectorRole;
+use fogfun_core::connector::io::{ConnectorIndex, Parcel};
+use fogfun_core::connector::moving::{GATEWAY, LaggingBoards};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_engine::Delivery;
-use fogfun_flink::{FlinkConfig, LaggingBoards};
 use fogfun_module::Application;
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_mqtt::listener::io::Input;
@@ -24,8 +24,7 @@ use fogfun_storage::files::hash;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
-use crate::cluster::member::MemberInbox;
-use crate::cluster::member::Order;
+use crate::cluster::member::{MemberInbox, Order};
 use crate::connections::listener::input_event;
 use crate::event::Event;
 use crate::operator::admin;
@@ -85,7 +84,8 @@ pub(super) fn watch_versions(
     orders: &Arc<Inbox<Order>>,
 ) {
     let listener = module.of_kind::<ListenerConfig>().pop().map(|(connector, _)| connector);
-    let gateway = module.of_kind::<FlinkConfig>().pop().map(|(connector, _)| connector);
+    let gateway =
+        module.connectors().iter().position(|it| it.role() == ConnectorRole::Gateway).map(ConnectorIndex);
     let main = Arc::clone(main);
     let orders = Arc::clone(orders);
     let task = async move {

@@ -19,12 +19,12 @@ use fogfun_core::backoff::ticks;
 use fogfun_core::connector::io::{
     ClockSource, ConnectionNumber, ConnectorInput, Notice, Parcel, SocketRequest,
 };
+use fogfun_core::connector::moving::FunctionsLeft;
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_engine::leadership_check::LeadershipCheck;
 use fogfun_engine::{Delivery, Engine};
-use fogfun_flink::FunctionsLeft;
 use fogfun_journal::Journal;
 use fogfun_module::Application;
 use fogfun_process::clock::{self, Clock};
@@ -45,8 +45,7 @@ use super::usage::Usage;
 use super::watchdog::Watchdog;
 use super::{operations, snapshot};
 use crate::clock_file;
-use crate::cluster::member::MemberInbox;
-use crate::cluster::member::Order;
+use crate::cluster::member::{MemberInbox, Order};
 use crate::compute::Compute;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::listener::relay::Relay;
@@ -54,10 +53,9 @@ use crate::connections::listener::{self, Ports};
 use crate::connections::network::Network;
 use crate::connections::reactor::Reactor;
 use crate::connections::session_cleanup::SessionCleanup;
-use crate::dry_run;
+use crate::drivers::DRIVERS;
 use crate::event::{Event, Paths};
 use crate::http::client::HttpClient;
-use crate::http::{egress, ingress};
 use crate::node::wall_clock::WallClockReader;
 use crate::notes::WorkerNotes;
 use crate::operator::alarms::Alarms;
@@ -72,10 +70,6 @@ use crate::programs::Programs;
 pub const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 /// The time after [`STOP_TIME_MAX`] in which workers may still report that they have stopped.
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
-
-/// The driver of each kind of ingress or egress. Connections to brokers are in [`Network`].
-const DRIVERS: &[fn(&DriverStart<'_>) -> Box<dyn ConnectorDriver>] =
-    &[ingress::start, egress::start, dry_run::start];
 
 pub struct ShellConfig {
     /// The worker that owns each session.
@@ -136,6 +130,8 @@ pub struct Shell {
     /// `None` if this thread always waits in smol's reactor, because it has drivers or calls URLs.
     reactor: Option<Rc<Reactor>>,
     network: Network,
+    /// For each connector, whether its login takes over a session at its peer.
+    has_session: Vec<bool>,
     session_cleanup: SessionCleanup,
     http: HttpClient,
     programs: Programs,
@@ -219,8 +215,9 @@ impl Shell {
         let node = DriverStart { application, boot: config.boot, executor: &executor, inbox, http_ports };
         let relay = config.member.as_ref().map(|member| Arc::clone(&member.relay));
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
-        let drivers = DRIVERS.iter().map(|start| start(&node)).chain(listener).collect();
+        let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener).collect();
         let attempts = Some(vec![Attempt::UnderWay; application.at_brokers.len()]);
+        let has_session = application.connectors().iter().map(|config| config.has_session()).collect();
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = clock.now() + ticks(clock::CLOCK_PROOF_INTERVAL);
         let wall_clock = application.follows_clock().then(|| WallClockReader::new(config.data.as_deref()));
@@ -233,6 +230,7 @@ impl Shell {
             store,
             reactor,
             network,
+            has_session,
             session_cleanup: SessionCleanup::new(relay),
             http,
             programs,
@@ -476,8 +474,8 @@ impl Shell {
     }
 
     fn on_network(&mut self, now: Instant, connector: ConnectorIndex, input: ConnectorInput) {
-        let is_mqtt = connector.0 < self.config.application.at_brokers.len();
-        if self.config.member.is_some() && is_mqtt && self.leadership_check.holds(connector, &input) {
+        let has_session = self.has_session[connector.0];
+        if self.config.member.is_some() && has_session && self.leadership_check.holds(connector, &input) {
             return self.confirm(now, Some(connector), PendingAction::Input { connector, input });
         }
         self.take_from_network(now, connector, input);

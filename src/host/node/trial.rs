@@ -14,20 +14,21 @@ use fogfun_cluster::peer_info::Fault;
 use fogfun_core::admin::FaultKind;
 use fogfun_core::admin::wording::without_error_number;
 use fogfun_core::connector::ConnectorConfig;
+use fogfun_core::connector::probe::Purpose;
 use fogfun_core::remote::url::Server;
-use fogfun_kafka::config::KafkaConfig;
 use fogfun_module::{Declared, Specification};
 use fogfun_mqtt::codec::Connect;
 use fogfun_mqtt::config::SessionConfig;
 use fogfun_process::detach;
 
 use crate::connections::mqtt_client::{ClientError, Dialer};
-use crate::connections::{dial, kafka_probe, network};
+use crate::connections::{dial, network, probe};
 
 /// The brokers and endpoints that a board probes.
 pub(super) struct Prober {
     logins: Vec<Login>,
-    kafka: Vec<Declared<KafkaConfig>>,
+    /// The connectors that have a login and probes of their own.
+    others: Vec<Arc<dyn ConnectorConfig>>,
     servers: BTreeSet<Server>,
 }
 
@@ -54,7 +55,7 @@ impl Prober {
         }
         Arc::new(Self {
             logins,
-            kafka: module.kafka.clone(),
+            others: module.connectors().into_iter().filter(|config| config.login().is_some()).collect(),
             servers: module.endpoints.iter().filter_map(|it| it.config.url.server()).collect(),
         })
     }
@@ -64,20 +65,17 @@ impl Prober {
     pub(super) fn count_sessions(self: &Arc<Self>, report: impl FnOnce(usize) + Send + 'static) {
         let prober = Arc::clone(self);
         let count = move || {
-            let all = 0..prober.logins.len() + prober.kafka.len();
+            let all = 0..prober.logins.len() + prober.others.len();
             report(concurrently(all, |index| prober.served(index)).iter().sum());
         };
         detach(count);
     }
 
-    /// Probes one of the logins, or after those one of Kafka's connectors. Returns its number of sessions.
+    /// Probes one of the logins, or after those another connector. Returns its number of sessions.
     fn served(&self, index: usize) -> Option<usize> {
         match self.logins.get(index) {
             Some(login) => smol::block_on(login.probe("trial")).ok().map(|()| login.sessions),
-            None => kafka_probe::run(&self.kafka[index - self.logins.len()].config)
-                .failure()
-                .is_none()
-                .then_some(1),
+            None => obstacle_of(&self.others[index - self.logins.len()]).is_none().then_some(1),
         }
     }
 
@@ -90,26 +88,30 @@ impl Prober {
     ) {
         let prober = Arc::clone(self);
         let find = move || {
-            let count = if with_brokers { prober.logins.len() + prober.kafka.len() } else { 0 };
+            let count = if with_brokers { prober.logins.len() + prober.others.len() } else { 0 };
             let brokers = concurrently(0..count, |index| prober.broker_obstacle(index));
             report([brokers, concurrently(&prober.servers, endpoint_obstacle)].concat());
         };
         detach(find);
     }
 
-    /// Probes like [`served`](Self::served), but each login at Kafka only for its first connector.
+    /// Probes like [`served`](Self::served), but each other login only for its first connector.
     fn broker_obstacle(&self, index: usize) -> Option<Fault> {
         let Some(index) = index.checked_sub(self.logins.len()) else { return self.logins[index].obstacle() };
-        let login =
-            |it: &KafkaConfig| (it.place(), it.cluster.login.as_ref().map(|login| login.user.clone()));
-        let kafka = &self.kafka[index];
-        if self.kafka[..index].iter().any(|earlier| login(earlier) == login(kafka)) {
+        let config = &self.others[index];
+        if self.others[..index].iter().any(|earlier| earlier.login() == config.login()) {
             return None;
         }
-        let probe = kafka_probe::run(&kafka.config);
-        let text = format!("There is no connection to Kafka at {}: {}", kafka.place(), probe.failure()?);
-        Some(Fault::new(FaultKind::NoBroker, &text))
+        Some(Fault::new(FaultKind::NoBroker, &obstacle_of(config)?))
     }
+}
+
+/// Runs the probes of a connector, and returns why this board cannot use its peer.
+fn obstacle_of(config: &Arc<dyn ConnectorConfig>) -> Option<String> {
+    Arc::clone(config).probes(Purpose::Login, fastrand::u64(..)).into_iter().find_map(|mut each| {
+        probe::run(&mut *each);
+        each.obstacle()
+    })
 }
 
 impl Login {

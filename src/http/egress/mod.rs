@@ -43,11 +43,16 @@ mod stamp;
 mod tally;
 mod template;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use embassy_time::Instant;
-use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, Opening};
+use fogfun_core::admin::sentences::connection_cause;
+use fogfun_core::connector::probe::{Grade, Verdict};
+use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, Opening, StandIn};
 use fogfun_core::value::TypeName;
+use fogfun_core::value::credentials::TlsFiles;
+use serde_json::json;
 
 pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
 pub use self::lanes::REQUESTS_MAX;
@@ -80,5 +85,62 @@ impl ConnectorConfig for EgressConfig {
 
     fn follows_clock(&self) -> bool {
         self.format == BodyFormat::Influx || self.give_up_after.is_some()
+    }
+
+    fn tls_files(&self) -> Option<&TlsFiles> {
+        (self.tls.ca.is_some() || self.tls.client.is_some()).then_some(&self.tls)
+    }
+
+    fn check_secret(&self, secret: &str) -> Result<(), String> {
+        Self::check_secret(secret).map_err(|error| error.to_string())
+    }
+
+    fn sockets_max(&self) -> usize {
+        REQUESTS_MAX
+    }
+
+    /// Has only the shapes of the path and the headers, because their texts may contain secrets.
+    fn describe(&self) -> Vec<(&'static str, serde_json::Value)> {
+        let headers: Vec<_> =
+            self.headers.iter().map(|(name, value)| json!([name.as_str(), value.shape()])).collect();
+        let entry = json!({
+            "id": self.name.as_str(),
+            "format": self.format.name(),
+            "path": self.url.path().shape(),
+            "headers": headers,
+        });
+        vec![("httpEgresses", entry)]
+    }
+
+    /// The driver prints each request instead of performing it.
+    fn stand_in(&self, _: Option<SocketAddr>) -> StandIn {
+        StandIn::Same
+    }
+}
+
+impl EgressConfig {
+    /// Judges the driver's attempt to reach the server, for `doctor`.
+    pub fn verdict(&self, probed: &Outcome) -> Verdict {
+        let place = self.place();
+        let (text, grade) = match probed {
+            Outcome::Taken if self.format == BodyFormat::Influx => {
+                ("takes an empty batch".to_owned(), Grade::Ok)
+            }
+            Outcome::Taken => ("connected; path and login were not tried".to_owned(), Grade::Ok),
+            Outcome::Failed(failure) if failure.cause.is_refusal() => {
+                let advice = "correct the egress's `url`, unless the server only objects to the empty batch";
+                (format!("to an empty batch, {}", failure.text), Grade::Warn { advice })
+            }
+            Outcome::Failed(failure) => {
+                let advice =
+                    "check that the server is running, and the egress's `url` and login. Results wait for it";
+                let cause = match failure.cause {
+                    Cause::Unreachable => connection_cause(&failure.text, &place),
+                    _ => &failure.text,
+                };
+                (cause.to_owned(), Grade::Fail { advice })
+            }
+        };
+        Verdict { check: format!("http {}", self.name), text: format!("{place}: {text}"), grade }
     }
 }

@@ -37,7 +37,10 @@ pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValu
 }
 
 /// Returns the topic of a function's value and its record as `KEY:VALUE`, or why there is no record.
-pub fn shown_record(config: &Egress, outgoing: &Outgoing<'_>) -> Result<(SmolStr, Vec<u8>), RecordError> {
+pub(crate) fn shown_record(
+    config: &Egress,
+    outgoing: &Outgoing<'_>,
+) -> Result<(SmolStr, Vec<u8>), RecordError> {
     let (topic, record) = Record::of(config, 0, outgoing)?;
     let parts = [&record.key, &record.value].map(|bytes| bytes.as_deref().unwrap_or_default());
     Ok((topic, parts.join(&b':')))

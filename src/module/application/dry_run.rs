@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::state::key::Direction;
-use fogfun_http::config::HttpConfig;
 use fogfun_mqtt::config::SessionConfig;
 
 use super::Application;
@@ -25,14 +24,10 @@ impl Application {
             let config = replace_mqtt(&session);
             module.others.push(Declared { config, spec: session.spec, files: session.files });
         }
-        let ports = module.of_kind::<HttpConfig>();
-        for (http, (_, replaced)) in module.http.iter_mut().zip(ports) {
-            http.config = replaced;
-        }
-        module.kafka.clear();
         module.listener = None;
         module.metrics = None;
-        module.flink = None;
+        module.gateway = None;
+        self.flink_obstacles.clear();
         self.egresses = self.connectors_of(Direction::Out);
         self.is_dry = true;
         Ok(())

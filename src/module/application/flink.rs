@@ -4,29 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::remote::call::EndpointIndex;
-use fogfun_core::remote::config::{OnFailure, RetryPolicy, Served};
+use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::value::TypeName;
-use fogfun_core::wiring::Binding;
-use fogfun_core::wiring::Wiring;
+use fogfun_core::wiring::{Binding, Wiring};
 use fogfun_flink::serve::{Endpoint, Functions};
-use fogfun_flink::{Deployment, Edge, Outline};
-use fogfun_schedule::SchedulesConfig;
+use fogfun_flink::{Deployment, Edge, FlinkConfig, Outline, UnfitForFlink};
+use fogfun_kafka::config::KafkaConfig;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Application;
-use crate::{BoardProfile, Specification};
+use crate::BoardProfile;
 
 impl Application {
     /// Describes the application as it runs on Flink. The error names all that cannot.
     pub fn deployment(&self) -> Result<Deployment, UnfitForFlink> {
         let mut outline = self.outline();
-        let (name, edge) = match &self.flink {
-            Some(flink) => (flink.name.clone(), Edge::Node(Arc::clone(&flink.config))),
+        let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {
+            Some((_, flink)) => (flink.name.clone(), Edge::Node(flink)),
             None => {
                 outline.obstacles.extend(self.needs_of_node());
-                let first = self.kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
+                let kafka: Vec<Arc<KafkaConfig>> = self.of_kind().into_iter().map(|(_, it)| it).collect();
+                let first = kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
                 let name = first.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-                (name, Edge::Kafka(self.kafka.iter().map(|kafka| Arc::clone(&kafka.config)).collect()))
+                (name, Edge::Kafka(kafka))
             }
         };
         if !outline.obstacles.is_empty() {
@@ -48,7 +48,18 @@ impl Application {
         Ok(Endpoint::new(Arc::clone(self) as _, self.deployment()?))
     }
 
-    pub(super) fn outline(&self) -> Outline {
+    /// Completes the settings of the gateway, once the functions are bound.
+    pub(super) fn outline_for_gateway(&mut self) {
+        let Some(mut gateway) = self.gateway.as_ref().and_then(|it| it.downcast::<FlinkConfig>()) else {
+            return;
+        };
+        let outline = self.outline();
+        self.flink_obstacles.clone_from(&outline.obstacles);
+        Arc::make_mut(&mut gateway.config).outline = outline;
+        self.specification.gateway = Some(gateway.erase());
+    }
+
+    fn outline(&self) -> Outline {
         let mut functions = self.target_functions();
         let mut namespaces = Vec::new();
         functions.retain(|target| !self.functions.contains_key(target));
@@ -89,38 +100,13 @@ impl Application {
     fn needs_of_node(&self) -> Vec<String> {
         let connectors = self.connectors();
         let others = connectors.iter().map(|config| config.name());
-        let others = others.filter(|name| self.kafka.iter().all(|kafka| kafka.name != **name));
+        let kafka = self.of_kind::<KafkaConfig>();
+        let others = others.filter(|name| kafka.iter().all(|(_, kafka)| kafka.name != **name));
         let mut needs: Vec<_> = others.map(|name| format!("`{name}`, which is not Kafka's,")).collect();
         needs.extend(self.routers.keys().map(|ingress| format!("the router of `{ingress}`")));
         needs.extend(self.operations.keys().map(|name| format!("the operation `{name}`")));
         needs.iter_mut().for_each(|need| *need += " needs a node: add a document `fogfun.flink.v1/cluster`");
         needs
-    }
-}
-
-impl Specification {
-    /// Names what Flink cannot run, as far as module.yaml alone shows it.
-    pub fn obstacles_in_documents(&self) -> Vec<String> {
-        let mut obstacles = Vec::new();
-        for (_, config) in self.of_kind::<SchedulesConfig>() {
-            obstacles
-                .extend(config.schedules.iter().filter(|schedule| schedule.id.is_none()).map(|schedule| {
-                let name = &schedule.name;
-                format!(
-                    "the schedule `{name}` has `ids: all`, but Flink cannot list ids: use delayed messages"
-                )
-            }));
-        }
-        for endpoint in self.endpoints.iter().filter(|endpoint| endpoint.on_failure == OnFailure::Block) {
-            let name = match &endpoint.functions {
-                Served::Function(name) => name.to_string(),
-                Served::Namespace(name) => format!("{name}/*"),
-            };
-            obstacles.push(format!(
-                "the endpoint of {name} has `onFailure: block`, which would stop the whole job"
-            ));
-        }
-        obstacles
     }
 }
 
@@ -131,11 +117,4 @@ impl Functions for Application {
             Binding::Embedded => None,
         }
     }
-}
-
-/// All that keeps an application from running on Flink.
-#[derive(Debug, thiserror::Error)]
-#[error("The application cannot run on Flink:\n- {}", obstacles.join("\n- "))]
-pub struct UnfitForFlink {
-    obstacles: Vec<String>,
 }

@@ -11,7 +11,7 @@ use fogfun_core::function::router::Router;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::NamedZone;
-use fogfun_core::state::key::{Key, Kind, kind_prefix};
+use fogfun_core::state::key::{Kind, kind_prefix};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_core::wiring::{Binding, WhenFull, Wiring};
@@ -20,7 +20,7 @@ use fogfun_mqtt::format::outbox_of;
 use jiff::tz::TimeZone;
 
 use super::{Application, Bound};
-use crate::kinds::RETIRERS;
+use crate::protocols;
 
 impl Provider for Application {
     fn make_function(&self, function_type: &TypeName) -> Option<Box<dyn StatefulFunction>> {
@@ -74,15 +74,8 @@ impl Wiring for Application {
         Some((record.topic.into(), record.payload.to_vec()))
     }
 
-    fn retire(&self, name: &str, mut stored: Stored, identity: u64) -> Retired {
-        let module = &self.connectors();
-        let mut retired = Retired::default();
-        for (writer, retire) in RETIRERS {
-            let is_own = |key: &[u8]| Key::decode(key).and_then(|key| key.writer()) == Some(writer);
-            let stored = stored.extract_if(.., |(key, _)| is_own(key)).collect();
-            retired = retired.and(retire(Leftover { name, stored, identity, module }));
-        }
-        retired
+    fn retire(&self, name: &str, stored: Stored, identity: u64) -> Retired {
+        protocols::retire(Leftover { name, stored, identity, module: &self.connectors() })
     }
 
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)> {
@@ -91,7 +84,7 @@ impl Wiring for Application {
     }
 
     fn why_not_on_flink(&self) -> Option<&String> {
-        self.flink.as_ref()?.outline.obstacles.first()
+        self.flink_obstacles.first()
     }
 
     fn endpoint(&self, index: EndpointIndex) -> Option<Arc<EndpointConfig>> {

@@ -4,13 +4,12 @@
 
 use std::time::Duration;
 
-use fogfun_core::limits::{BATCH_INVOCATIONS_MAX, ENDPOINT_HEADERS_MAX, FUNCTION_TYPE_BYTES_MAX};
+use fogfun_core::limits::{BATCH_INVOCATIONS_MAX, ENDPOINT_HEADERS_MAX};
 use fogfun_core::remote::config::{
     BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, Served, UrlTemplate,
 };
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::Secret;
-use fogfun_core::wiring::RESERVED_NAMESPACE;
 use fogfun_http::client::is_reserved_header;
 
 use super::{program, transport};

@@ -1,36 +1,32 @@
 //! The kinds of documents in a `module.yaml`, and the [`Specification`] that they form.
 //!
-//! Each kind has a reader in its own file and an entry in [`KINDS`], which stores the reader's result in the
-//! specification. `docs/internals/CONTRIBUTING.md` has the steps for a new kind of ingress or egress.
+//! Each kind here has a reader in its own file and an entry in [`KINDS`], which stores the reader's result in
+//! the specification. The other kinds of ingress and egress belong to a protocol of `protocols.rs`.
 
 use std::any::Any;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use fogfun_core::admin::Rename;
 use fogfun_core::connector::io::ConnectorIndex;
-use fogfun_core::connector::{ConnectorConfig, ConnectorRole, Leftover, Retired};
+use fogfun_core::connector::{BrokerAddress, ConnectorConfig, ConnectorRole};
 use fogfun_core::remote::config::{EndpointConfig, Served};
-use fogfun_core::state::key::{Direction, Writer};
+use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::WhenFull;
-use fogfun_flink::FlinkConfig;
-use fogfun_http::config::HttpConfig;
-use fogfun_kafka::config::{Cluster, KafkaConfig};
 use fogfun_mqtt::config::{MetricsConfig, Role, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
 use super::declared::Declared;
 use super::error::{LoadError, Report, Source, Span};
+use super::protocols::PROTOCOLS;
 use super::yaml::Yaml;
 
 mod app;
 mod dead_letters;
 mod endpoint;
 mod home_assistant;
-mod http;
-mod http_egress;
 mod id_template;
-mod kafka;
 mod metrics;
 mod mqtt;
 mod mqtt_broker;
@@ -47,8 +43,6 @@ mod transport;
 pub use app::App;
 pub(super) use app::merge_wiring;
 use endpoint::Version;
-pub(super) use http_egress::check_files as check_files_of_http_egress;
-pub(super) use kafka::separate_ids;
 pub(super) use mqtt_broker::share_broker;
 pub(super) use schedule::read_zone_file;
 pub(super) use time::{KIND as TIME_KIND, TimeSettings};
@@ -72,16 +66,10 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { name: mqtt_broker::KIND, read: |spec, _, report| mqtt_broker::check(spec, report) },
     Kind { name: "fogfun.mqtt.v1/listener", read: mqtt_listener::read },
     Kind {
-        name: "fogfun.http.v1/ingress",
-        read: |spec, module, report| module.add_http(http::read_ingress(spec, report)),
-    },
-    Kind {
-        name: "fogfun.http.v1/egress",
-        read: |spec, module, report| module.add(http_egress::read(spec, report)),
-    },
-    Kind {
         name: "fogfun.schedule.v1/ingress",
-        read: |spec, module, report| module.add(schedule::read(spec, &module.time, report)),
+        read: |spec, module, report| {
+            module.others.extend(schedule::read(spec, &module.time, report).map(Declared::erase))
+        },
     },
     Kind { name: app::KIND, read: app::read },
     Kind { name: time::KIND, read: time::read },
@@ -96,31 +84,6 @@ pub(super) const KINDS: &[Kind] = &[
         name: ENDPOINT_V1,
         read: |spec, module, report| module.endpoints.extend(endpoint::read(spec, Version::V1, report)),
     },
-    Kind {
-        name: kafka::INGRESS,
-        read: |spec, module, report| module.add_kafka(kafka::read_ingress(spec, report)),
-    },
-    Kind {
-        name: kafka::EGRESS,
-        read: |spec, module, report| module.add_kafka(kafka::read_egress(spec, report)),
-    },
-    Kind { name: kafka::flink::KIND, read: Specification::read_flink },
-    Kind {
-        name: "io.statefun.playground.v1/ingress",
-        read: |spec, module, report| module.add_http(http::read_playground_ingress(spec, report)),
-    },
-    Kind {
-        name: "io.statefun.playground.v1/egress",
-        read: |spec, module, report| module.add_http(http::read_playground_egress(spec, report)),
-    },
-];
-
-/// For each kind, what becomes of the keys that it has stored and that no connector of the module uses.
-pub(super) const RETIRERS: [(Writer, fn(Leftover<'_>) -> Retired); 4] = [
-    (Writer::Plain, Retired::of_outbox),
-    (Writer::Mqtt, fogfun_mqtt::connector::retire),
-    (Writer::Kafka, fogfun_kafka::offsets::retire),
-    (Writer::Http, Retired::of_outbox),
 ];
 
 /// Remote functions, since StateFun 3.1.
@@ -141,12 +104,8 @@ pub struct Specification {
     /// The ingresses and egresses of all other kinds.
     pub(super) others: Vec<Declared<dyn ConnectorConfig>>,
     pub endpoints: Vec<Declared<EndpointConfig>>,
-    /// The HTTP ports among `others`.
-    pub http: Vec<Declared<HttpConfig>>,
-    /// Kafka's ingresses and egresses among `others`.
-    pub kafka: Vec<Declared<KafkaConfig>>,
     /// The gateway to Flink, which follows `others` among the connectors.
-    pub flink: Option<Declared<FlinkConfig>>,
+    pub gateway: Option<Declared<dyn ConnectorConfig>>,
     pub metrics: Option<Declared<MetricsConfig>>,
     pub when_full: WhenFull,
     pub renames: Vec<Declared<Rename>>,
@@ -164,7 +123,7 @@ impl Specification {
         let others = self.others.iter().map(|other| Arc::clone(&other.config));
         let at_listener = self.at_listener.iter().map(|session| Arc::clone(&session.config) as _);
         let listener = self.listener.iter().map(|listener| Arc::clone(&listener.config) as _);
-        let gateway = self.flink.iter().map(|flink| Arc::clone(&flink.config) as _);
+        let gateway = self.gateway.iter().map(|gateway| Arc::clone(&gateway.config));
         sessions.chain(others).chain(gateway).chain(at_listener).chain(listener).collect()
     }
 
@@ -187,25 +146,53 @@ impl Specification {
     pub fn is_mqtt_only(&self) -> bool {
         self.endpoints.iter().all(|endpoint| endpoint.is_program())
             && self.others.is_empty()
-            && self.flink.is_none()
+            && self.gateway.is_none()
     }
 
-    /// Each connector that uses Kafka, with its way there.
-    pub fn kafka_clusters(&self) -> Vec<(&TypeName, &Cluster)> {
-        let gateway = self.flink.iter().map(|flink| (flink.name(), &flink.cluster));
-        self.kafka.iter().map(|kafka| (&kafka.name, &kafka.cluster)).chain(gateway).collect()
+    /// The brokers of all connectors.
+    pub fn brokers(&self) -> Vec<BrokerAddress> {
+        self.connectors().iter().flat_map(|config| config.brokers()).collect()
+    }
+
+    /// The name and the address of each HTTP port.
+    pub fn http_ports(&self) -> Vec<(&TypeName, SocketAddr)> {
+        self.declared_ports().map(|(port, address)| (port.name(), address)).collect()
+    }
+
+    pub(super) fn declared_ports(
+        &self,
+    ) -> impl Iterator<Item = (&Declared<dyn ConnectorConfig>, SocketAddr)> {
+        self.others.iter().filter_map(|other| Some((other, other.http_port()?)))
     }
 
     /// The number of ingresses and egresses that have brokers, which the boards of a cluster compare.
     pub fn brokered_count(&self) -> usize {
-        self.at_brokers.len() + self.kafka.len()
+        self.brokered().count()
     }
 
     /// The position of a connector among those that have brokers.
     pub fn brokered_position(&self, ConnectorIndex(index): ConnectorIndex) -> Option<usize> {
-        let Some(other) = index.checked_sub(self.at_brokers.len()) else { return Some(index) };
-        let name = self.others.get(other)?.name();
-        Some(self.at_brokers.len() + self.kafka.iter().position(|kafka| kafka.name == *name)?)
+        self.brokered().position(|brokered| brokered == index)
+    }
+
+    fn brokered(&self) -> impl Iterator<Item = usize> {
+        let all = self.connectors().into_iter().enumerate();
+        all.filter(|(_, config)| config.has_session() || config.login().is_some()).map(|(index, _)| index)
+    }
+
+    /// Returns why the module must not start with offsets under these ids and topic numbers.
+    pub fn offset_refusals(&self, stored: &[(String, u64)]) -> Vec<String> {
+        let module = self.connectors();
+        PROTOCOLS.iter().flat_map(|protocol| protocol.refusals(&module, stored)).collect()
+    }
+
+    /// All ingresses and egresses with their documents, in the order of [`connectors`](Self::connectors).
+    pub(super) fn declared(&self) -> Vec<Declared<dyn ConnectorConfig>> {
+        let mut all: Vec<_> = self.at_brokers.iter().cloned().map(Declared::erase).collect();
+        all.extend(self.others.iter().chain(&self.gateway).cloned());
+        all.extend(self.at_listener.iter().cloned().map(Declared::erase));
+        all.extend(self.listener.clone().map(Declared::erase));
+        all
     }
 
     /// The ingresses and egresses whose settings have this type, each with its index.
@@ -222,29 +209,23 @@ impl Specification {
 
     /// Whether any connector needs readings of the wall clock.
     pub fn follows_clock(&self) -> bool {
-        self.flink.is_some() || self.others.iter().any(|other| other.follows_clock())
+        self.others.iter().chain(&self.gateway).any(|other| other.follows_clock())
     }
 
-    /// Adds an ingress or egress, unless its reader has reported an error.
-    fn add(&mut self, read: Option<Declared<impl ConnectorConfig>>) {
-        if let Some(Declared { config, spec, files }) = read {
-            self.others.push(Declared { config, spec, files });
+    /// Adds what a protocol has read from a document of this kind.
+    pub(super) fn add(&mut self, kind: &str, read: Declared<dyn ConnectorConfig>, report: &mut Report) {
+        if read.role() != ConnectorRole::Gateway {
+            self.others.push(read);
+        } else if let Some(first) = &self.gateway {
+            twice(read.place(&[]), "the kind", kind, first.place(&[]), report);
+        } else {
+            self.gateway = Some(read);
         }
     }
 
     pub fn add_built(&mut self, config: impl ConnectorConfig) {
         let spec = self.at_brokers[0].spec.clone();
-        self.add(Some(Declared::new(config, &spec, Vec::new())));
-    }
-
-    fn add_http(&mut self, read: Option<Declared<HttpConfig>>) {
-        self.http.extend(read.clone());
-        self.add(read);
-    }
-
-    fn add_kafka(&mut self, read: Option<Declared<KafkaConfig>>) {
-        self.kafka.extend(read.clone());
-        self.add(read);
+        self.others.push(Declared::new(config, &spec, Vec::new()).erase());
     }
 
     /// Returns the ids of all ingresses and egresses, which must be unique.
@@ -254,7 +235,7 @@ impl Specification {
         let others = self.others.iter().map(|other| (other.name(), other.place(&["id", "port"])));
         sessions
             .chain(others)
-            .chain(self.flink.iter().map(|flink| (flink.name(), flink.place(&[]))))
+            .chain(self.gateway.iter().map(|gateway| (gateway.name(), gateway.place(&[]))))
             .collect()
     }
 
@@ -301,13 +282,6 @@ impl Specification {
         }
     }
 
-    fn read_flink(spec: &Yaml, module: &mut Self, report: &mut Report) {
-        match &module.flink {
-            Some(first) => twice(spec.begin(), "the kind", kafka::flink::KIND, first.place(&[]), report),
-            None => module.flink = kafka::flink::read(spec, report),
-        }
-    }
-
     fn read_dead_letters(spec: &Yaml, module: &mut Self, report: &mut Report) {
         let Some((when_full, place)) = dead_letters::read(spec, report) else { return };
         if let Some(first) = module.when_full_place {
@@ -323,4 +297,10 @@ impl Specification {
 pub(super) fn twice(place: Span, what: &str, name: &str, first: Span, report: &mut Report) {
     let message = format!("{what} `{name}` is declared twice");
     report.add(place, message, format!("the first is in {}", report.line(first)));
+}
+
+/// The values that `kind:` may have.
+pub(super) fn kind_names() -> Vec<&'static str> {
+    let of_protocols = PROTOCOLS.iter().flat_map(|protocol| protocol.kinds()).copied();
+    KINDS.iter().map(|kind| kind.name).chain(of_protocols).collect()
 }

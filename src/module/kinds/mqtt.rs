@@ -1,19 +1,15 @@
 //! The settings that MQTT ingresses and egresses share: broker, client id, credentials and TLS.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use fogfun_core::limits::VALUE_BYTES_MAX;
 use fogfun_core::value::TypeName;
-use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::suggest::nearest;
-use fogfun_mqtt::config::{
-    Broker, Format, IDENTITY, LISTENER, Protocol, Qos, Role, SessionConfig, TopicTemplate,
-};
+use fogfun_mqtt::config::{Broker, IDENTITY, LISTENER, Protocol, Qos, Role, SessionConfig, TopicTemplate};
 
 use crate::board::BoardProfile;
 use crate::broker_url::BrokerUrl;
-use crate::declared::{FileUse, NamedFile};
+use crate::declared::NamedFile;
 use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::keys;

@@ -1,8 +1,6 @@
 //! `fogfun.mqtt.v1/ingress`: which records come in over MQTT, and to which functions they go.
 
-use fogfun_core::connector::format::{JSON_TYPENAME, RECORD_TYPENAME};
 use fogfun_core::limits::{INGRESS_TOPICS_MAX, MESSAGE_IDS_REMEMBERED_MAX};
-use fogfun_core::value::{TypeName, Value as _};
 use fogfun_mqtt::config::{
     Format, IdSource, MessageIdSource, Protocol, Retained, Role, Scope, SessionConfig, Subscription,
     TopicPattern,
@@ -14,8 +12,8 @@ use super::{id_template, mqtt};
 use crate::declared::Declared;
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
+use crate::keys;
 use crate::yaml::{Value, Yaml};
-use crate::{keys, suggest};
 
 pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;

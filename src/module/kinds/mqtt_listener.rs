@@ -8,7 +8,7 @@ use std::time::Duration;
 use fogfun_mqtt::config::Role;
 use fogfun_mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, TlsConfig};
 
-use super::{Specification, WhenFull, http, mqtt};
+use super::{Specification, WhenFull, mqtt};
 use crate::board::BoardProfile;
 use crate::declared::{Declared, FileUse, NamedFile};
 use crate::error::Report;
@@ -26,7 +26,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     let port_node = fields.optional("port");
     let tls_node = fields.optional("tls");
     let mut config = ListenerConfig {
-        address: address_node.and_then(|node| http::ip_address(node, report)),
+        address: address_node.and_then(|node| keys::ip_address(node, report)),
         users_file: keys::file(fields.optional("usersFile"), FileUse::Users, &mut files, report),
         access_file: keys::file(fields.optional("accessFile"), FileUse::Access, &mut files, report),
         tls: tls_node.and_then(|node| read_tls(node, &mut files, report)),
@@ -175,9 +175,9 @@ impl Specification {
         let Some(listener) = &mut self.listener else { return };
         Arc::make_mut(&mut listener.config).dead_letters_max.take_if(|_| self.when_full == WhenFull::Wait);
         let ports = [Some(listener.port), listener.tls.as_ref().map(|tls| tls.port)];
-        if let Some(http) = self.http.iter().find(|http| ports.contains(&Some(http.listen.port()))) {
-            let message =
-                format!("`{}` and the listener have the same port {}", http.name, http.listen.port());
+        if let Some((http, address)) = self.declared_ports().find(|(_, at)| ports.contains(&Some(at.port())))
+        {
+            let message = format!("`{}` and the listener have the same port {}", http.name(), address.port());
             report.add(http.place(&["port"]), message, None);
         }
     }

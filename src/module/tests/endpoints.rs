@@ -297,7 +297,7 @@ spec:
 kind: fogfun.http.v1/ingress
 spec: {id: example/all, port: 8091}
 ";
-    let http = parse(yaml).unwrap().http;
+    let http: Vec<_> = parse(yaml).unwrap().of_kind::<HttpConfig>().into_iter().map(|(_, it)| it).collect();
     let expected = HttpConfig {
         name: TypeName::from_static("example/orders"),
         listen: "[::1]:8090".parse().unwrap(),
@@ -355,10 +355,12 @@ spec:
 #[test]
 fn the_playgrounds_greeter_links_without_any_function_of_ours() {
     let application = Application::link(Module::new(), parse(GREETER).unwrap()).unwrap();
-    assert_eq!(application.http.len(), 2);
+    assert_eq!(application.http_ports().len(), 2);
     assert_eq!(application.egress(&PLAYGROUND_EGRESS), Some(application.at_brokers.len() + 1));
-    assert_eq!(application.http[0].listen, "0.0.0.0:8090".parse().unwrap());
-    let HttpRole::PlaygroundEgress { topics } = &application.http[1].role else { panic!("an egress") };
+    assert_eq!(application.of_kind::<HttpConfig>()[0].1.listen, "0.0.0.0:8090".parse().unwrap());
+    let HttpRole::PlaygroundEgress { topics } = &application.of_kind::<HttpConfig>()[1].1.role else {
+        panic!("an egress")
+    };
     assert_eq!(topics, &["greetings"]);
     assert_eq!(translate("m", GREETER).unwrap(), GREETER);
 }

@@ -5,7 +5,7 @@ use fogfun_core::function::testing::Nothing;
 use fogfun_core::limits::MESSAGE_ID_BYTES_MAX;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::payload::Payload;
-use fogfun_http::config::HttpRole;
+use fogfun_http::config::{HttpConfig, HttpRole};
 use fogfun_http::server::request::*;
 use hyper::{HeaderMap, Method, StatusCode, Uri};
 
@@ -47,7 +47,9 @@ fn head(lines: &[(&str, &str)]) -> HeaderMap {
 /// Asks the n-th port.
 fn ask(port: usize, method: &str, uri: &str, lines: &[(&str, &str)]) -> Result<RequestHead, Refusal> {
     let application = application();
-    let HttpRole::Ingress(ingress) = &application.http[port].role else { panic!("an ingress") };
+    let HttpRole::Ingress(ingress) = &application.of_kind::<HttpConfig>()[port].1.role else {
+        panic!("an ingress")
+    };
     let method = Method::from_bytes(method.as_bytes()).unwrap();
     read(ingress, &application, &method, &uri.parse().unwrap(), &head(lines))
 }
@@ -316,7 +318,7 @@ proptest::proptest! {
     fn no_head_makes_it_panic(path in "/in/[ -~]{0,30}", content_type in "[ -~]{0,30}", prefer in "[ -~]{0,30}") {
         if let Ok(uri) = path.parse::<Uri>() {
             let application = application();
-            for config in &application.http {
+            for (_, config) in &application.of_kind::<HttpConfig>() {
                 let HttpRole::Ingress(ingress) = &config.role else { continue };
                 let headers = head(&[("content-type", &content_type), ("prefer", &prefer), ("content-length", "1")]);
                 let _ = read(ingress, &application, &Method::POST, &uri, &headers);

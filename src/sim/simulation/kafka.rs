@@ -10,14 +10,13 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::{
     ConnectionNumber, ConnectorIndex, ConnectorInput, Intake, Parcel, SocketRequest,
 };
-use fogfun_core::connector::moving::GATEWAY;
+use fogfun_core::connector::moving::{GATEWAY, LaggingBoards};
 use fogfun_core::value::key_group::Placement;
-use fogfun_flink::{FlinkConfig, LaggingBoards};
+use fogfun_flink::FlinkConfig;
 use fogfun_kafka::fake_broker::{BROKERS, Caller, Kafka, Mistake, PORT, PRODUCE};
 use fogfun_worker::io::WorkerInput;
 
-use super::WALL_MS;
-use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, below};
+use super::{BoardEvent, BoardIndex, Event, Pipe, Simulation, WALL_MS, below};
 
 #[derive(Default)]
 pub(super) struct KafkaRoutes {

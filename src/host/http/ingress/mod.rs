@@ -69,7 +69,8 @@ impl HttpPorts {
         executor: &Rc<LocalExecutor<'static>>,
         inbox: Arc<Inbox<Event>>,
     ) -> Self {
-        let topics = application.http.iter().find_map(|config| match &config.role {
+        let ports = application.of_kind::<HttpConfig>();
+        let topics = ports.iter().find_map(|(_, config)| match &config.role {
             HttpRole::PlaygroundEgress { topics } => Some(topics.as_slice()),
             HttpRole::Ingress(_) => None,
         });
@@ -79,7 +80,7 @@ impl HttpPorts {
         let reporter = Rc::clone(&refusals);
         server.report_refusals_to(Box::new(move |port, why| reporter.report(port, why)));
         let shared = Shared {
-            ports: application.of_kind(),
+            ports,
             application,
             boot,
             server,
@@ -123,14 +124,14 @@ impl HttpPorts {
 
 impl ConnectorDriver for HttpPorts {
     fn start(&mut self) -> Result<(), String> {
-        for port in self.shared.application.http.clone() {
+        for (_, port) in self.shared.ports.clone() {
             let refusal = |error| refusal_to_listen(port.name.as_str(), port.listen, &error);
             let listener = match self.bound.iter().position(|(listen, _)| *listen == port.listen) {
                 Some(at) => Async::new(self.bound.swap_remove(at).1),
                 None => Async::<TcpListener>::bind(port.listen),
             };
             let listener = listener.map_err(refusal)?;
-            self.serve(port.config, listener);
+            self.serve(port, listener);
         }
         Ok(())
     }

@@ -55,10 +55,10 @@ impl Rig {
         let shared = Rc::get_mut(&mut server.shared).unwrap();
         Rc::get_mut(&mut shared.server).unwrap().times = times;
         let mut ports = Vec::new();
-        for config in &application.http {
+        for (_, config) in &application.of_kind::<HttpConfig>() {
             let listener = Async::<TcpListener>::bind(([127, 0, 0, 1], 0)).unwrap();
             ports.push(listener.get_ref().local_addr().unwrap().port());
-            server.serve(Arc::clone(&config.config), listener);
+            server.serve(Arc::clone(config), listener);
         }
         Self { executor, inbox, server, ports, events: VecDeque::new() }
     }

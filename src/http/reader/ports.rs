@@ -6,16 +6,15 @@ use std::time::Duration;
 use fogfun_core::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, VALUE_BYTES_MAX};
 use fogfun_core::remote::config::Served;
 use fogfun_core::value::TypeName;
-use fogfun_http::config::{
+use fogfun_document::declared::Declared;
+use fogfun_document::error::Report;
+use fogfun_document::fields::{self, Fields};
+use fogfun_document::keys;
+use fogfun_document::yaml::Yaml;
+
+use crate::config::{
     Dialect, HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, PLAYGROUND_INGRESS, Targets,
 };
-
-use super::endpoint;
-use crate::declared::Declared;
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::keys;
-use crate::yaml::Yaml;
 
 pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.http.v1/ingress`", report)?;
@@ -76,15 +75,9 @@ pub(super) fn read_playground_egress(spec: &Yaml, report: &mut Report) -> Option
 }
 
 fn listen(fields: &mut Fields<'_>, default: Ipv4Addr, report: &mut Report) -> Option<SocketAddr> {
-    let address = fields.optional("address").and_then(|node| ip_address(node, report));
+    let address = fields.optional("address").and_then(|node| keys::ip_address(node, report));
     let port = fields::number(fields.required("port", "8090")?, 1, u16::MAX, report)?;
     Some(SocketAddr::new(address.unwrap_or(IpAddr::V4(default)), port))
-}
-
-pub(super) fn ip_address(node: &Yaml, report: &mut Report) -> Option<IpAddr> {
-    let text = fields::text(node, report)?;
-    let help = "for example `127.0.0.1`, `::1`, or `0.0.0.0` for every interface".to_owned();
-    text.parse().map_err(|_| report.add(node.place, format!("`{text}` is not an IP address"), help)).ok()
 }
 
 /// Reads a path such as `/a/b`, and removes a trailing slash.

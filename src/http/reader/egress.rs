@@ -2,24 +2,20 @@
 //!
 //! The URL and the headers may contain secrets, so no error quotes them.
 
-use std::any::Any;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::limits::{ENDPOINT_HEADERS_MAX, HEADER_BYTES_MAX};
-use fogfun_http::client::is_reserved_header;
-use fogfun_http::egress::{BodyFormat, EgressConfig, Template, TemplateError, UrlTemplate, secrets_in};
+use fogfun_document::declared::{Declared, FileUse, NamedFile};
+use fogfun_document::error::Report;
+use fogfun_document::fields::{self, Fields};
+use fogfun_document::keys;
+use fogfun_document::yaml::{Entry, Value, Yaml};
 use hyper::Method;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 
-use super::mqtt;
-use crate::declared::{Declared, FileUse, NamedFile};
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::keys;
-use crate::yaml::{Entry, Value, Yaml};
+use crate::client::is_reserved_header;
+use crate::egress::{BodyFormat, EgressConfig, Template, TemplateError, UrlTemplate, secrets_in};
 
 mod service;
 
@@ -67,26 +63,6 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
         check_influx(&declared, report);
     }
     Some(declared)
-}
-
-/// Checks the files that an HTTP egress names. The shell reads them again when it needs them.
-pub(crate) fn check_files(
-    declared: &Declared<dyn ConnectorConfig>,
-    read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    report: &mut Report,
-) {
-    if !(&*declared.config as &dyn Any).is::<EgressConfig>() {
-        return;
-    }
-    for file in &declared.files {
-        let Some(bytes) = file.read(read, report) else { continue };
-        if file.used_as != FileUse::Password {
-            file.check_pem(&bytes, report);
-        } else if let Some(Err(what)) = file.secret(bytes, report).as_deref().map(EgressConfig::check_secret)
-        {
-            report.add(file.place, format!("`{}` {what}", file.path.display()), None);
-        }
-    }
 }
 
 /// Parses a text with placeholders, and adds the files that they name.

@@ -1,14 +1,14 @@
 //! The `properties` of a Kafka document: settings of Java's clients, a few of which apply here.
 
-use crate::error::Report;
-use crate::fields;
-use crate::yaml::{Entry, Value, Yaml};
+use fogfun_document::error::Report;
+use fogfun_document::fields;
+use fogfun_document::yaml::{Entry, Value, Yaml};
 
 /// The properties that have not been taken yet.
-pub(super) struct Properties<'n>(Vec<&'n Entry>);
+pub struct Properties<'n>(Vec<&'n Entry>);
 
 impl<'n> Properties<'n> {
-    pub(super) fn read(node: Option<&'n Yaml>, report: &mut Report) -> Self {
+    pub fn read(node: Option<&'n Yaml>, report: &mut Report) -> Self {
         Self(node.map(|node| pairs(node, report)).unwrap_or_default())
     }
 
@@ -22,7 +22,7 @@ impl<'n> Properties<'n> {
     }
 
     /// Refuses the remaining properties that would change the meaning, and warns of the others.
-    pub(super) fn finish(self, report: &mut Report) {
+    pub fn finish(self, report: &mut Report) {
         for Entry { key, key_place, .. } in self.0 {
             let help = match key.as_str() {
                 _ if key.ends_with(".class") || key.ends_with(".classes") => "FogFun runs no Java classes",

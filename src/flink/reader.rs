@@ -1,18 +1,42 @@
 //! `fogfun.flink.v1/cluster`: the Kafka and the endpoint through which the application may move to Flink.
 
+use fogfun_core::connector::ConnectorConfig;
+use fogfun_core::connector::moving::PHASE_KEY;
 use fogfun_core::remote::url::Url;
-use fogfun_flink::{FlinkConfig, Outline, is_name};
+use fogfun_core::state::key::Key;
+use fogfun_document::declared::Declared;
+use fogfun_document::error::Report;
+use fogfun_document::fields::{self, Fields};
+use fogfun_document::protocol::Protocol;
+use fogfun_document::yaml::Yaml;
+use fogfun_kafka::reader::cluster;
+use fogfun_kafka::reader::properties::Properties;
 
-use super::cluster;
-use super::properties::Properties;
-use crate::declared::Declared;
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::yaml::Yaml;
+use crate::{FlinkConfig, Outline, is_name};
 
-pub(crate) const KIND: &str = "fogfun.flink.v1/cluster";
+const KIND: &str = "fogfun.flink.v1/cluster";
 
-pub(crate) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<FlinkConfig>> {
+pub struct Flink;
+
+impl Protocol for Flink {
+    fn kinds(&self) -> &[&'static str] {
+        &[KIND]
+    }
+
+    fn read(&self, _: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
+        read(spec, report).map(Declared::erase)
+    }
+
+    fn owns(&self, key: &Key<'_>) -> bool {
+        *key == PHASE_KEY
+    }
+
+    fn outdated(&self, phase: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        Ok(crate::outdated(phase))
+    }
+}
+
+fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<FlinkConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
     let mut properties = Properties::read(fields.optional("properties"), report);
     let name = fields.required("name", "home").and_then(|node| name(node, report));

@@ -2,31 +2,68 @@
 //!
 //! StateFun ignores keys that it does not know, so modules in the field have some. Here they are warnings.
 
+use std::sync::Arc;
+
 use fogfun_core::connector::format::{Format, RECORD_TYPENAME};
+use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
 use fogfun_core::limits::INGRESS_TOPICS_MAX;
-use fogfun_kafka::config::{EARLIEST, Egress, Ingress, KafkaConfig, LATEST, Role, Start, Topic, check_topic};
+use fogfun_core::state::key::{Key, Writer};
+use fogfun_document::declared::Declared;
+use fogfun_document::error::Report;
+use fogfun_document::fields::{self, Fields};
+use fogfun_document::keys;
+use fogfun_document::protocol::Protocol;
+use fogfun_document::yaml::{Value, Yaml};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use smol_str::SmolStr;
 
-use super::{mqtt, mqtt_ingress};
-use crate::declared::Declared;
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::keys;
-use crate::yaml::{Value, Yaml};
+use crate::config::{EARLIEST, Egress, Ingress, KafkaConfig, LATEST, Role, Start, Topic, check_topic};
+use crate::offsets;
 
-mod cluster;
-pub(super) mod flink;
-mod offsets;
-mod properties;
+pub mod cluster;
+pub mod properties;
+mod stored_ids;
 
 use properties::Properties;
 
-pub(super) const INGRESS: &str = "io.statefun.kafka.v1/ingress";
-pub(super) const EGRESS: &str = "io.statefun.kafka.v1/egress";
+pub const INGRESS: &str = "io.statefun.kafka.v1/ingress";
+pub const EGRESS: &str = "io.statefun.kafka.v1/egress";
 
-pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>> {
+pub struct Kafka;
+
+impl Protocol for Kafka {
+    fn kinds(&self) -> &[&'static str] {
+        &[INGRESS, EGRESS]
+    }
+
+    fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
+        let read = if kind == INGRESS { read_ingress } else { read_egress };
+        read(spec, report).map(Declared::erase)
+    }
+
+    fn adjust(&self, documents: &mut [Yaml], report: &mut Report) {
+        separate_ids(documents, report);
+    }
+
+    fn check(&self, module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {
+        stored_ids::check(module, report);
+    }
+
+    fn refusals(&self, module: &[Arc<dyn ConnectorConfig>], stored: &[(String, u64)]) -> Vec<String> {
+        offsets::refusals(module, stored)
+    }
+
+    fn owns(&self, key: &Key<'_>) -> bool {
+        key.writer() == Some(Writer::Kafka)
+    }
+
+    fn retire(&self, leftover: Leftover<'_>) -> Retired {
+        offsets::retire(leftover)
+    }
+}
+
+fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `io.statefun.kafka.v1/ingress`", report)?;
     let mut properties = Properties::read(fields.optional("properties"), report);
     let group = fields.optional("consumerGroupId").or(properties.take("group.id"));
@@ -51,7 +88,7 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<
     finish(spec, fields, properties, Role::Ingress(ingress), report)
 }
 
-pub(super) fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>> {
+fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `io.statefun.kafka.v1/egress`", report)?;
     let mut properties = Properties::read(fields.optional("properties"), report);
     // Every semantic gets exactly once, without a transaction that could time out.
@@ -89,7 +126,7 @@ fn finish<'n>(
 }
 
 /// Renames each Kafka ingress that has the id of an egress. StateFun allows that; stored keys do not.
-pub(crate) fn separate_ids(documents: &mut [Yaml], report: &mut Report) {
+fn separate_ids(documents: &mut [Yaml], report: &mut Report) {
     let id_of = |document: &Yaml, kind: &str| {
         let id = document.find("spec")?.find("id")?.text()?;
         (document.find("kind")?.text()? == kind).then(|| id.to_owned())
@@ -283,6 +320,3 @@ const HOMES: [(&[&str], &str); 7] = [
     (&["address", "properties"], "directly under `spec`"),
     (&["id"], "only under `spec`, where it names the document. The id of the targets is the record's key"),
 ];
-
-#[cfg(test)]
-mod tests;

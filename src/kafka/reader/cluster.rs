@@ -2,19 +2,17 @@
 //! keys that FogFun has for MQTT too.
 
 use fogfun_core::value::credentials::{Secret, TlsFiles};
-use fogfun_kafka::config::{BrokerAddress, Cluster, Login, Mechanism};
-use fogfun_mqtt::config::Protocol;
+use fogfun_document::declared::{FileUse, NamedFile};
+use fogfun_document::error::Report;
+use fogfun_document::fields::{self, Fields};
+use fogfun_document::keys;
+use fogfun_document::yaml::Yaml;
 
 use super::properties::{LOGINS, Properties};
 use super::word;
-use crate::declared::{FileUse, NamedFile};
-use crate::error::Report;
-use crate::fields::{self, Fields};
-use crate::keys;
-use crate::kinds::mqtt;
-use crate::yaml::Yaml;
+use crate::config::{BrokerAddress, Cluster, Login, Mechanism};
 
-pub(super) fn read<'n>(
+pub fn read<'n>(
     fields: &mut Fields<'n>,
     properties: &mut Properties<'n>,
     files: &mut Vec<NamedFile>,

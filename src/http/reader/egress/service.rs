@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use fogfun_http::egress::{Field, Meaning, Statuses};
+use fogfun_document::error::Report;
+use fogfun_document::fields::{self, Fields, parse_duration};
+use fogfun_document::yaml::{Value, Yaml};
 
-use crate::error::Report;
-use crate::fields::{self, Fields, parse_duration};
-use crate::yaml::{Value, Yaml};
+use crate::egress::{Field, Meaning, Statuses};
 
 pub(super) fn meaning(spec: &mut Fields<'_>, report: &mut Report) -> Meaning {
     let mut meaning = spec.optional("delivered").and_then(|node| delivered(node, report)).unwrap_or_default();

@@ -1,35 +1,19 @@
-//! Runs the probe of a Kafka ingress or egress on real sockets, one exchange at a time.
+//! Runs the probe of a connector on real sockets, one exchange at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fogfun_core::connector::io::{ConnectorInput, SocketRequest};
-use fogfun_kafka::config::KafkaConfig;
-use fogfun_kafka::{NewTopic, PrepareError, PreparedTopic, Probe, Unusable, Usable};
+use fogfun_core::connector::probe::PeerProbe;
 
 use crate::connections::network::{open_peer, read_password};
 use crate::connections::stream::Stream;
 use crate::connections::timeout::timeout;
 
-/// Logs in at the brokers, and returns the probe once it has ended.
-pub fn run(config: &Arc<KafkaConfig>) -> Probe {
-    drive(Probe::new(Arc::clone(config), fastrand::u64(..)))
-}
-
-/// Logs in at the brokers, and checks the topics and the user's rights.
-pub fn examine(config: &Arc<KafkaConfig>) -> Result<Usable, Unusable> {
-    drive(Probe::new(Arc::clone(config), fastrand::u64(..)).with_rights()).finish()
-}
-
-/// Creates the topic of an egress if it is missing, and otherwise finds out how it is set up.
-pub fn prepare_topic(config: &Arc<KafkaConfig>, wanted: NewTopic) -> Result<PreparedTopic, PrepareError> {
-    drive(Probe::new(Arc::clone(config), fastrand::u64(..)).with_topic(wanted)).finish_topic()
-}
-
-fn drive(mut probe: Probe) -> Probe {
+/// Runs `probe` until it has ended.
+pub fn run(probe: &mut dyn PeerProbe) {
     let mut streams = BTreeMap::new();
     let mut requests = VecDeque::from(probe.take_requests());
     while let Some(request) = requests.pop_front() {
@@ -58,7 +42,6 @@ fn drive(mut probe: Probe) -> Probe {
         }
         requests.extend(next);
     }
-    probe
 }
 
 /// Writes `bytes`, which may be empty, and reads once.

@@ -1,6 +1,8 @@
-use fogfun_kafka::config::Mechanism;
+//! What the readers of Kafka's documents accept and refuse.
 
-use super::*;
+use fogfun_kafka::config::*;
+use fogfun_kafka::reader::*;
+
 use crate::Specification;
 
 fn parse(yaml: &str) -> Result<Specification, String> {
@@ -21,9 +23,9 @@ fn warnings(module: &Specification) -> String {
     module.warnings.iter().map(ToString::to_string).collect()
 }
 
-fn settings(module: &Specification) -> &Ingress {
-    let Role::Ingress(ingress) = &module.kafka[0].role else { panic!("an ingress") };
-    ingress
+fn settings(module: &Specification) -> Ingress {
+    let Role::Ingress(ingress) = &module.of_kind::<KafkaConfig>()[0].1.role else { panic!("an ingress") };
+    ingress.clone()
 }
 
 #[test]
@@ -55,13 +57,13 @@ fn javas_properties_set_up_tls_and_a_login_without_showing_the_password() {
         "auto.offset.reset: EARLIEST",
     ]))
     .unwrap();
-    let cluster = &module.kafka[0].cluster;
+    let cluster = &module.of_kind::<KafkaConfig>()[0].1.cluster;
     let login = cluster.login.as_ref().unwrap();
     assert_eq!((login.mechanism, &login.user[..]), (Mechanism::ScramSha512, "password="));
     assert_eq!(login.password.as_ref().unwrap().0, "hunter\"2");
     assert_eq!(cluster.tls.as_ref().unwrap().ca, Some("ca.pem".into()));
     assert_eq!((settings(&module).group.as_deref(), settings(&module).reset), (Some("g"), EARLIEST));
-    let shown = warnings(&module) + &format!("{:?}", module.kafka);
+    let shown = warnings(&module) + &format!("{:?}", module.of_kind::<KafkaConfig>());
     assert!(shown.contains("a password is written") && !shown.contains("hunter"), "{shown}");
 }
 

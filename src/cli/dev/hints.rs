@@ -1,0 +1,54 @@
+//! What `dev` says about Kafka and about HTTP egresses, whose records it neither sends nor shows.
+
+use fogfun_core::value::TypeName;
+use fogfun_module::Specification;
+
+use super::mode::Mode;
+
+#[derive(Default)]
+pub(super) struct KafkaHints {
+    /// The topics that the module's Kafka ingresses and egresses name.
+    pub(super) topics: Vec<String>,
+    /// Whether records pass through Kafka, where `dev` does not see them.
+    pub(super) has_records: bool,
+    /// A command that sends a record to the first Kafka ingress.
+    pub(super) kcat: Option<String>,
+}
+
+impl KafkaHints {
+    pub(super) fn of(module: &Specification, mode: Mode) -> Self {
+        let all = module.of_kind::<fogfun_kafka::config::KafkaConfig>();
+        let first = all.iter().find_map(|(_, kafka)| Some((kafka, kafka.topics_read().first()?)));
+        if mode == Mode::DryRun {
+            // The egresses print their records, and a command would reach the service.
+            return Self { has_records: first.is_some(), ..Self::default() };
+        }
+        let kcat = first.map(|(kafka, topic)| {
+            let payload = super::examples::payload(&topic.name, topic.format, None);
+            format!("echo 'kitchen:{payload}' | kcat -P -K: -b {} -t {}", kafka.cluster.place(), topic.name)
+        });
+        let topics = all.iter().flat_map(|(_, kafka)| kafka.topics()).map(str::to_owned).collect();
+        Self { topics, has_records: !all.is_empty(), kcat }
+    }
+}
+
+/// The egresses that send HTTP requests.
+pub(super) fn http_egresses(module: &Specification) -> Vec<TypeName> {
+    let all = module.of_kind::<fogfun_http::egress::EgressConfig>();
+    all.iter().map(|(_, egress)| egress.name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kafka_ingress_gets_a_record_with_a_key_in_its_format() {
+        let yaml = "kind: io.statefun.kafka.v1/ingress\n\
+                    spec: {id: a/in, address: 'k:1', topics: [{topic: t, format: json, targets: [a/f]}]}\n---\n\
+                    kind: io.statefun.kafka.v1/egress\nspec: {id: a/out, address: 'k:1', topic: out}";
+        let module = Specification::parse("m", yaml, &|_| None).unwrap();
+        let command = KafkaHints::of(&module, Mode::Live).kcat.unwrap();
+        assert_eq!(command, r#"echo 'kitchen:{"your_field": 1}' | kcat -P -K: -b k:1 -t t"#);
+    }
+}

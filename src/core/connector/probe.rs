@@ -1,0 +1,43 @@
+//! How a connector's settings are tried once at their peer, by `doctor` and by the boards of a cluster.
+
+use super::io::{ConnectionNumber, ConnectorInput, SocketRequest};
+use crate::admin::Status;
+
+/// A state machine that logs in at a peer and changes nothing there. The shell runs it on real sockets, and
+/// answers each `Transmit` with the next bytes of the peer.
+pub trait PeerProbe {
+    /// The probe has ended when it has no requests, and awaits no answer.
+    fn take_requests(&mut self) -> Vec<SocketRequest>;
+
+    fn handle_input(&mut self, input: ConnectorInput);
+
+    /// Whether an answer on this connection is still incomplete.
+    fn awaits(&self, connection: ConnectionNumber) -> bool;
+
+    /// Why this board cannot use the peer, as a sentence for `status`.
+    fn obstacle(&self) -> Option<String>;
+
+    fn verdict(self: Box<Self>) -> Verdict;
+}
+
+#[derive(Clone, Copy)]
+pub enum Purpose<'a> {
+    /// A board of a cluster asks for the [obstacle](PeerProbe::obstacle), again and again.
+    Login,
+    /// `doctor` asks for the [verdict](PeerProbe::verdict). It passes the status of the node.
+    Doctor(&'a Status),
+}
+
+/// One line of the report of `doctor`.
+pub struct Verdict {
+    /// What was checked, such as `kafka home/in`.
+    pub check: String,
+    pub text: String,
+    pub grade: Grade,
+}
+
+pub enum Grade {
+    Ok,
+    Warn { advice: &'static str },
+    Fail { advice: &'static str },
+}

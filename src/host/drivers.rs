@@ -1,0 +1,18 @@
+//! The list of drivers. A connector that opens its sockets through the worker, as Kafka's do, needs none.
+
+use fogfun_core::connector::probe::Verdict;
+use fogfun_module::Specification;
+
+use crate::connections::driver::{ConnectorDriver, DriverStart};
+
+pub struct Driver {
+    pub start: fn(&DriverStart<'_>) -> Box<dyn ConnectorDriver>,
+    /// Tries the peers of the driver's connectors, for `doctor`.
+    pub examine: Option<fn(&Specification) -> Vec<Verdict>>,
+}
+
+pub const DRIVERS: &[Driver] = &[
+    Driver { start: crate::http::ingress::start, examine: None },
+    Driver { start: crate::http::egress::start, examine: Some(crate::http::egress::examine) },
+    Driver { start: crate::dry_run::start, examine: None },
+];

@@ -1,0 +1,32 @@
+//! The documents of HTTP's ingresses and egresses.
+
+mod egress;
+mod ports;
+
+use fogfun_core::connector::ConnectorConfig;
+use fogfun_document::declared::Declared;
+use fogfun_document::error::Report;
+use fogfun_document::protocol::Protocol;
+use fogfun_document::yaml::Yaml;
+
+const INGRESS: &str = "fogfun.http.v1/ingress";
+const EGRESS: &str = "fogfun.http.v1/egress";
+const PLAYGROUND_INGRESS: &str = "io.statefun.playground.v1/ingress";
+const PLAYGROUND_EGRESS: &str = "io.statefun.playground.v1/egress";
+
+pub struct Http;
+
+impl Protocol for Http {
+    fn kinds(&self) -> &[&'static str] {
+        &[INGRESS, EGRESS, PLAYGROUND_INGRESS, PLAYGROUND_EGRESS]
+    }
+
+    fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
+        match kind {
+            INGRESS => ports::read_ingress(spec, report).map(Declared::erase),
+            EGRESS => egress::read(spec, report).map(Declared::erase),
+            PLAYGROUND_INGRESS => ports::read_playground_ingress(spec, report).map(Declared::erase),
+            _ => ports::read_playground_egress(spec, report).map(Declared::erase),
+        }
+    }
+}

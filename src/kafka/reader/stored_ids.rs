@@ -1,0 +1,41 @@
+//! Checks `storedAs` and `ignoreOffsetsOf` against the other documents.
+
+use fogfun_core::connector::ConnectorConfig;
+use fogfun_document::declared::Declared;
+use fogfun_document::error::Report;
+
+use crate::config::KafkaConfig;
+
+/// Only Kafka's ingresses may store under one id, and only with different topics.
+pub(super) fn check(module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {
+    let all: Vec<_> = module.iter().filter_map(Declared::downcast::<KafkaConfig>).collect();
+    let reads = |kafka: &KafkaConfig, topic: &str| kafka.topics_read().iter().any(|it| it.name == topic);
+    for kafka in &all {
+        let id = kafka.home_id();
+        let topics = kafka.topics_read();
+        let may_share = |other: &KafkaConfig| {
+            !other.topics_read().is_empty() && topics.iter().all(|topic| !reads(other, &topic.name))
+        };
+        for other in module.iter().filter(|it| it.home_id() == id && id != kafka.name.as_str()) {
+            let name = other.name();
+            if *name != kafka.name && !all.iter().any(|it| it.name == *name && may_share(it)) {
+                let message = format!("`{name}` stores its data under `{id}` too");
+                let help = "only Kafka ingresses with different topics can share that id".to_owned();
+                report.add(kafka.place(&["storedAs"]), message, help);
+            }
+        }
+        for topic in topics {
+            for user in
+                all.iter().filter(|it| topic.ignored.contains(it.stored_id()) && reads(it, &topic.name))
+            {
+                let message = format!(
+                    "`ignoreOffsetsOf: [{}]` has no effect: `{}` uses those offsets of `{}`",
+                    user.stored_id(),
+                    user.name,
+                    topic.name
+                );
+                report.warn(kafka.place(&["topics"]), message, "remove that id from the list".to_owned());
+            }
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! What keeps the documents of a module from running on Flink.
+
+use fogfun_core::remote::config::{OnFailure, Served};
+use fogfun_schedule::SchedulesConfig;
+
+use crate::Specification;
+
+impl Specification {
+    /// Names what Flink cannot run, as far as module.yaml alone shows it.
+    pub fn obstacles_in_documents(&self) -> Vec<String> {
+        let mut obstacles = Vec::new();
+        for (_, config) in self.of_kind::<SchedulesConfig>() {
+            obstacles
+                .extend(config.schedules.iter().filter(|schedule| schedule.id.is_none()).map(|schedule| {
+                let name = &schedule.name;
+                format!(
+                    "the schedule `{name}` has `ids: all`, but Flink cannot list ids: use delayed messages"
+                )
+            }));
+        }
+        for endpoint in self.endpoints.iter().filter(|endpoint| endpoint.on_failure == OnFailure::Block) {
+            let name = match &endpoint.functions {
+                Served::Function(name) => name.to_string(),
+                Served::Namespace(name) => format!("{name}/*"),
+            };
+            obstacles.push(format!(
+                "the endpoint of {name} has `onFailure: block`, which would stop the whole job"
+            ));
+        }
+        obstacles
+    }
+}

@@ -1,0 +1,26 @@
+//! The list of protocols. docs/internals/CONTRIBUTING.md has the steps for a new one.
+//!
+//! MQTT and schedules are in `kinds` instead, because their documents depend on others and on the board.
+
+use fogfun_core::connector::{Leftover, Retired};
+use fogfun_core::state::key::{Key, Writer};
+use fogfun_document::protocol::Protocol;
+
+/// A stored key belongs to the first protocol that owns it.
+pub(crate) const PROTOCOLS: &[&dyn Protocol] =
+    &[&fogfun_http::reader::Http, &fogfun_flink::reader::Flink, &fogfun_kafka::reader::Kafka];
+
+/// Decides what becomes of stored keys that no connector uses. Each protocol judges its own keys.
+pub(crate) fn retire(mut rest: Leftover<'_>) -> Retired {
+    let mut retired =
+        fogfun_mqtt::connector::retire(take(&mut rest, |key| key.writer() == Some(Writer::Mqtt)));
+    for protocol in PROTOCOLS {
+        retired = retired.and(protocol.retire(take(&mut rest, |key| protocol.owns(key))));
+    }
+    retired.and(Retired::of_outbox(rest))
+}
+
+fn take<'a>(from: &mut Leftover<'a>, is_own: impl Fn(&Key<'_>) -> bool) -> Leftover<'a> {
+    let own = from.stored.extract_if(.., |(key, _)| Key::decode(key).is_some_and(|key| is_own(&key)));
+    Leftover { stored: own.collect(), ..*from }
+}
