@@ -14,6 +14,7 @@ pub mod methods;
 pub mod metrics;
 pub mod probes;
 pub mod referral;
+pub mod value;
 
 #[cfg(test)]
 mod explanations;

@@ -13,7 +13,7 @@ use fogfun_host::connections::tls;
 use fogfun_host::node::member::{self, ClusterOptions};
 use fogfun_host::node::snapshot_status::SnapshotStatus;
 use fogfun_host::node::start::{self, Start};
-use fogfun_host::operator::{admin, page};
+use fogfun_host::operator::{PAGE_ADDRESS, admin};
 use fogfun_host::programs::is_under_dev;
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
@@ -295,7 +295,7 @@ fn metrics_address(text: &str) -> Result<SocketAddr, Failure> {
 /// Parses `--page`. Returns `None` for `off`.
 pub(super) fn page_address(text: &str) -> Result<Option<SocketAddr>, Failure> {
     let wrong = || Failure::usage(format!("--page {text}: expected PORT, ADDRESS, ADDRESS:PORT or `off`"));
-    let alone = || text.parse::<IpAddr>().ok().map(|address| SocketAddr::new(address, page::ADDRESS.port()));
+    let alone = || text.parse::<IpAddr>().ok().map(|address| SocketAddr::new(address, PAGE_ADDRESS.port()));
     match text {
         "off" => Ok(None),
         text => address(text).or_else(alone).map(Some).ok_or_else(wrong),

@@ -13,6 +13,7 @@ mod dev;
 mod dlq;
 mod doctor;
 pub(crate) mod embed;
+mod excerpt;
 mod finding;
 mod flink;
 mod help;

@@ -3,7 +3,6 @@
 use std::io::{self, BufRead, IsTerminal};
 use std::process::{Command, Stdio};
 
-use fogfun_host::operator::page;
 use fogfun_host::users;
 use fogfun_module::users::Strength;
 
@@ -12,7 +11,7 @@ use super::{Exit, Failure, print, print_error};
 
 pub(super) fn passwd(arguments: &Passwd) -> Result<Exit, Failure> {
     let Passwd { name, delete, file, random, data } = arguments;
-    let file = file.clone().map_or_else(|| page::users_file(data), Ok)?;
+    let file = file.clone().map_or_else(|| users::users_file(data), Ok)?;
     if *delete {
         if !users::remove(&file, name)? {
             return Err(Failure(Exit::NotFound, format!("there is no user `{name}`")));

@@ -132,7 +132,7 @@ fn show(reply: AdminReply, json: bool, must_exist: bool) -> Result<Exit, Failure
 fn as_json(entries: &[StateEntry], next: Option<&str>) -> String {
     let decoded = |entry: &StateEntry| {
         let mut json = json!(entry);
-        let shown = fogfun_web::value::shown(&entry.value);
+        let shown = fogfun_advice::value::shown(&entry.value);
         for form in ["text", "json"] {
             if let Some(value) = shown.get(form) {
                 json["value"][form] = value.clone();
@@ -149,7 +149,7 @@ fn as_json(entries: &[StateEntry], next: Option<&str>) -> String {
 
 /// A table's key or a list's index as the live page shows it; `None` if there is none, or if it is binary.
 fn subkey_text(entry: &StateEntry) -> Option<String> {
-    let shown = fogfun_web::value::key(&entry.subkey);
+    let shown = fogfun_advice::value::key(&entry.subkey);
     shown["text"].as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 

@@ -6,7 +6,17 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use fogfun_module::users::{InvalidLogin, InvalidUsers, SALT_BYTES, Strength, Users};
-use fogfun_storage::files::{self, PathError};
+use fogfun_storage::files::{self, OwnerError, PathError, become_owner, create_directory};
+
+/// The name of the live page's file in the data directory.
+pub(crate) const USERS_FILE: &str = "users";
+
+/// Returns the file of the page's users, after creating the data directory and becoming its owner.
+pub fn users_file(data: &Path) -> Result<PathBuf, OwnerError> {
+    let path = data.join(USERS_FILE);
+    create_directory(data).map_err(PathError::at(&path))?;
+    become_owner(data).map(|()| path)
+}
 
 /// Adds a user or changes a password. A running node sees the change at once.
 pub fn set(path: &Path, name: &str, password: &str, strength: Strength) -> Result<(), UsersError> {

@@ -1,11 +1,11 @@
 //! Converts admin replies to the JSON of the HTTP API: values as text, times as Unix milliseconds.
 
 use fogfun_advice::copies::{BoardCopy, computes, copies};
-use fogfun_core::admin::DeadLetterKind;
+use fogfun_advice::value::{key, shown, text_of};
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{
-    AdminReply, AdminRequest, CallEntry, DeadLetterEntry, DeadLetterGroup, IdCalls, IdEntry, Series,
-    StateEntry, Status, TimerEntry,
+    AdminReply, AdminRequest, CallEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind, IdCalls, IdEntry,
+    Series, StateEntry, Status, TimerEntry,
 };
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_http::server::request::Refusal;
@@ -13,7 +13,6 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 
 use super::Clock;
-use super::value::{key, shown, text_of};
 
 pub fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Result<Value, Refusal> {
     match reply {

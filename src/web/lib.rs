@@ -18,7 +18,6 @@ pub mod asked;
 pub mod files;
 pub mod flow;
 pub mod now;
-pub mod value;
 
 /// The current time in milliseconds, as runtime time and as Unix time.
 #[derive(Clone, Copy, Debug)]

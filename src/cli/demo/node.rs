@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::{AdminRequest, Status};
 use fogfun_host::cluster::key::ClusterKey;
-use fogfun_host::operator::admin;
-use fogfun_host::operator::page::PAGE_WORDS;
+use fogfun_host::operator::{PAGE_WORDS, admin};
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use rustix::process::{Pid, Signal, kill_process};
 

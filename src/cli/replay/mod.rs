@@ -11,25 +11,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::admin::AdminRequest;
-use fogfun_core::journal::GapCause;
-use fogfun_host::node::start::require_data;
-use fogfun_journal::excerpt::Excerpt;
 use fogfun_journal::recording::{Checker, Recording};
 use fogfun_module::{Application, Specification};
-use fogfun_process::clock::wall_ms;
 use fogfun_storage::files::{read_small, replace_file_with};
 use fogfun_worker::replay::Side;
 
 use super::arguments::Replay;
+use super::excerpt::{STANDARD_OUTPUT, excerpt, nothing_recorded};
 use super::temporary::TemporaryDirectory;
 use super::terminal::fit;
-use super::{Exit, Failure, ask, deploy, load, print, print_error, span, words};
+use super::{Exit, Failure, deploy, load, print, print_error, span, words};
 use crate::Module;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
-/// The file for `--save` that stands for the standard output.
-const STANDARD_OUTPUT: &str = "-";
 
 pub(super) fn replay(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     let Replay { file, since, until, on, save, accept, .. } = arguments;
@@ -118,23 +112,6 @@ fn copy(arguments: &Replay, to: &mut dyn Write) -> Result<(RangeInclusive<u64>, 
     Ok((checker.span().map_err(|error| format!("{source}: {error}"))?, checker.bytes))
 }
 
-/// Says where the journal covers less than was asked for.
-fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
-    let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
-    require_data(&arguments.data)?;
-    let is_flushed = ask::journal_job(&arguments.data, &AdminRequest::JournalFlush)?;
-    let excerpt = Excerpt::find(&arguments.data, since, until)?;
-    let excerpt = excerpt.ok_or_else(|| nothing_recorded(&span::words(since, until)))?;
-    if excerpt.is_at_beginning && since.is_some() {
-        print_error(&format!("This board's journal begins at {}.", span::time(*excerpt.span.start())));
-    }
-    if excerpt.is_open_ended && !is_flushed {
-        let wanted_end = until.unwrap_or(u64::MAX).min(wall_ms());
-        print_error(&span::gap(*excerpt.span.end(), wanted_end, GapCause::Interrupted.text()));
-    }
-    Ok(excerpt)
-}
-
 /// Passes the times as Unix seconds, because the board may have another time zone.
 fn fetch(board: &str, arguments: &Replay, to: &mut dyn Write) -> Result<(), Failure> {
     let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
@@ -149,12 +126,6 @@ fn fetch(board: &str, arguments: &Replay, to: &mut dyn Write) -> Result<(), Fail
 
 fn covered(span: &RangeInclusive<u64>) -> String {
     span::words(Some(*span.start()), Some(*span.end()))
-}
-
-fn nothing_recorded(span: &str) -> Failure {
-    let text =
-        format!("this board's journal has no call to replay {span}; in a cluster, each board has its own");
-    Failure(Exit::NotFound, text)
 }
 
 /// Replaces a file whole or not at all. It says what people did at home, so only its owner may read it.

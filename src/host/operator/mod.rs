@@ -5,3 +5,10 @@ pub mod alarms;
 pub mod metrics;
 pub mod page;
 pub(super) mod ready;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// The page's default address.
+pub const PAGE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8094);
+/// What the log says before the page's address.
+pub const PAGE_WORDS: &str = "the page is at ";

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
+use fogfun_advice::value::shown;
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, CallQuery, Lacks, StateFilter};
 use fogfun_core::limits::VALUE_BYTES_MAX;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::Refusal;
 use fogfun_web::asked::{ENTRIES_MAX, Route, StateChange, StatePlace};
 use fogfun_web::files::PageFile;
-use fogfun_web::value::shown;
 use fogfun_web::{access, answers};
 use hyper::body::Incoming;
 use hyper::header::{

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -13,7 +13,6 @@ use std::{fs, thread};
 
 use fogfun_http::server::request::Refusal;
 use fogfun_module::users::{Users, credentials};
-use fogfun_storage::files::{OwnerError, PathError, become_owner, create_directory};
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
@@ -21,8 +20,6 @@ use smol::lock::Semaphore;
 
 use crate::users::{random_password, read};
 
-/// The file's name in the data directory.
-pub(super) const USERS_FILE: &str = "users";
 /// Concurrent password checks; each occupies a core. Further ones queue, so guessing locks no user out.
 const CHECKS_MAX: usize = 2;
 /// Delay after a failed login.
@@ -139,13 +136,6 @@ impl Authenticator {
     }
 }
 
-/// Returns the file of the page's users, after creating the data directory and becoming its owner.
-pub fn users_file(data: &Path) -> Result<PathBuf, OwnerError> {
-    let path = data.join(USERS_FILE);
-    create_directory(data).map_err(PathError::at(&path))?;
-    become_owner(data).map(|()| path)
-}
-
 /// Creates the token that requests need in order to change something.
 pub(super) fn token() -> Result<String, String> {
     random_password().map_err(|error| error.to_string())
@@ -153,6 +143,8 @@ pub(super) fn token() -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use base64::prelude::{BASE64_STANDARD, Engine};
     use fogfun_module::users::Strength;
     use smol::block_on;
@@ -160,6 +152,7 @@ mod tests {
 
     use super::*;
     use crate::users;
+    use crate::users::{USERS_FILE, users_file};
 
     fn set_user(data: &Path, name: &str, password: &str) -> Result<(), users::UsersError> {
         users::set(&users_file(data).unwrap(), name, password, Strength::Chosen)
@@ -169,7 +162,7 @@ mod tests {
     fn a_client_that_disconnects_during_the_check_locks_no_user_out() {
         let data = tempfile::tempdir().unwrap();
         set_user(data.path(), "ada", "secret").unwrap();
-        let authenticator = Authenticator::new(data.path().join(USERS_FILE), crate::operator::page::ADDRESS);
+        let authenticator = Authenticator::new(data.path().join(USERS_FILE), crate::operator::PAGE_ADDRESS);
         let with = |password: &str| {
             let credentials = BASE64_STANDARD.encode(format!("ada:{password}").as_bytes());
             HeaderMap::from_iter([(AUTHORIZATION, format!("Basic {credentials}").parse().unwrap())])

@@ -17,13 +17,12 @@ mod watch;
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use auth::users_file;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Lacks, Status};
 use fogfun_http::server::request::Refusal;
 use fogfun_module::Application;
@@ -37,16 +36,12 @@ use serde_json::Value;
 use smol::channel::Receiver;
 use smol::{Async, LocalExecutor, Timer};
 
-use super::admin;
+use super::{PAGE_ADDRESS, PAGE_WORDS, admin};
 use crate::connections::timeout::timeout;
 use crate::event::Event;
 use crate::http::server::{HttpServer, RequestsPerConnection};
 use crate::sensors;
 
-/// The page's default address.
-pub const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8094);
-/// What the log says before the page's address.
-pub const PAGE_WORDS: &str = "the page is at ";
 /// Further consecutive ports to try before the node runs without a page.
 const PORTS_TRIED: u16 = 20;
 /// Concurrent clients. Further connections get 503. A browser opens up to six.
@@ -87,14 +82,14 @@ struct Shared {
 
 /// Serves until the executor is dropped.
 pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>) -> Result<(), String> {
-    let authenticator = auth::Authenticator::new(start.data.join(auth::USERS_FILE), start.address);
+    let authenticator = auth::Authenticator::new(start.data.join(crate::users::USERS_FILE), start.address);
     let address = authenticator.address();
     let advice = "`--page ADDRESS:PORT` chooses another address";
     let listener = bind(address).map_err(|error| format!("{address}: {error}; {advice}"))?;
     let token = auth::token()?;
     let here = listener.get_ref().local_addr().unwrap_or(address);
     log::info!("{PAGE_WORDS}http://{here}/");
-    if here.ip() == ADDRESS.ip() {
+    if here.ip() == PAGE_ADDRESS.ip() {
         log::info!("{}", platform().way_to_page(&sensors::host_name(), here.port()));
     }
     let application = start.application;

@@ -17,11 +17,12 @@ use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
 use smol::{Async, LocalExecutor};
 
-use super::auth::{Authenticator, USERS_FILE};
+use super::auth::Authenticator;
 use super::{CLIENTS_MAX, answer};
 use crate::event::Event;
 use crate::http::server::{HttpServer, RequestsPerConnection};
 use crate::operator::admin;
+use crate::users::USERS_FILE;
 
 /// Answers at `address` until the future is dropped, which frees the port. A port in use is left alone.
 pub(crate) async fn serve(address: Option<SocketAddr>, data: &Path, inbox: &Arc<Inbox<Event>>) -> Infallible {

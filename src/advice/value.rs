@@ -1,4 +1,4 @@
-//! Formats values for the HTTP API: as text where possible, and also as JSON if they parse.
+//! Formats values for the HTTP API and for `state`: as text where possible, and also as JSON if they parse.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::{AdminValue, windows};
@@ -33,7 +33,7 @@ pub fn shown(value: &AdminValue) -> Value {
 }
 
 /// Returns the value as the page displays it; `None` if it is binary.
-pub(super) fn text_of(value: &AdminValue) -> Option<String> {
+pub fn text_of(value: &AdminValue) -> Option<String> {
     let bytes = BASE64_STANDARD.decode(&value.bytes).ok()?;
     text(value, &bytes).map(|(text, _)| text)
 }

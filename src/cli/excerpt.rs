@@ -1,0 +1,36 @@
+//! The board's part of `replay`: finds the calls in its journal.
+
+use fogfun_core::admin::AdminRequest;
+use fogfun_core::journal::GapCause;
+use fogfun_host::node::start::require_data;
+use fogfun_journal::excerpt::Excerpt;
+use fogfun_process::clock::wall_ms;
+
+use super::arguments::Replay;
+use super::{Exit, Failure, ask, print_error, span};
+
+/// The file for `--save` that stands for the standard output.
+pub(super) const STANDARD_OUTPUT: &str = "-";
+
+/// Says where the journal covers less than was asked for.
+pub(super) fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
+    let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
+    require_data(&arguments.data)?;
+    let is_flushed = ask::journal_job(&arguments.data, &AdminRequest::JournalFlush)?;
+    let excerpt = Excerpt::find(&arguments.data, since, until)?;
+    let excerpt = excerpt.ok_or_else(|| nothing_recorded(&span::words(since, until)))?;
+    if excerpt.is_at_beginning && since.is_some() {
+        print_error(&format!("This board's journal begins at {}.", span::time(*excerpt.span.start())));
+    }
+    if excerpt.is_open_ended && !is_flushed {
+        let wanted_end = until.unwrap_or(u64::MAX).min(wall_ms());
+        print_error(&span::gap(*excerpt.span.end(), wanted_end, GapCause::Interrupted.text()));
+    }
+    Ok(excerpt)
+}
+
+pub(super) fn nothing_recorded(span: &str) -> Failure {
+    let text =
+        format!("this board's journal has no call to replay {span}; in a cluster, each board has its own");
+    Failure(Exit::NotFound, text)
+}
