@@ -117,6 +117,7 @@
 //! | call a slow service | [`Module::bind_operation`] |
 //! | choose the addresses of a record | [`Module::bind_router`] |
 //! | test one function, or the whole application under crashes | [`testing::Harness`], [`testing::Run`] |
+//! | leave out Kafka, the live page or other parts | [the features](mod@reference#features) |
 //! | run a node inside a program with its own command line | [`Node`] |
 //!
 //! [The guide](guide) builds a first program, and [the reference](mod@reference) has the details. The keys of
@@ -133,6 +134,12 @@ pub use cli::embed::{Node, NodeBuilder, NodeError};
 pub use cli::run;
 #[doc(inline)]
 pub use fogfun_core::{function, json_value, value};
+#[cfg(feature = "flink")]
+#[doc(hidden)]
+pub use fogfun_flink as flink;
+#[cfg(feature = "kafka")]
+#[doc(hidden)]
+pub use fogfun_kafka as kafka;
 pub use function::router::{Downstream, Router};
 pub use function::{
     Context, ErrorContext, Expiration, FunctionError, Handlers, IntoFunction, PersistedAppendingBuffer,
@@ -150,18 +157,20 @@ pub use value::{Address, TypeName, TypedValue, Value};
 #[doc(hidden)]
 pub use {
     fogfun_advice as advice, fogfun_cluster as cluster,
-    fogfun_core::{admin, compute, connector, fake, journal, limits, remote, state, wiring},
-    fogfun_engine as engine, fogfun_flink as flink, fogfun_host as host, fogfun_http as http,
-    fogfun_journal as journal_files, fogfun_kafka as kafka, fogfun_module as module, fogfun_mqtt as mqtt,
-    fogfun_sim as sim, fogfun_store as store, fogfun_worker as worker,
+    fogfun_core::{admin, compute, connector, journal, limits, remote, state, wiring},
+    fogfun_engine as engine, fogfun_host as host, fogfun_http as http, fogfun_journal as journal_files,
+    fogfun_module as module, fogfun_mqtt as mqtt, fogfun_store as store, fogfun_worker as worker,
 };
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub use {fogfun_core::fake, fogfun_sim as sim};
 
 /// Test tools for applications: [`Harness`](testing::Harness) tests one function, and [`Run`](testing::Run)
-/// tests the whole module in a simulation with injected faults.
+/// tests the whole module in a simulation with injected faults. `Run` needs the feature `testing`.
 pub mod testing {
     pub use fogfun_core::function::testing::Harness;
-    pub use fogfun_sim::swarm::Trouble;
-    pub use fogfun_sim::{Outcome, Run, RunFailure};
+    #[cfg(feature = "testing")]
+    pub use fogfun_sim::{Outcome, Run, RunFailure, swarm::Trouble};
 }
 
 #[doc = include_str!("../docs/guide/rust.md")]

@@ -20,7 +20,7 @@ from packaging.version import Version
 
 from . import memory, wheel
 from .files import gzipped, tar
-from .project import CRATE, ROOT, VERSION, run
+from .project import CRATE, ROOT, STOCK_FEATURES, VERSION, run
 
 
 def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: object = None) -> str:
@@ -91,5 +91,5 @@ def _compile() -> Path:
     # The stock binary has no embedded functions, so it has no panics to catch.
     os.environ["CARGO_PROFILE_SHIPPED_PANIC"] = "abort"
     options = ("--profile=shipped", "--locked", "--bin=fogfun", "--message-format=json-render-diagnostics")
-    messages = map(json.loads, run("cargo", "build", *options).splitlines())
+    messages = map(json.loads, run("cargo", "build", *options, *STOCK_FEATURES).splitlines())
     return next(Path(message["executable"]) for message in messages if message.get("executable"))

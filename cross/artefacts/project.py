@@ -24,6 +24,8 @@ def toml(name: str) -> dict[str, Any]:
 MANIFEST = toml("Cargo.toml")
 CRATE = MANIFEST["package"] | MANIFEST["workspace"]["package"]
 VERSION: str = CRATE["version"]
+# Without `--package`, the simulator's crate would turn on the fakes in the others.
+STOCK_FEATURES = ("--package=fogfun", "--no-default-features", "--features=stock")
 
 
 def fail(text: str) -> NoReturn:

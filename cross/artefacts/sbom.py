@@ -8,7 +8,7 @@ from typing import Any
 
 from .binary import Binary
 from .files import Files, gzipped, read, sha256
-from .project import CRATE, run, toml
+from .project import CRATE, STOCK_FEATURES, run, toml
 
 Component = dict[str, Any]
 
@@ -68,7 +68,7 @@ def _linked(binary: Binary) -> list[Component]:
 def _crates(triple: str) -> list[dict[str, Any]]:
     """The metadata of the linked crates. Only `cargo tree` leaves out what tests and macros need."""
     edges = "--edges=normal,no-proc-macro"
-    tree = run("cargo", "tree", "--locked", "--package=fogfun", "--prefix=none", edges, "--target", triple)
+    tree = run("cargo", "tree", "--locked", *STOCK_FEATURES, "--prefix=none", edges, "--target", triple)
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()[1:]}
     metadata = run("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", triple)
     crates = [crate for crate in json.loads(metadata)["packages"] if crate["source"]]

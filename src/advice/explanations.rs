@@ -195,6 +195,13 @@ explain! {
              `whenFull: wait`.";
     }
 
+    "Build the program with a feature":
+    "The program was built without a [feature](rust.md#features) that has stored data here. The node keeps \
+     that data. Add the feature if you still need it." {
+        FeatureMissing =>
+            "The data directory has Kafka's offsets, or a move to Flink, which this program cannot read.";
+    }
+
     "Finish a change of the module":
     "Stored data belongs to something that the module no longer names. Put that back, or [rename or delete \
      the data](commands.md#renaming-and-deleting-for-all-ids)." {

@@ -12,6 +12,17 @@ use super::{Exit, Failure, ask, print_error, span};
 /// The file for `--save` that stands for the standard output.
 pub(super) const STANDARD_OUTPUT: &str = "-";
 
+/// Answers `replay --on` from another machine. A program without the tools can do no more than that.
+#[cfg(not(feature = "tools"))]
+pub(super) fn send(arguments: &Replay) -> Result<Exit, Failure> {
+    let is_sent = arguments.save.as_ref().is_some_and(|path| path == STANDARD_OUTPUT);
+    if !is_sent || arguments.file.is_some() || arguments.on.is_some() || arguments.accept {
+        return Err(Failure::without("tools"));
+    }
+    excerpt(arguments)?.save(&mut std::io::stdout().lock())?;
+    Ok(Exit::Done)
+}
+
 /// Says where the journal covers less than was asked for.
 pub(super) fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
     let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;

@@ -1,20 +1,32 @@
 //! The command line: one file per command; exit codes in one place.
 
+#![cfg_attr(
+    not(all(feature = "flink", feature = "tools")),
+    allow(
+        dead_code,
+        reason = "the options and helpers of a missing command stay, and the full build uses them"
+    )
+)]
+
 mod arguments;
 mod ask;
 mod board;
 mod cluster;
 mod data;
 mod decode;
+#[cfg(feature = "tools")]
 mod demo;
+#[cfg(feature = "tools")]
 mod deploy;
 mod describe;
+#[cfg(feature = "tools")]
 mod dev;
 mod dlq;
 mod doctor;
 pub(crate) mod embed;
 mod excerpt;
 mod finding;
+#[cfg(feature = "flink")]
 mod flink;
 mod help;
 mod http;
@@ -25,9 +37,11 @@ mod load;
 mod messages;
 mod migrate;
 mod module_file;
+#[cfg(feature = "tools")]
 mod new;
 mod passwd;
 mod repair;
+#[cfg(feature = "tools")]
 mod replay;
 #[cfg(feature = "sim")]
 mod sim;
@@ -75,6 +89,11 @@ impl Failure {
     fn usage(text: impl Into<String>) -> Self {
         Self(Exit::Usage, text.into())
     }
+
+    #[cfg(not(all(feature = "flink", feature = "tools")))]
+    fn without(feature: &str) -> Self {
+        Self::usage(fogfun_core::admin::wording::lacks_feature(feature))
+    }
 }
 
 /// Lets `?` fail a command with any error, or with a text.
@@ -99,6 +118,7 @@ pub fn run(module: Module) -> ExitCode {
 fn main(module: Module, arguments: &[String]) -> Exit {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let (program, rest) = arguments.split_first().map_or(("fogfun", &[][..]), |(first, rest)| (*first, rest));
+    #[cfg(feature = "tools")]
     if let Some((&demo::NODE_COMMAND, rest)) = rest.split_first() {
         return ended(demo::node(rest));
     }
@@ -114,8 +134,13 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         print(concat!("fogfun ", env!("CARGO_PKG_VERSION"), env!("FOGFUN_VERSION_SUFFIX")));
         return Exit::Done;
     }
+    #[cfg(feature = "tools")]
     if let Some((board, words)) = deploy::on::split(rest) {
         return ended(deploy::on::run(board, &words));
+    }
+    #[cfg(not(feature = "tools"))]
+    if rest.contains(&"--on") && help::parse(name, rest).is_err() {
+        return ended(Err(Failure::without("tools")));
     }
     let mut top = match help::parse(name, rest) {
         Ok(top) => top,
@@ -136,32 +161,49 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         }
     }
     let done = match top.command {
+        #[cfg(feature = "tools")]
         Command::New(new) => new::new(&new),
+        #[cfg(feature = "tools")]
         Command::Dev(dev) => dev::dev(&module, &dev),
         Command::Run(run) => load::run(module, &run),
         Command::Check(check) => load::check(module, &check),
+        #[cfg(feature = "tools")]
         Command::Demo(demo) => demo::demo(&demo),
         Command::State(state) => state::state(state.command),
         Command::Dlq(dlq) => dlq::dlq(dlq.command),
         Command::Messages(messages) => messages::messages(messages.command),
         Command::Cluster(cluster) => cluster::cluster(&cluster.command),
         Command::Snapshot(snapshot) => snapshot::snapshot(&snapshot.command),
+        #[cfg(feature = "flink")]
         Command::Flink(arguments) => flink::flink(module, &arguments.command),
+        #[cfg(feature = "flink")]
         Command::Serve(serve) => flink::serve(module, &serve),
         Command::Status(status) => status::status(&status),
+        #[cfg(feature = "tools")]
         Command::Logs(logs) => deploy::logs::logs(&logs),
         Command::Top(top) => top::top(&top),
         Command::Why(why) => why::why(why),
+        #[cfg(feature = "tools")]
         Command::Replay(arguments) if arguments.on.is_some() || arguments.file.is_some() => {
             deploy::adopt_variables().and_then(|()| replay::replay(module, &arguments))
         }
+        #[cfg(feature = "tools")]
         Command::Replay(arguments) => replay::replay(module, &arguments),
         Command::Timers(timers) => timers::timers(timers),
         Command::Doctor(doctor) => doctor::doctor(&module, &doctor),
         Command::Passwd(arguments) => passwd::passwd(&arguments),
+        #[cfg(feature = "tools")]
         Command::Deploy(arguments) => deploy::deploy(&arguments),
         Command::Install(install) => install::install(&install),
         Command::Uninstall(uninstall) => install::uninstall(&uninstall),
+        #[cfg(not(feature = "tools"))]
+        Command::Replay(arguments) => excerpt::send(&arguments),
+        #[cfg(not(feature = "tools"))]
+        Command::New(_) | Command::Dev(_) | Command::Demo(_) | Command::Logs(_) | Command::Deploy(_) => {
+            Err(Failure::without("tools"))
+        }
+        #[cfg(not(feature = "flink"))]
+        Command::Flink(_) | Command::Serve(_) => Err(Failure::without("flink")),
         #[cfg(feature = "sim")]
         Command::Sim(arguments) => sim::sim(&arguments),
         #[cfg(not(feature = "sim"))]

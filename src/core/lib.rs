@@ -19,6 +19,7 @@ pub mod compute;
 #[doc(hidden)]
 pub mod connector;
 #[doc(hidden)]
+#[cfg(any(test, feature = "testing"))]
 pub mod fake;
 #[doc(hidden)]
 pub mod journal;

@@ -12,6 +12,7 @@ mod environment;
 pub mod error;
 pub mod fields;
 pub mod keys;
+pub mod missing;
 pub mod origin;
 mod pasted;
 pub mod protocol;

@@ -12,7 +12,9 @@ pub struct Driver {
 }
 
 pub const DRIVERS: &[Driver] = &[
+    #[cfg(feature = "http")]
     Driver { start: crate::http::ingress::start, examine: None },
+    #[cfg(feature = "http")]
     Driver { start: crate::http::egress::start, examine: Some(crate::http::egress::examine) },
     Driver { start: crate::dry_run::start, examine: None },
 ];

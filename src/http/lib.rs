@@ -18,7 +18,9 @@ use hyper::body::{Body, Frame, SizeHint};
 pub mod client;
 pub mod config;
 pub mod connector;
+#[cfg(feature = "connectors")]
 pub mod egress;
+#[cfg(feature = "connectors")]
 pub mod reader;
 pub mod server;
 

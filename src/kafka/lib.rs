@@ -21,6 +21,7 @@ mod brokers;
 mod channel;
 pub mod config;
 mod consumer;
+#[cfg(any(test, feature = "testing"))]
 pub mod fake_broker;
 pub mod offsets;
 pub mod pair;

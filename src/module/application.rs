@@ -24,6 +24,7 @@ use super::suggest;
 
 mod bind;
 mod dry_run;
+#[cfg(feature = "flink")]
 mod flink;
 mod obstacles;
 mod wiring;
@@ -180,6 +181,7 @@ impl Application {
         application.check_targets(&mut report);
         application.check_renames(&mut report);
         application.egresses = application.connectors_of(Direction::Out);
+        #[cfg(feature = "flink")]
         application.outline_for_gateway();
         report.finish(application)
     }

@@ -7,8 +7,37 @@ use fogfun_core::state::key::{Key, Writer};
 use fogfun_document::protocol::Protocol;
 
 /// A stored key belongs to the first protocol that owns it.
-pub(crate) const PROTOCOLS: &[&dyn Protocol] =
-    &[&fogfun_http::reader::Http, &fogfun_flink::reader::Flink, &fogfun_kafka::reader::Kafka];
+pub(crate) const PROTOCOLS: &[&dyn Protocol] = &[
+    cfg_select! {
+        feature = "http" => &fogfun_http::reader::Http,
+        _ => &fogfun_document::missing::Missing {
+            feature: "http",
+            kinds: &[
+                "fogfun.http.v1/ingress",
+                "fogfun.http.v1/egress",
+                "io.statefun.playground.v1/ingress",
+                "io.statefun.playground.v1/egress",
+            ],
+            owns: |_| false,
+        },
+    },
+    cfg_select! {
+        feature = "flink" => &fogfun_flink::reader::Flink,
+        _ => &fogfun_document::missing::Missing {
+            feature: "flink",
+            kinds: &["fogfun.flink.v1/cluster"],
+            owns: |key| *key == fogfun_core::connector::moving::PHASE_KEY,
+        },
+    },
+    cfg_select! {
+        feature = "kafka" => &fogfun_kafka::reader::Kafka,
+        _ => &fogfun_document::missing::Missing {
+            feature: "kafka",
+            kinds: &["io.statefun.kafka.v1/ingress", "io.statefun.kafka.v1/egress"],
+            owns: |key| key.writer() == Some(Writer::Kafka),
+        },
+    },
+];
 
 /// Decides what becomes of stored keys that no connector uses. Each protocol judges its own keys.
 pub(crate) fn retire(mut rest: Leftover<'_>) -> Retired {

@@ -18,6 +18,7 @@ pub mod client;
 pub mod codec;
 pub mod config;
 pub mod connector;
+#[cfg(any(test, feature = "testing"))]
 pub mod fake_broker;
 pub mod format;
 pub mod home_assistant;

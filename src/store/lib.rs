@@ -17,6 +17,7 @@ pub mod audit;
 mod commit_note;
 mod compression;
 mod entry;
+#[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod fold;
 pub mod io;

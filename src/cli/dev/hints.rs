@@ -16,6 +16,12 @@ pub(super) struct KafkaHints {
 }
 
 impl KafkaHints {
+    #[cfg(not(feature = "kafka"))]
+    pub(super) fn of(_: &Specification, _: Mode) -> Self {
+        Self::default()
+    }
+
+    #[cfg(feature = "kafka")]
     pub(super) fn of(module: &Specification, mode: Mode) -> Self {
         let all = module.of_kind::<fogfun_kafka::config::KafkaConfig>();
         let first = all.iter().find_map(|(_, kafka)| Some((kafka, kafka.topics_read().first()?)));
@@ -33,9 +39,15 @@ impl KafkaHints {
 }
 
 /// The egresses that send HTTP requests.
+#[cfg(feature = "http")]
 pub(super) fn http_egresses(module: &Specification) -> Vec<TypeName> {
     let all = module.of_kind::<fogfun_http::egress::EgressConfig>();
     all.iter().map(|(_, egress)| egress.name.clone()).collect()
+}
+
+#[cfg(not(feature = "http"))]
+pub(super) fn http_egresses(_: &Specification) -> Vec<TypeName> {
+    Vec::new()
 }
 
 #[cfg(test)]

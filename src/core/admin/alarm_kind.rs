@@ -75,6 +75,7 @@ catalogue! {
         MessagesUnbound = "messages_unbound",
         StatesUnused = "states-unused",
         MigrationUnfinished = "migration-unfinished",
+        FeatureMissing = "feature-missing",
         EgressRemoved = "egress-removed",
         OtherKind = "other-kind",
         FormerSession = "former-session",

@@ -57,6 +57,13 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
+/// Says that this program lacks a part, and how to get it.
+pub fn lacks_feature(feature: &str) -> String {
+    format!(
+        "this program was built without the feature `{feature}`; add it to the `features` of `fogfun` in Cargo.toml"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

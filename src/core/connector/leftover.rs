@@ -30,6 +30,8 @@ pub struct Retired {
     /// What the shell must end at the peers, and the value for the `Session` key afterwards.
     pub farewell: Option<(Parcel, Vec<u8>)>,
     pub kept: Option<Box<dyn KeptKeys>>,
+    /// The feature without which this program cannot read some of the keys.
+    pub missing_feature: Option<&'static str>,
 }
 
 impl Retired {
@@ -50,6 +52,7 @@ impl Retired {
             marked: self.marked.or(other.marked),
             farewell: self.farewell.or(other.farewell),
             kept: self.kept.or(other.kept),
+            missing_feature: self.missing_feature.or(other.missing_feature),
         }
     }
 }

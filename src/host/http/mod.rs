@@ -5,8 +5,10 @@
 //! - `ingress` answers the requests that bring records to the module's ports.
 //! - `egress` sends the requests of the HTTP egresses, through `client`.
 
+#[cfg_attr(not(feature = "http"), allow(dead_code, reason = "some requests are only those of the egress"))]
 pub mod client;
 pub mod declaration;
+#[cfg(feature = "http")]
 pub mod egress;
 pub mod ingress;
 pub mod server;

@@ -54,7 +54,7 @@ use crate::connections::listener::Ports;
 use crate::connections::listener::relay::Relay;
 use crate::connections::relay_probe::{Relayed, probe};
 use crate::http::ingress::relay::HttpRelay;
-use crate::operator::{admin, page};
+use crate::operator::admin;
 use crate::programs::Programs;
 use crate::{clock_file, compute, sensors};
 
@@ -334,12 +334,16 @@ impl Board {
     }
 
     /// Passes HTTP clients on to the active board, and names that board at the page's address. Never returns.
+    #[cfg_attr(not(feature = "page"), expect(unused_variables, reason = "only the page needs them"))]
     async fn serve_http(
         &self,
         services: &Services,
         page: Option<SocketAddr>,
     ) -> Result<Option<Lead>, String> {
-        let notice = page::notice::serve(page, &self.data, &services.paths.main);
+        let notice = cfg_select! {
+            feature = "page" => crate::operator::page::notice::serve(page, &self.data, &services.paths.main),
+            _ => std::future::pending(),
+        };
         match or(self.http_relay.run(), notice).await {}
     }
 

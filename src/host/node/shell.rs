@@ -60,7 +60,6 @@ use crate::node::wall_clock::WallClockReader;
 use crate::notes::WorkerNotes;
 use crate::operator::alarms::Alarms;
 use crate::operator::metrics::MetricsPort;
-use crate::operator::page::{self, PageStart};
 use crate::operator::ready::{self, Attempt};
 use crate::operator::{admin, metrics};
 use crate::programs::Programs;
@@ -298,12 +297,7 @@ impl Shell {
                 .map_err(RunError::Part)?;
             self.drivers.iter_mut().try_for_each(|driver| driver.start()).map_err(RunError::Part)?;
             if let Some(address) = self.config.page {
-                let clock = &self.clock;
-                let data = data.clone();
-                let (committed, commits) = smol::channel::bounded(1);
-                self.page_commits = committed;
-                let start = PageStart { address, application, data, clock, inbox, commits };
-                page::listen(start, &executor).unwrap_or_else(|why| log::warn!("there is no page: {why}"));
+                self.page_commits = self.serve_page(address, data);
             }
             if self.config.is_embedded {
                 admin::listen(data, &executor, inbox).map_err(RunError::AdminSocket)?;
@@ -316,6 +310,27 @@ impl Shell {
             }
         }
         Ok(())
+    }
+
+    /// Returns the way to notify the page of a commit.
+    #[cfg(feature = "page")]
+    fn serve_page(&self, address: std::net::SocketAddr, data: &Path) -> Sender<()> {
+        use crate::operator::page::{self, PageStart};
+
+        let (committed, commits) = smol::channel::bounded(1);
+        let application = &self.config.application;
+        let data = data.to_owned();
+        let start =
+            PageStart { address, application, data, clock: &self.clock, inbox: &self.paths.main, commits };
+        page::listen(start, &self.executor).unwrap_or_else(|why| log::warn!("there is no page: {why}"));
+        committed
+    }
+
+    /// Every start asks for the page unless it says `--page off`, so this is no warning.
+    #[cfg(not(feature = "page"))]
+    fn serve_page(&self, _: std::net::SocketAddr, _: &Path) -> Sender<()> {
+        log::info!("there is no page: {}", fogfun_core::admin::wording::lacks_feature("page"));
+        self.page_commits.clone()
     }
 
     fn run_until_stopped(&mut self, executor: &LocalExecutor<'static>) {

@@ -3,6 +3,7 @@
 pub mod admin;
 pub mod alarms;
 pub mod metrics;
+#[cfg(feature = "page")]
 pub mod page;
 pub(super) mod ready;
 

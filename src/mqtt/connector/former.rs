@@ -51,14 +51,19 @@ impl CurrentSessions {
         let formers = self.formers(name, &locations);
         let unsent = recovered.waiting() as u64;
         if !formers.is_empty() {
-            return Retired { unsent, marked, farewell: Some((Parcel::new(formers), ended)), kept: None };
+            return Retired {
+                unsent,
+                marked,
+                farewell: Some((Parcel::new(formers), ended)),
+                ..Retired::default()
+            };
         }
         // If a session of the module uses the same client id, it has taken over the broker's session.
         Retired {
             unsent,
             marked: if locations.is_empty() { marked } else { Some(ended) },
             farewell: None,
-            kept: None,
+            ..Retired::default()
         }
     }
 

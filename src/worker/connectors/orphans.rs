@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::wording::lacks_feature;
 use fogfun_core::connector::Retired;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
@@ -43,6 +44,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Err(BaseError::Conflict(refusal));
         }
         for orphan in unnamed {
+            if let Some(feature) = orphan.retired.missing_feature {
+                let text = format!(
+                    "the stored data of `{}` is kept unread: {}",
+                    orphan.name,
+                    lacks_feature(feature)
+                );
+                self.outputs.event(AlarmKind::FeatureMissing, text);
+            }
             if self.storage.is_sound(KeyGroup::of(&orphan.name)) {
                 self.end_session(now, orphan);
             }

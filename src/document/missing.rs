@@ -1,0 +1,89 @@
+//! What takes the place of a protocol in a program that was built without its feature.
+//!
+//! It refuses the protocol's documents, so a board whose module needs the protocol neither starts nor leads.
+//! It changes none of the protocol's stored keys, which a program with the feature can use again.
+
+use fogfun_core::admin::wording::lacks_feature;
+use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
+use fogfun_core::state::key::Key;
+
+use crate::declared::Declared;
+use crate::error::Report;
+use crate::protocol::Protocol;
+use crate::yaml::Yaml;
+
+pub struct Missing {
+    /// The feature of the crate `fogfun`.
+    pub feature: &'static str,
+    pub kinds: &'static [&'static str],
+    pub owns: fn(&Key<'_>) -> bool,
+}
+
+impl Protocol for Missing {
+    fn kinds(&self) -> &[&'static str] {
+        self.kinds
+    }
+
+    fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>> {
+        let message = format!("the kind `{kind}` is not available");
+        report.reject(spec.begin(), message, lacks_feature(self.feature))
+    }
+
+    fn owns(&self, key: &Key<'_>) -> bool {
+        (self.owns)(key)
+    }
+
+    /// The records of an outbox can be counted, and have their own alarm.
+    fn retire(&self, leftover: Leftover<'_>) -> Retired {
+        let mut keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
+        let missing_feature = keys.any(|key| key.outlasts_connector()).then_some(self.feature);
+        Retired { missing_feature, ..Retired::of_outbox(leftover) }
+    }
+
+    /// An unmarked phase would let a later program with the feature continue a move from outdated data.
+    fn outdated(&self, _: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        Err(format!("the data records a move of the application, but {}", lacks_feature(self.feature)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fogfun_core::state::key::HASHED_INCARNATIONS;
+
+    use super::*;
+    use crate::error::Source;
+
+    const KAFKA: Missing = Missing { feature: "kafka", kinds: &["a/ingress"], owns: |_| true };
+    const OFFSET: Key<'static> = Key::Accepted { id: "a/b", incarnation: HASHED_INCARNATIONS, number: 0 };
+    const RECORD: Key<'static> = Key::Outbox { id: "a/b", incarnation: u64::MAX, number: 0 };
+
+    fn retire(keys: &[Key<'_>]) -> Retired {
+        let stored = keys.iter().map(|key| (key.to_vec(), vec![1])).collect();
+        KAFKA.retire(Leftover { name: "a/b", stored, identity: 1, module: &[] })
+    }
+
+    #[test]
+    fn a_document_is_refused_with_the_name_of_the_feature() {
+        let text = "id: a/b";
+        let mut report = Report::new(Arc::new(Source::new("m", text)));
+        let documents = crate::yaml::read(text, None, &mut report);
+        assert!(KAFKA.read("a/ingress", &documents[0], &mut report).is_none());
+        let error = report.finish(()).unwrap_err().to_string();
+        assert!(error.contains("`a/ingress`") && error.contains("the feature `kafka`"), "{error}");
+    }
+
+    #[test]
+    fn stored_keys_are_reported_and_stay_as_they_are() {
+        let retired = retire(&[RECORD, OFFSET]);
+        assert_eq!((retired.unsent, retired.missing_feature), (1, Some("kafka")));
+        assert!(retired.marked.is_none() && retired.farewell.is_none() && retired.kept.is_none());
+        assert_eq!(retire(&[]).missing_feature, None);
+    }
+
+    #[test]
+    fn a_stored_move_is_not_restored_unmarked() {
+        assert!(KAFKA.outdated(&[3]).unwrap_err().contains("the feature `kafka`"));
+    }
+}
