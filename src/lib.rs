@@ -129,8 +129,9 @@ extern crate self as fogfun;
 fogfun_core::tiny_limits_in_tests!();
 
 mod cli;
+mod loading;
+mod node;
 
-pub use cli::embed::{Node, NodeBuilder, NodeError};
 pub use cli::run;
 #[doc(inline)]
 pub use fogfun_core::{function, json_value, value};
@@ -150,6 +151,7 @@ pub use jiff;
 pub use module::{LoadErrors, Module};
 pub use mqtt::config::Qos;
 pub use mqtt::record::{MqttRecord, MqttRecordError};
+pub use node::{Node, NodeBuilder, NodeError};
 pub use value::message::{Headers, IngressRecord};
 pub use value::{Address, TypeName, TypedValue, Value};
 // Internals. These modules are public only for this crate's tests, benchmarks and fuzzers. They may change in

@@ -1,44 +1,16 @@
-//! `--board auto`: applies it at a start, and advises it in `doctor`.
+//! Advises `--board auto` in `doctor`.
 
 use std::path::Path;
 
 use argh::FromArgs;
 use fogfun_host::hardware;
-use fogfun_module::{AUTO_BOARD, BoardProfile, Hardware};
+use fogfun_module::{AUTO_BOARD, Hardware};
 use fogfun_process::platform::platform;
 
 use super::arguments::{Command, Doctor, Program};
 use super::finding::Finding;
 use super::launch::Launch;
-
-/// Gives the board `auto` the pause that suits the hardware under `data`, and logs that. Returns a board of
-/// another `name` as it is. Logs if the board commits late.
-pub(super) fn fit_to_hardware(name: &str, mut board: BoardProfile, data: &Path) -> BoardProfile {
-    if name == AUTO_BOARD {
-        let hardware = hardware::read(data);
-        log::info!("board {}", describe_auto(&hardware));
-        board = with_pause_of(&hardware, board);
-    }
-    let late_ms = board.late_cut_ms();
-    if late_ms > 0 {
-        log::info!(
-            "late commits are on: a crash can lose the last {late_ms} ms of QoS 0 records without a result"
-        );
-    }
-    board
-}
-
-fn with_pause_of(hardware: &Hardware, board: BoardProfile) -> BoardProfile {
-    BoardProfile { epoch_pause_ms: hardware.epoch_pause_ms(), ..board }
-}
-
-fn describe_auto(hardware: &Hardware) -> String {
-    let choice = match hardware.epoch_pause_ms() {
-        0 => "commits at once".to_owned(),
-        pause_ms => format!("commits at most every {pause_ms} ms and compresses its log"),
-    };
-    format!("{AUTO_BOARD}: {}, so the node {choice}", hardware.describe())
-}
+use crate::loading::board::describe_auto;
 
 /// Judges the board of the running node, or else the one that `doctor` was given.
 pub(super) fn finding(arguments: &Doctor) -> Finding {
@@ -71,12 +43,12 @@ const FOR_SERVICE: &str = "; for the service, set `FOGFUN_BOARD=auto` in /etc/de
 
 #[cfg(test)]
 mod tests {
-    use fogfun_module::Disk;
+    use fogfun_module::{BoardProfile, Disk};
     use fogfun_store::Compression;
 
     use super::*;
     use crate::cli::finding::Severity;
-    use crate::cli::load;
+    use crate::loading::board::{self, with_pause_of};
 
     fn pi_3_on(disk: &str) -> Hardware {
         Hardware {
@@ -92,7 +64,7 @@ mod tests {
         };
         assert_eq!(run.board, AUTO_BOARD);
         let generic = BoardProfile::named("generic").unwrap();
-        let auto = |disk| with_pause_of(&pi_3_on(disk), load::board(&run.board).unwrap());
+        let auto = |disk| with_pause_of(&pi_3_on(disk), board::load(&run.board).unwrap());
         assert_eq!(auto("sda"), generic);
         assert_eq!(auto("mmcblk0"), BoardProfile { epoch_pause_ms: 40, ..generic });
         assert!(matches!(auto("mmcblk0").log_compression(), Compression::Lz4));

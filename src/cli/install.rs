@@ -14,18 +14,17 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use fogfun_advice::judgement::{Judgement, judge};
-use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::wording::quoted;
-use fogfun_core::admin::{ConnectorStatus, Status};
+use fogfun_core::admin::{AlarmKind, ConnectorStatus, Status};
 use fogfun_host::ram;
 use fogfun_module::{LoadErrors, Specification};
 use fogfun_process::clock::wall_ms;
 
 use self::folder::{DROP_IN_PATH, VERSIONS_PATH};
 use super::arguments::{Install, Uninstall};
-use super::module_file::{ModuleFile, has_application};
 use super::terminal::put;
 use super::{Exit, Failure, print, status};
+use crate::loading::module_file::{ModuleFile, has_application};
 
 const UNIT: &str = include_str!("../../cross/systemd/fogfun.service");
 const HARDWARE: &str = include_str!("../../cross/systemd/hardware.conf");
@@ -199,7 +198,7 @@ impl Root {
             let remedy = "name the application's folder, as `fogfun new NAME` creates it";
             return Err(format!("{}: {error}; {remedy}", folder.join("module.yaml").display()));
         }
-        let file = ModuleFile::read(None, Some(&folder.join("module.yaml"))).map_err(|it| it.1)?;
+        let file = ModuleFile::read(None, Some(&folder.join("module.yaml")))?;
         // Root must not import a Python application, so only the service can check its module.
         if file.app.is_none()
             && let Some(errors) = certain_errors(&file.name, &file.text)

@@ -18,28 +18,28 @@ use fogfun_host::programs::is_under_dev;
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
-use fogfun_module::{AUTO_BOARD, Application, BoardProfile, Specification, parse_duration};
-use fogfun_mqtt::config::IDENTITY;
+use fogfun_module::{Application, BoardProfile, Specification, parse_duration};
 use fogfun_process::NoThread;
 use fogfun_process::clock::wall_ms;
 use fogfun_process::signals::Reload;
 use fogfun_schedule::SchedulesConfig;
 use fogfun_schedule::rule::Rule;
 use fogfun_storage::base::is_of_first_version;
-use fogfun_storage::files::{read_small, read_small_text};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::arguments::{Check, Command, Program, Run};
-use super::board::fit_to_hardware;
 use super::describe::describe;
 use super::launch::Launch;
-use super::module_file::{ModuleFile, keep_declarations};
+use super::module_file::keep_declarations;
 use super::repair::needs_copy;
 use super::trial::try_programs;
-use super::wiring::{self, Review};
-use super::{Exit, Failure, print, print_error};
-use crate::Module;
+use super::wiring::Review;
+use super::{Exit, Failure, print, print_error, wiring};
+use crate::loading::board::fit_to_hardware;
+use crate::loading::module_file::ModuleFile;
+use crate::loading::{keep_first_client_ids, link, specification};
+use crate::{Module, loading};
 
 pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     if is_under_dev() {
@@ -87,17 +87,6 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
         Some(others) => member::serve(start, others)?,
     }
     Ok(Exit::Done)
-}
-
-/// Removes the node's identity from default client ids, because the first released version had none in them.
-pub(super) fn keep_first_client_ids(application: &mut Application) {
-    for session in &mut application.specification.at_brokers {
-        let config = Arc::make_mut(&mut session.config);
-        let first = format!("fogfun-{}-{}", config.name.namespace(), config.name.name());
-        if config.client_id == format!("{first}-{IDENTITY}") {
-            config.client_id = first;
-        }
-    }
 }
 
 /// Starts periodic snapshots if `--snapshots` is given.
@@ -190,7 +179,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         print(&fogfun_module::translate(&name, &text).map_err(|errors| errors.to_string())?);
         return Ok(Exit::Done);
     }
-    let board = board(&arguments.board)?;
+    let board = loading::board::load(&arguments.board)?;
     let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
     let describes = arguments.describe || arguments.ticks.is_some();
     // Python's test harness has imported the application already.
@@ -326,7 +315,7 @@ fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: Stri
         match now {
             Err(Failure(_, text)) => words.push(format!("a restart would fail: {text}")),
             Ok((name, text)) => {
-                if let Err(Failure(_, errors)) = specification(&name, &text, &started) {
+                if let Err(errors) = specification(&name, &text, &started) {
                     words.push(format!("a restart would fail: {errors}"));
                 }
                 if text != before {
@@ -340,42 +329,6 @@ fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: Stri
 
 fn print_warnings(application: &Application) {
     application.warnings.iter().for_each(|warning| print_error(&warning.to_string()));
-}
-
-pub(super) fn link(
-    module: Module,
-    name: &str,
-    text: &str,
-    board: &BoardProfile,
-    data: Option<&Path>,
-) -> Result<Application, Failure> {
-    let mut specification = specification(name, text, board)?;
-    if let Some(metrics) = &mut specification.metrics {
-        let config = Arc::make_mut(&mut metrics.config);
-        if let Some(data) = data {
-            config.root = fogfun_host::operator::metrics::root(data, &config.broker);
-        }
-        let node = fogfun_host::operator::metrics::node_name(config)?;
-        specification = specification.with_node_name(&node);
-    }
-    Ok(Application::link(module, specification).map_err(|errors| errors.to_string())?)
-}
-
-pub(super) fn specification(name: &str, text: &str, board: &BoardProfile) -> Result<Specification, Failure> {
-    specification_in(&|name| std::env::var(name).ok(), name, text, board)
-}
-
-pub(super) fn specification_in(
-    environment: &dyn Fn(&str) -> Option<String>,
-    name: &str,
-    text: &str,
-    board: &BoardProfile,
-) -> Result<Specification, Failure> {
-    let specification = Specification::parse(name, text, environment)
-        .and_then(|specification| specification.with_board(board))
-        .map(|specification| specification.with_zone_file(&read_small))
-        .and_then(|specification| specification.with_files(&read_small));
-    Ok(specification.map_err(|errors| errors.to_string())?)
 }
 
 /// Returns how the node on a data directory was started, if this process can see that.
@@ -394,23 +347,9 @@ pub(super) fn module_text(embedded: Option<&str>, path: Option<&Path>) -> Result
 }
 
 pub(super) fn board_with(name: &str, workers: Option<u16>) -> Result<BoardProfile, Failure> {
-    let board = board(name)?;
+    let board = loading::board::load(name)?;
     let Some(workers) = workers else { return Ok(board) };
     board.with_workers(workers).map_err(|errors| Failure::usage(errors.to_string()))
-}
-
-/// Loads a board. `auto` has no pause yet, which [`fit_to_hardware`] adds at a start.
-pub(super) fn board(name: &str) -> Result<BoardProfile, Failure> {
-    if name == AUTO_BOARD {
-        return Ok(BoardProfile::default());
-    }
-    let board = if fogfun_module::BOARD_NAMES.contains(&name) || !Path::new(name).exists() {
-        BoardProfile::named(name)
-    } else {
-        let text = read_small_text(Path::new(name)).map_err(|error| format!("{name}: {error}"))?;
-        BoardProfile::parse(name, &text)
-    };
-    Ok(board.map_err(|errors| errors.to_string())?)
 }
 
 #[cfg(test)]

@@ -23,7 +23,6 @@ mod describe;
 mod dev;
 mod dlq;
 mod doctor;
-pub(crate) mod embed;
 mod excerpt;
 mod finding;
 #[cfg(feature = "flink")]

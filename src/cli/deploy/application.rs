@@ -15,9 +15,9 @@ use super::settings::{Mode, Settings, name_from};
 use super::values::Values;
 use crate::cli::Failure;
 use crate::cli::load::is_this_machine;
-use crate::cli::module_file::ModuleFile;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::wiring::keep_declarations;
+use crate::loading::module_file::ModuleFile;
 
 pub(super) const PROTOBUF: &str = "python3-protobuf";
 /// The node's login at the Mosquitto of the stack.

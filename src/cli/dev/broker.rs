@@ -3,9 +3,8 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use crate::Module;
-use crate::cli::embed::Node;
 use crate::cli::temporary::TemporaryDirectory;
+use crate::{Module, Node};
 
 /// Dropping this value stops the broker, and removes all that it has stored.
 pub(super) struct TemporaryBroker {

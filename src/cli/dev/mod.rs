@@ -44,9 +44,10 @@ use self::mode::Mode;
 use self::node::NodeProcess;
 use self::records::Records;
 use super::arguments::Dev;
-use super::module_file::ModuleFile;
 use super::{Exit, Failure, load, print, print_error};
 use crate::cli::wiring::Review;
+use crate::loading;
+use crate::loading::module_file::ModuleFile;
 
 pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let mode = Mode::of(arguments)?;
@@ -55,7 +56,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
         let review = file.review(&arguments.data)?;
         let (name, text) = file.with(&review.wiring);
-        let specification = load::specification(&name, &text, &BoardProfile::default())?;
+        let specification = loading::specification(&name, &text, &BoardProfile::default())?;
         Ok((without_origins(&text), specification, review))
     };
     let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());

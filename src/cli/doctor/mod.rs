@@ -24,11 +24,11 @@ use fogfun_store::io::WITHOUT_LOG;
 use super::arguments::Doctor;
 use super::data::with_data;
 use super::finding::{Finding, Severity};
-use super::module_file::{ModuleFile, has_application};
 use super::{Exit, Failure, ask, listener, load, print};
-use crate::Module;
 use crate::cli::launch::as_node;
 use crate::cli::repair::{self, Condition};
+use crate::loading::module_file::{ModuleFile, has_application};
+use crate::{Module, loading};
 
 pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failure> {
     if arguments.accept {
@@ -59,7 +59,7 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
 }
 
 fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure> {
-    let board = load::board(&arguments.board)?;
+    let board = loading::board::load(&arguments.board)?;
     let (running, unreachable) = match ask::running(&arguments.data, &AdminRequest::Status) {
         Ok(running) => (running, None),
         Err(Failure(_, error)) => (None, Some(error)),
@@ -132,7 +132,7 @@ fn examine_module(
     let is_given = arguments.module.is_some() || of_node.is_none() && module.embedded().is_some();
     let specification = of_node.unwrap_or_else(|| {
         let (name, text) = load::module_text(module.embedded(), arguments.module.as_deref())?;
-        Ok((load::specification(&name, &text, board)?, name))
+        Ok((loading::specification(&name, &text, board)?, name))
     });
     match specification {
         Ok((specification, name)) => {
@@ -198,10 +198,10 @@ fn module_of_node(embedded: Option<&str>, data: &Path) -> Option<Result<(Specifi
     as_node(data, || {
         let file = launch.path(run.board.as_ref());
         let existing = if file.is_file() { file.to_str() } else { None };
-        let board = load::board(existing.unwrap_or(&run.board))?;
+        let board = loading::board::load(existing.unwrap_or(&run.board))?;
         let file = ModuleFile::read(embedded, path.as_deref())?;
         let (name, text) = file.with(&file.recall(data)?);
-        Ok((load::specification_in(&|name| launch.variable(name), &name, &text, &board)?, name))
+        Ok((loading::specification_in(&|name| launch.variable(name), &name, &text, &board)?, name))
     })
 }
 

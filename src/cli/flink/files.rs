@@ -22,8 +22,8 @@ use crate::cli::arguments::FlinkFiles;
 use crate::cli::data::with_data;
 use crate::cli::launch::{Launch, as_node};
 use crate::cli::load::{is_this_machine, run_of_node};
-use crate::cli::module_file::ModuleFile;
 use crate::cli::{Exit, Failure, print};
+use crate::loading::module_file::ModuleFile;
 
 pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Failure> {
     let FlinkFiles { directory, functions, again, data, .. } = arguments;

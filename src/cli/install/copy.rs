@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use fogfun_host::node::snapshot::{Incoming, ReadError};
 
-use crate::cli::module_file::has_application;
 use crate::cli::print;
+use crate::loading::module_file::has_application;
 
 /// Chosen: far more than code needs. It keeps a wrong folder from filling the disk of the running node.
 const BYTES_MAX: u64 = 256 << 20;

@@ -10,9 +10,8 @@ use fogfun_host::node::start::Start;
 use fogfun_module::{AUTO_BOARD, Module};
 use fogfun_storage::base::is_of_first_version;
 
-use super::board::fit_to_hardware;
-use super::module_file::ModuleFile;
-use super::{Failure, load};
+use crate::loading;
+use crate::loading::module_file::ModuleFile;
 
 /// A node that runs on background threads of your program. Dropping it stops the node.
 ///
@@ -110,26 +109,30 @@ impl NodeBuilder {
 
     /// Recovers the state, opens the ports and returns. The node connects to its brokers in the background.
     pub fn start(self) -> Result<Node, NodeError> {
-        let start = self.load().map_err(|Failure(_, text)| NodeError(text))?;
+        let start = self.load().map_err(NodeError)?;
         Ok(Node(Some(Embedded::start(start).map_err(|error| NodeError(error.to_string()))?)))
     }
 
-    fn load(self) -> Result<Start, Failure> {
+    fn load(self) -> Result<Start, String> {
         let Self { module, data, module_file, board, workers, page, metrics } = self;
-        let board = fit_to_hardware(&board, load::board_with(&board, workers)?, &data);
+        let mut profile = loading::board::load(&board)?;
+        if let Some(workers) = workers {
+            profile = profile.with_workers(workers).map_err(|errors| errors.to_string())?;
+        }
+        let board = loading::board::fit_to_hardware(&board, profile, &data);
         let module = fogfun_host::panics::locate(module);
         let ModuleFile { name, text, app } = ModuleFile::read(module.embedded(), module_file.as_deref())?;
-        let mut application = load::link(module, &name, &text, &board, Some(&data))?;
+        let mut application = loading::link(module, &name, &text, &board, Some(&data))?;
         application.warnings.iter().for_each(|warning| log::warn!("{warning}"));
         // A program's shim is this binary with a hidden command, which only `run` understands.
         if app.is_some()
             || application.endpoints.iter().any(|endpoint| matches!(endpoint.url, UrlTemplate::Program(_)))
         {
             let remedy = "use `urlPathTemplate`, or `fogfun::run`";
-            return Err(format!("{name}: `fogfun::Node` cannot start a `program`; {remedy}").into());
+            return Err(format!("{name}: `fogfun::Node` cannot start a `program`; {remedy}"));
         }
         if is_of_first_version(&data) {
-            load::keep_first_client_ids(&mut application);
+            loading::keep_first_client_ids(&mut application);
         }
         Ok(Start { metrics, page, ..Start::new(Arc::new(application), board, data) })
     }

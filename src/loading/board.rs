@@ -1,0 +1,50 @@
+//! Loads a board's profile, and fits the board `auto` to the hardware.
+
+use std::path::Path;
+
+use fogfun_host::hardware;
+use fogfun_module::{AUTO_BOARD, BoardProfile, Hardware};
+use fogfun_storage::files::read_small_text;
+
+/// Loads a board. `auto` has no pause yet, which [`fit_to_hardware`] adds at a start.
+pub(crate) fn load(name: &str) -> Result<BoardProfile, String> {
+    if name == AUTO_BOARD {
+        return Ok(BoardProfile::default());
+    }
+    let board = if fogfun_module::BOARD_NAMES.contains(&name) || !Path::new(name).exists() {
+        BoardProfile::named(name)
+    } else {
+        let text = read_small_text(Path::new(name)).map_err(|error| format!("{name}: {error}"))?;
+        BoardProfile::parse(name, &text)
+    };
+    board.map_err(|errors| errors.to_string())
+}
+
+/// Gives the board `auto` the pause that suits the hardware under `data`, and logs that. Returns a board of
+/// another `name` as it is. Logs if the board commits late.
+pub(crate) fn fit_to_hardware(name: &str, mut board: BoardProfile, data: &Path) -> BoardProfile {
+    if name == AUTO_BOARD {
+        let hardware = hardware::read(data);
+        log::info!("board {}", describe_auto(&hardware));
+        board = with_pause_of(&hardware, board);
+    }
+    let late_ms = board.late_cut_ms();
+    if late_ms > 0 {
+        log::info!(
+            "late commits are on: a crash can lose the last {late_ms} ms of QoS 0 records without a result"
+        );
+    }
+    board
+}
+
+pub(crate) fn with_pause_of(hardware: &Hardware, board: BoardProfile) -> BoardProfile {
+    BoardProfile { epoch_pause_ms: hardware.epoch_pause_ms(), ..board }
+}
+
+pub(crate) fn describe_auto(hardware: &Hardware) -> String {
+    let choice = match hardware.epoch_pause_ms() {
+        0 => "commits at once".to_owned(),
+        pause_ms => format!("commits at most every {pause_ms} ms and compresses its log"),
+    };
+    format!("{AUTO_BOARD}: {}, so the node {choice}", hardware.describe())
+}

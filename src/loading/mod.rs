@@ -1,0 +1,59 @@
+//! Loads the module and the board, for the command line and for [`Node`](crate::Node). An error is a text
+//! for the user.
+
+pub(crate) mod board;
+pub(crate) mod module_file;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use fogfun_module::{Application, BoardProfile, Module, Specification};
+use fogfun_mqtt::config::IDENTITY;
+use fogfun_storage::files::read_small;
+
+pub(crate) fn link(
+    module: Module,
+    name: &str,
+    text: &str,
+    board: &BoardProfile,
+    data: Option<&Path>,
+) -> Result<Application, String> {
+    let mut specification = specification(name, text, board)?;
+    if let Some(metrics) = &mut specification.metrics {
+        let config = Arc::make_mut(&mut metrics.config);
+        if let Some(data) = data {
+            config.root = fogfun_host::operator::metrics::root(data, &config.broker);
+        }
+        let node = fogfun_host::operator::metrics::node_name(config).map_err(|error| error.to_string())?;
+        specification = specification.with_node_name(&node);
+    }
+    Application::link(module, specification).map_err(|errors| errors.to_string())
+}
+
+pub(crate) fn specification(name: &str, text: &str, board: &BoardProfile) -> Result<Specification, String> {
+    specification_in(&|name| std::env::var(name).ok(), name, text, board)
+}
+
+pub(crate) fn specification_in(
+    environment: &dyn Fn(&str) -> Option<String>,
+    name: &str,
+    text: &str,
+    board: &BoardProfile,
+) -> Result<Specification, String> {
+    let specification = Specification::parse(name, text, environment)
+        .and_then(|specification| specification.with_board(board))
+        .map(|specification| specification.with_zone_file(&read_small))
+        .and_then(|specification| specification.with_files(&read_small));
+    specification.map_err(|errors| errors.to_string())
+}
+
+/// Removes the node's identity from default client ids, because the first released version had none in them.
+pub(crate) fn keep_first_client_ids(application: &mut Application) {
+    for session in &mut application.specification.at_brokers {
+        let config = Arc::make_mut(&mut session.config);
+        let first = format!("fogfun-{}-{}", config.name.namespace(), config.name.name());
+        if config.client_id == format!("{first}-{IDENTITY}") {
+            config.client_id = first;
+        }
+    }
+}
