@@ -1,112 +1,239 @@
-"""The trials of tests/trials/deploy: deploy.py TRIAL ROOT FOGFUN DIST EARLIER
+"""The trials of tests/trials/deploy: deploy.py TRIAL ROOT RELEASE ENVIRONMENT [EARLIER ENVIRONMENT]
 
-A user deploys the application of `fogfun new` with the guide's commands. A device sends numbered readings
-meanwhile, and the books balance if the report of each reading counts exactly that many.
+A user deploys the application of `fogfun new` with the guide's commands, and keeps books meanwhile. A release
+is a folder with FogFun's files, and its environment is the laptop's, into which pip has installed its wheel.
 """
 
-import contextlib
 import os
 import re
 import shutil
 import signal
 import sys
-import time
-from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
+from deploy_user import PATIENCE_SECONDS, User, claim
 from engines import wait_until
-from logins import LAPTOP, NAMES, Booted, Laptop, WithDocker, three_boards
+from logins import NAMES, PASSWORD, Booted, Site, WithDocker, three_boards
 from pages import commands
 
-PATIENCE_SECONDS = 180
 OF_STACK = '-h 10.99.0.1 -u devices -P "$(cat devices-password)"'
-SECRET = "s3cret of $HOME"
-WITH_CLASSES = """
-from fogfun import App, Function, Output, on
-
-app = App("home")
-
-class Room(Function, app=app):
-    count: int = 0
-    report = Output("home/{id}/report", str)
-
-    @on("home/{id}/temperature")
-    def measured(self, celsius: float):
-        self.count += 1
-        self.report(f"reading {self.count}: {celsius} °C")
-"""
-BEGIN = time.monotonic()
+SECRET = "s3cret of $HOME #1"
+BOARDS = " ".join(f"pi@{name}" for name in NAMES)
 
 
-class User:
-    def __init__(self, laptop: Laptop, release: Path) -> None:
-        self.laptop = laptop
-        self.type = laptop.type
-        self.folder = laptop.home / "home"
-        self.broker = f"-h {LAPTOP}"
-        self.type(f"fogfun new home; echo release={release} >home/deploy.conf; echo 0 >sent")
+@dataclass
+class Release:
+    files: Path
+    environment: Path
 
-    def follow(self, page: str, heading: str) -> str:
-        """Types the first block of a section."""
-        return "".join(
-            self.type(it.line.replace("192.168.1.50", LAPTOP)) for it in commands(page, heading, 1)
+
+def board(site: Site, release: Release) -> None:
+    """An application of classes on one board, from its first day to a dead card."""
+    user = User(site, "laptop", release.environment)
+    user.create_with_classes(release.files)
+    script = user.laptop.start("fogfun deploy pi@attic")
+    refusal = script.communicate()[0]
+    assert script.returncode == 1 and "needs a password" in refusal, refusal
+    claim("without a terminal, deploy says that sudo needs a password")
+
+    user.follow("install.md", "Keep your application running")
+    with user.books("°C", "a board without protobuf and internet runs the application"):
+        user.expect("fogfun deploy", "already")
+    with user.books("degrees", "the application is updated"):
+        user.edit("°C", "degrees")
+        user.follow("install.md", "Update it, and go back")
+    way_back(user, "degrees")
+
+    user.type("ssh root@attic mkdir /mnt/backup")
+    user.type(commands("backup.md", "Back up the service every hour", 1)[0].line)
+    await_snapshot(user)
+    assert ".snapshot" in user.follow("backup.md", "Back up the service every hour")
+    user.follow("backup.md", "Back up the service every hour", 2)
+    user.expect("fogfun deploy", "already")
+    user.expect("fogfun deploy --restore home.snapshot", "has state", code=1)
+    stick = site.lan.engines[0].directory / "root/mnt/backup"
+    shutil.copytree(stick, user.laptop.home / "stick")
+    site.insert_new_cards("attic")
+    shutil.copytree(user.laptop.home / "stick", stick)
+    with user.books("degrees", "a new card gets the snapshot before the queued readings"):
+        user.expect("fogfun deploy", "--restore", code=1)
+        user.follow("backup.md", "Restore")
+    assert_password_is_nowhere(user)
+
+
+def services(site: Site, release: Release) -> None:
+    user = User(site, "laptop", release.environment)
+    user.create(release.files)
+    user.expect("fogfun deploy pi@attic pi@cellar nobody@kitchen", "ssh nobody@kitchen", "BROKER=", code=1)
+    user.expect("fogfun deploy pi@attic", "apt install -y mosquitto", code=1)
+    user.expect("echo BROKER=nas >deploy.env; fogfun deploy --dry-run pi@attic", "install FogFun")
+    user.type("ssh pi@attic test ! -e /opt/fogfun")
+    claim("a refusal and a dry run change nothing")
+
+    require_token(user)
+    user.follow("install.md", "Keep your application running")
+    with user.books("°C", "one board runs the application, and grows to three"):
+        user.follow("cluster.md", "Set up the boards")
+        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+    user.expect("fogfun deploy pi@attic", "Name all of them", code=1)
+    user.expect("cd; fogfun new garden; cd garden; fogfun deploy pi@attic", "the application `home`", code=1)
+    updates(user)
+
+    with user.books("Celsius", "a stopped board is started first, and the boards write snapshots"):
+        user.type("ssh root@kitchen systemctl stop fogfun")
+        wait_until(
+            "--on avoids the stopped board",
+            lambda: "which is active" in user.type("fogfun state list --on kitchen || true"),
         )
+        output = user.expect("fogfun deploy --snapshots /mnt/backup", "nothing mounted")
+        assert re.findall(r"pi@(\w+): start", output)[0] == "kitchen", output
+        await_snapshot(user)
 
-    def edit(self, old: str, new: str, file: str = "functions.py") -> None:
-        text = (self.folder / file).read_text()
-        assert old in text, text
-        (self.folder / file).write_text(text.replace(old, new))
+    second_laptop(user, release, "", ["TOKEN", "BROKER", "snapshots"])
+    way_back(user, "kelvin")
 
-    @contextlib.contextmanager
-    def books(self, unit: str, text: str) -> Iterator[None]:
-        """Sends readings while the block runs, and one after it, whose report must have this unit."""
-        sent = self.laptop.home / "sent"
-        first = int(sent.read_text()) + 1
-        subscribe = f"mosquitto_sub {self.broker} -i books -c -q 2 -t home/kitchen/report"
-        publish = f"mosquitto_pub {self.broker} -q 2 -t home/kitchen/temperature"
-        send = f"n=$(($(<~/sent) + 1)); {publish} -m $n; echo $n >~/sent"
-        self.type(f"{subscribe} -E")
-        device = self.laptop.start(f"until read -t 0.5; do {send}; done; {send}")
-        yield
-        assert not device.communicate("stop\n")[0]
-        numbers = range(first, int(sent.read_text()) + 1)
-        reports = self.type(f"{subscribe} -C {len(numbers)} -W {PATIENCE_SECONDS}").splitlines()
-        assert [line.split(".")[0] for line in reports] == [f"reading {n}: {n}" for n in numbers], reports
-        assert reports[-1].endswith(unit), reports[-1]
-        claim(f"{text}; {numbers[-1]} readings count once")
+    with user.books("Celsius", "two boards get a fix while the first is dead, and its new card joins"):
+        site.lan.engines[0].pull_power()
+        user.edit("kelvin", "Celsius")
+        user.expect("fogfun deploy", "--without", code=1)
+        user.expect(
+            commands("cluster.md", "When a board fails", 1)[0].line, "will pause", "Deployed.", code=4
+        )
+        site.insert_new_cards("attic")
+        user.type("fogfun deploy")
+        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
 
-    def active(self) -> str:
-        return next(name for name in NAMES if self.laptop.succeeds(f"fogfun status --serves --on {name}"))
-
-    def interrupt(self) -> None:
-        """Presses Ctrl-C while the second board gets the new version."""
-        deploy = self.laptop.start("fogfun deploy")
-        assert deploy.stdout
-        starts = (line for line in deploy.stdout if "start the new version" in line)
-        next(starts)
-        next(starts)
-        time.sleep(2)
-        os.killpg(deploy.pid, signal.SIGINT)
-        deploy.wait()
-        wait_until("no temporary folder is left", lambda: not any(self.laptop.home.glob("fogfun-*")))
-
-    def expect(self, line: str, *parts: str, code: int = 0) -> None:
-        output = self.type(line, code)
-        assert all(part in output for part in parts), output
+    user.follow("backup.md", "Back up the service every hour", 2)
+    site.insert_new_cards(*NAMES)
+    with user.books("Celsius", "three new cards get the snapshot"):
+        user.follow("backup.md", "Restore")
+    assert_password_is_nowhere(user)
 
 
-def claim(text: str) -> None:
-    print(f"  holds: {text} ({time.monotonic() - BEGIN:.0f} s)", flush=True)
+def swarm(site: Site, release: Release) -> None:
+    user = User(site, "laptop", release.environment)
+    user.create(release.files)
+    require_token(user)
+    (user.folder / "cloud-password").write_text(SECRET)
+    user.edit("functions = ", f"assert open('cloud-password').read() == '{SECRET}'\nfunctions = ")
+    user.follow("swarm.md", "Deploy")
+    user.broker = OF_STACK
+    assert not user.laptop.succeeds("mosquitto_pub -h 10.99.0.1 -t home/a/temperature -m 1")
+    assert SECRET not in user.type("fogfun deploy --print-stack; cat deploy.conf")
+    files = user.type(
+        "ssh root@cellar docker run --rm --entrypoint ls fogfun.invalid/home:current /etc/fogfun"
+    )
+    assert not re.search("password|deploy.env", files), files
+    claim("the Swarm is formed, and its functions get secrets that are in no image")
+
+    with user.books("°C", "a changed stack takes the active board last, and has backups and the page"):
+        active = user.active()
+        user.type(commands("swarm.md", "Open the live page", 1)[0].line)
+        user.follow("swarm.md", "Set up backups")
+        created = "docker ps --filter name=_fogfun --format {{.CreatedAt}}"
+        assert max(NAMES, key=lambda name: user.type(f"ssh root@{name} {created}")) == active
+        await_snapshot(user)
+        assert_page_is_open(user)
+    updates(user)
+    second_laptop(user, release, "--swarm", ["TOKEN", "snapshots", "page-users", "cloud-password"])
+    assert_page_is_open(user)
+
+    (user.folder / "access.acl").write_text(
+        "user fogfun\ntopic #\ntopic $SYS/#\nuser devices\ntopic home/#\n"
+    )
+    user.type("fogfun deploy")
+    with user.books("kelvin", "the broker gets another access list"):
+        user.expect(f"mosquitto_pub {user.broker} -V 5 -q 1 -t other -m 1", "Not authorized")
+
+    user.edit("mqtt://${BROKER:-localhost}", "listener", "module.yaml")
+    listener = "kind: fogfun.mqtt.v1/listener\nspec: {address: 0.0.0.0, port: 1884, usersFile: users}\n---\n"
+    user.edit("# Records in", f"{listener}# Records in", "module.yaml")
+    user.type("fogfun passwd --file users devices <devices-password; fogfun deploy")
+    user.broker += " -p 1884"
+    with user.books("kelvin", "a module with the listener gets the other stack"):
+        assert "mosquitto" not in user.type("ssh root@attic docker service ls")
+    assert_password_is_nowhere(user)
 
 
-def upgrade(user: User, dist: Path) -> None:
+def classes(site: Site, release: Release) -> None:
+    """A folder with nothing but app.py in a Swarm, and the bad days of that Swarm."""
+    user = User(site, "laptop", release.environment)
+    user.create_with_classes(release.files)
+    user.type("rm -f test_app.py Dockerfile requirements.txt")
+    user.follow("swarm.md", "Deploy")
+    user.broker = OF_STACK
+    with user.books("°C", "a folder with nothing but app.py runs in a Swarm"):
+        user.expect("fogfun deploy", "already")
+    way_back(user, "°C")
+
+    # No device can send while the broker's board is away.
+    site.insert_new_cards("attic")
+    user.type("fogfun deploy")
+    with user.books("°C", "after a new card in the first board, the broker has its old address"):
+        nodes = user.type("ssh root@cellar docker node ls --format {{.Hostname}},{{.Status}}")
+        assert sorted(nodes.split()) == [f"{name},Ready" for name in NAMES], nodes
+        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+
+    user.follow("backup.md", "Back up the service every hour", 2)
+    site.insert_new_cards(*NAMES)
+    user.follow("backup.md", "Restore")
+    with user.books("°C", "a Swarm of three new cards gets the snapshot"):
+        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+    assert_password_is_nowhere(user)
+
+
+def upgraded_services(site: Site, release: Release, earlier: Release) -> None:
+    user = User(site, "laptop", earlier.environment)
+    user.create(earlier.files)
+    with site.sudo_without_password():
+        user.follow("cluster.md", "Set up the boards")
+    upgrade(user, release)
+
+
+def upgraded_swarm(site: Site, release: Release, earlier: Release) -> None:
+    user = User(site, "laptop", earlier.environment)
+    user.create(earlier.files)
+    with site.sudo_without_password():
+        user.follow("swarm.md", "Deploy")
+    user.broker = OF_STACK
+    upgrade(user, release)
+
+
+def aarch64(site: Site, release: Release) -> None:
+    user = User(site, "laptop", release.environment)
+    user.create(release.files)
+    user.follow("install.md", "Keep your application running")
+    user.expect("ssh pi@attic dpkg --status fogfun", "Architecture: arm64")
+    with user.books("degrees", "the package for arm64 is deployed, and its application is updated"):
+        user.edit("°C", "degrees")
+        user.type("fogfun deploy")
+
+
+def require_token(user: User) -> None:
+    """From now on, the application starts only with a variable of deploy.env."""
+    (user.folder / "deploy.env").write_text(f"export TOKEN='{SECRET}'  # of the cloud\n")
+    user.edit("functions = ", f"import os\nassert os.environ['TOKEN'] == '{SECRET}'\nfunctions = ")
+
+
+def upgrade(user: User, release: Release) -> None:
+    """Today's command takes over the boards that the earlier one has set up."""
+    user.laptop.activate(release.environment)
     with user.books("°C", "FogFun is upgraded, and stays so although the application does not start"):
         user.edit("import fogfun", "import fogfun, forgotten")
         user.expect(
-            f"fogfun deploy --release {dist}", "attic: install FogFun", "Traceback", "forgotten", code=1
+            f"fogfun deploy --release {release.files}",
+            "attic: install FogFun",
+            "Traceback",
+            "forgotten",
+            code=1,
         )
         user.edit(", forgotten", "")
         assert "install FogFun" not in user.type("fogfun deploy --dry-run")
+    way_back(user, "°C")
+    with user.books("degrees", "the upgraded boards are updated"):
+        user.edit("°C", "degrees")
+        user.follow("backup.md", "Upgrade FogFun")
 
 
 def updates(user: User) -> None:
@@ -144,104 +271,72 @@ def updates(user: User) -> None:
     )
     user.expect(f"fogfun why home/room {room} --on pi@{standby}", "which is active", "reading 1")
     user.type(f"fogfun state get home/room nowhere --on {standby}", 3)
-    user.expect(f"fogfun status --on 10.99.0.{NAMES.index(standby) + 1}", "is a standby", "came in")
+    user.expect(f"fogfun status --on pi@10.99.0.{NAMES.index(standby) + 1}", "is a standby", "came in")
     claim("--on finds the active board, and passes ids and exit codes on")
 
 
-def services(user: User, dist: Path) -> None:
-    user.expect("fogfun deploy pi@attic pi@cellar nobody@kitchen", "ssh nobody@kitchen", "BROKER=", code=1)
-    user.expect("fogfun deploy --dry-run pi@attic", "install FogFun")
-    user.type("ssh pi@attic test ! -e /opt/fogfun")
-    claim("a refusal and a dry run change nothing")
+def second_laptop(user: User, release: Release, options: str, settings: list[str]) -> None:
+    """Another laptop has only what belongs in git. The boards keep these settings."""
+    with (user.folder / "deploy.env").open("a") as variables:
+        variables.write("TARIFF=0.31\n")
+    assert "0.31" not in user.expect("fogfun deploy", "TARIFF")
 
-    user.follow("install.md", "Keep your application running")
-    with user.books("°C", "one board runs the application, and grows to three"):
-        user.follow("cluster.md", "Set up the boards")
-        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
-    user.expect("fogfun deploy pi@attic", "Name all of them", code=1)
-    user.expect("cd; fogfun new garden; cd garden; fogfun deploy pi@attic", "the application `home`", code=1)
-    upgrade(user, dist)
-    updates(user)
+    guest = User(user.site, "second", release.environment)
+    private = shutil.ignore_patterns("deploy.*", "*-password", "page-users")
+    shutil.copytree(user.folder, guest.folder, ignore=private)
+    with user.books("kelvin", "a second laptop keeps the boards' settings, and removes one on request"):
+        guest.edit("Celsius", "kelvin")
+        output = guest.type(f"fogfun deploy {options} --release {release.files} {BOARDS}")
+        for name in [*settings, "TARIFF"]:
+            assert re.search(rf"keep +{name}", output), output
+        assert SECRET not in output, output
+        guest.expect("fogfun deploy --unset TARIFF", "remove  TARIFF")
+        assert "TARIFF" not in guest.type("fogfun deploy --dry-run")
+        guest.expect("fogfun snapshot list --on pi@attic")
 
-    with user.books("Celsius", "a stopped board is started first, and the boards write snapshots"):
-        user.type("ssh pi@kitchen sudo systemctl stop fogfun")
+    user.edit("Celsius", "kelvin")
+    user.edit("TARIFF=0.31\n", "", "deploy.env")
+    user.expect("fogfun deploy", "already")
+
+
+def way_back(user: User, unit: str) -> None:
+    """A typing error inside the function shows only when a reading comes."""
+    with user.books(unit, "a typing error is reported, and --back undoes it", may_reorder=True):
+        user.edit("{celsius}", "{celsuis}")
+        user.expect("fogfun deploy", "NameError", "celsuis", "fogfun deploy --back", code=4)
         wait_until(
-            "--on avoids the stopped board",
-            lambda: "which is active" in user.type("fogfun state list --on kitchen || true"),
+            "a reading is a dead letter",
+            lambda: "celsuis" in user.type("fogfun dlq list --on attic || true"),
+            PATIENCE_SECONDS,
         )
-        output = user.type("fogfun deploy --snapshots /mnt/backup")
-        assert "nothing mounted" in output, output
-        assert re.findall(r"pi@(\w+): start", output)[0] == "kitchen", output
-        await_snapshot(user)
-
-
-def swarm(user: User, dist: Path) -> None:
-    (user.folder / "deploy.env").write_text(f"TOKEN={SECRET}\n")
-    (user.folder / "cloud-password").write_text(SECRET)
-    reads = f"import os\nassert os.environ['TOKEN'] == open('cloud-password').read() == '{SECRET}'\n"
-    user.edit("functions = ", f"{reads}functions = ")
-    user.follow("swarm.md", "Deploy")
-    user.broker = OF_STACK
-    assert not user.laptop.succeeds("mosquitto_pub -h 10.99.0.1 -t home/a/temperature -m 1")
-    assert SECRET not in user.type("fogfun deploy --print-stack; cat deploy.conf")
-    files = user.type(
-        "ssh pi@cellar sudo docker run --rm --entrypoint ls fogfun.invalid/home:current /etc/fogfun"
-    )
-    assert not re.search("password|deploy.env", files), files
-    claim("the Swarm is formed, and its functions get secrets that are in no image")
-    upgrade(user, dist)
-
-    with user.books("°C", "a changed stack takes the active board last, and has backups and the page"):
-        active = user.active()
-        user.type(commands("swarm.md", "Open the live page", 1)[0].line)
-        user.follow("swarm.md", "Set up backups")
-        created = "sudo docker ps --filter name=_fogfun --format {{.CreatedAt}}"
-        assert max(NAMES, key=lambda name: user.type(f"ssh pi@{name} {created}")) == active
-        await_snapshot(user)
-        user.expect(f"curl -si http://10.99.0.{NAMES.index(user.active()) + 1}:8094/", " 401 ")
-    updates(user)
-
-    (user.folder / "access.acl").write_text(
-        "user fogfun\ntopic #\ntopic $SYS/#\nuser devices\ntopic home/#\n"
-    )
-    user.type("fogfun deploy")
-    with user.books("Celsius", "the broker gets another access list"):
-        user.expect(f"mosquitto_pub {user.broker} -V 5 -q 1 -t other -m 1", "Not authorized")
-
-    user.edit("mqtt://${BROKER:-localhost}", "listener", "module.yaml")
-    listener = "kind: fogfun.mqtt.v1/listener\nspec: {address: 0.0.0.0, port: 1884, usersFile: users}\n---\n"
-    user.edit("# Records in", f"{listener}# Records in", "module.yaml")
-    user.type("fogfun passwd --file users devices <devices-password; fogfun deploy")
-    user.broker += " -p 1884"
-    with user.books("Celsius", "a module with the listener gets the other stack"):
-        assert "mosquitto" not in user.type("ssh pi@attic sudo docker service ls")
-
-
-def classes(user: User, dist: Path) -> None:
-    # The laptop imports app.py, with the package's modules and a board's protobuf.
-    user.type(f"dpkg-deb --extract {dist}/*_amd64.deb ~/package")
-    trees = (user.laptop.home / "package", user.laptop.lan.engines[0].directory / "root")
-    user.laptop.variables["PYTHONPATH"] = ":".join(f"{tree}/usr/lib/python3/dist-packages" for tree in trees)
-    user.laptop.variables["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
-    user.type("rm module.yaml *.py Dockerfile requirements.txt")
-    (user.folder / "app.py").write_text(WITH_CLASSES)
-    user.follow("swarm.md", "Deploy")
-    user.broker = OF_STACK
-    with user.books("°C", "a folder with nothing but app.py runs in a Swarm"):
+        user.expect(f"fogfun logs --lines 200 --on {user.active()} | cat", "celsuis")
+        output = user.follow("install.md", "Update it, and go back", 2)
+        [retry] = re.findall(r"fogfun dlq retry [^`\n]*", output)
+        user.type(retry)
+        user.edit("{celsuis}", "{celsius}")
         user.expect("fogfun deploy", "already")
-
-
-def aarch64(user: User, _dist: Path) -> None:
-    user.follow("install.md", "Keep your application running")
-    user.expect("ssh pi@attic dpkg --status fogfun", "Architecture: arm64")
-    with user.books("degrees", "the package for arm64 is deployed, and its application is updated"):
-        user.edit("°C", "degrees")
-        user.type("fogfun deploy")
 
 
 def await_snapshot(user: User) -> None:
     pattern = "machine*/root/mnt/backup/home/*.snapshot"
-    wait_until("a snapshot", lambda: any(user.laptop.lan.directory.glob(pattern)), PATIENCE_SECONDS)
+    wait_until("a snapshot", lambda: any(user.site.lan.directory.glob(pattern)), PATIENCE_SECONDS)
+
+
+def assert_page_is_open(user: User) -> None:
+    user.expect(f"curl -si http://10.99.0.{NAMES.index(user.active()) + 1}:8094/", " 401 ")
+
+
+def assert_password_is_nowhere(user: User) -> None:
+    places = [user.laptop.home]
+    for machine in user.site.lan.engines:
+        names = ("etc", "home", "opt", "root", "var/lib/fogfun", "var/log", "var/tmp")
+        places += [machine.directory / "root" / name for name in names]
+    for place in places:
+        for folder, _, names in os.walk(place):
+            for path in (Path(folder, name) for name in names):
+                if path.is_file() and not path.is_symlink():
+                    assert PASSWORD.encode() not in path.read_bytes(), path
+    claim("the password of sudo is in no file and no log")
 
 
 def pose_as_arm64(root: Path) -> None:
@@ -260,15 +355,27 @@ def pose_as_arm64(root: Path) -> None:
     (drop_ins / "qemu.conf").write_text("[Service]\nMemoryDenyWriteExecute=no\n")
 
 
+TRIALS = {
+    "board": (board, Booted),
+    "services": (services, Booted),
+    "swarm": (swarm, WithDocker),
+    "classes": (classes, WithDocker),
+    "upgraded-services": (upgraded_services, Booted),
+    "upgraded-swarm": (upgraded_swarm, WithDocker),
+    "aarch64": (aarch64, Booted),
+}
+
+
 def main() -> None:
     # A shell's background job ignores Ctrl-C, and its commands would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    trial = {"services": services, "swarm": swarm, "classes": classes, "aarch64": aarch64}[sys.argv[1]]
-    root, fogfun, dist, earlier = (Path(path).resolve() for path in sys.argv[2:])
+    trial, kind = TRIALS[sys.argv[1]]
+    root, *folders = (Path(path).resolve() for path in sys.argv[2:])
+    releases = map(Release, folders[::2], folders[1::2])
     if trial is aarch64:
         pose_as_arm64(root)
-    with three_boards(WithDocker if trial in (swarm, classes) else Booted, root, fogfun) as laptop:
-        trial(User(laptop, earlier if trial in (services, swarm) else dist), dist)
+    with three_boards(kind, root) as site:
+        trial(site, *releases)
 
 
 if __name__ == "__main__":

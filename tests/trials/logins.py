@@ -1,7 +1,8 @@
-"""Three machines with SSH logins on the network of engines.py, whose switch is the user's laptop.
+"""Three machines with SSH logins on the network of engines.py, whose switch runs the user's laptops.
 
-Each machine has a copy of a Debian root, with a user `pi` who may use sudo. It either boots that root with
-systemd, or runs the root's SSH server beside a Docker engine. The laptop has a Mosquitto for the boards.
+Each machine has a copy of a Debian root, with a user `pi` whose sudo asks for a password. A trial looks
+behind the scenes as root. A machine either boots its root with systemd, or runs the root's SSH server beside
+a Docker engine. The switch has a Mosquitto for the boards.
 """
 
 import contextlib
@@ -16,10 +17,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from engines import ENVIRONMENT, Engine, Lan, run, wait_until
+from terminal import Terminal
 
 CROSS = Path(__file__).resolve().parents[2] / "cross"
 NAMES = ("attic", "cellar", "kitchen")
 LAPTOP = "10.99.0.254"
+PASSWORD = 'pi\'s $ecret \\ "pass" *'
+BOOT_SECONDS_MAX = 180
 
 
 class Booted(Engine):
@@ -53,79 +57,143 @@ class WithDocker(Engine):
 
 
 class Laptop:
-    """Its `ssh` knows the boards' names and host keys, and its `fogfun` is the one under test."""
+    """Its `ssh` knows the boards' names and host keys."""
 
-    def __init__(self, lan: Lan, root: Path, fogfun: Path) -> None:
-        self.lan = lan
-        self.home = lan.directory / "laptop"
+    def __init__(self, site: "Site", name: str) -> None:
+        self.lan = site.lan
+        self.home = self.lan.directory / name
         programs = self.home / "bin"
         programs.mkdir(parents=True)
-        shutil.copy(fogfun, programs / "fogfun")
-        (programs / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {self.home}/ssh.conf "$@"\n')
+        (programs / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {site.ssh_settings} "$@"\n')
         (programs / "ssh").chmod(0o755)
-        path = f"{programs}:{ENVIRONMENT['PATH']}"
-        self.variables = {"PATH": path, "HOME": str(self.home), "TMPDIR": str(self.home), "LANG": "C.UTF-8"}
+        self.variables = {"HOME": str(self.home), "TMPDIR": str(self.home), "LANG": "C.UTF-8"}
+        self.variables["PATH"] = f"{programs}:{ENVIRONMENT['PATH']}"
 
-        run("ssh-keygen", "-N", "", "-t", "ed25519", "-f", self.home / "key")
-        (self.home / "known").write_text("* " + (root / "etc/ssh/ssh_host_ed25519_key.pub").read_text())
-        hosts = "".join(f"Host {board.name}\nHostName {board.address}\n" for board in lan.engines)
-        files = f"IdentityFile {self.home}/key\nUserKnownHostsFile {self.home}/known\n"
-        (self.home / "ssh.conf").write_text(f"{files}BatchMode yes\n{hosts}")
-        run("chroot", root, "useradd", "--create-home", "--shell", "/bin/bash", "pi")
-        (root / "home/pi/.ssh").mkdir()
-        shutil.copy(self.home / "key.pub", root / "home/pi/.ssh/authorized_keys")
-        (root / "etc/sudoers.d/pi").write_text("pi ALL=NOPASSWD: ALL\n")
+    def activate(self, environment: Path) -> None:
+        """Takes `fogfun` and `python3` from this virtual environment."""
+        self.variables["PATH"] = f"{self.home}/bin:{environment}/bin:{ENVIRONMENT['PATH']}"
 
-        settings = (CROSS / "mosquitto/fogfun.conf").read_text()
-        (self.home / "broker.conf").write_text(
-            f"{settings}\nlistener 1883\nallow_anonymous true\nlog_dest none\n"
-        )
-        self.start("mosquitto -c broker.conf")
+    def open(self, line: str) -> Terminal:
+        """Starts a command line on a terminal."""
+        shell = self.lan.switch.client("setsid", "--ctty", *self._shell(line))
+        return Terminal(shell, self.home, self.variables, PASSWORD)
 
     def start(self, line: str) -> subprocess.Popen[str]:
-        """Starts a command line, in the application's folder once that exists."""
-        shell = self.lan.switch.client("bash", "-ec", f"exec 2>&1; [ ! -d home ] || cd home; {line}")
-        pipe = subprocess.PIPE
+        """Starts a command line without a terminal."""
         return subprocess.Popen(
-            shell, cwd=self.home, env=self.variables, stdin=pipe, stdout=pipe, text=True, process_group=0
+            self.lan.switch.client(*self._shell(line)),
+            cwd=self.home,
+            env=self.variables,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            start_new_session=True,
         )
 
     def type(self, line: str, code: int = 0) -> str:
-        """Returns all that a command line prints. It must end with this exit code."""
-        process = self.start(line)
-        output = process.communicate()[0]
+        """Returns all that a command line prints. It must end with this exit code, and ask at most once."""
+        terminal = self.open(line)
+        exit_code = terminal.finish()
+        output = terminal.output
         if os.environ.get("FOGFUN_SHOW_LOG"):
             print(f"$ {line}\n{output}", flush=True)
-        assert process.returncode == code, f"`{line}` exits with {process.returncode}:\n{output}"
+        assert exit_code == code, f"`{line}` exits with {exit_code}:\n{output}"
+        assert terminal.prompts <= 1, f"`{line}` asks {terminal.prompts} times:\n{output}"
+        assert PASSWORD not in output, f"`{line}` shows the password:\n{output}"
         return output
 
     def succeeds(self, line: str) -> bool:
-        process = self.start(line)
-        process.communicate()
-        return process.returncode == 0
+        return self.open(line).finish() == 0
+
+    @staticmethod
+    def _shell(line: str) -> list[str]:
+        """A line runs in the application's folder once that exists."""
+        return ["bash", "-ec", f"[ ! -d home ] || cd home; {line}"]
+
+
+class Site:
+    """The boards, and the system that a new card brings."""
+
+    def __init__(self, lan: Lan, root: Path) -> None:
+        self.lan = lan
+        self.root = root
+        self.ssh_settings = lan.directory / "ssh.conf"
+        self._create_logins()
+        self._installer = Laptop(self, "installer")
+
+    def start_broker(self) -> None:
+        settings = (CROSS / "mosquitto/fogfun.conf").read_text()
+        (self._installer.home / "broker.conf").write_text(
+            f"{settings}\nlistener 1883\nallow_anonymous true\nlog_dest none\n"
+        )
+        self._installer.start("mosquitto -c broker.conf")
+
+    def insert_new_cards(self, *names: str) -> None:
+        """Pulls the power of these boards, and starts them with a new system and no data."""
+        boards = [board for board in self.lan.engines if board.name in names]
+        for board in boards:
+            if board.host:
+                board.pull_power()
+        for board in boards:
+            self._write_card(board)
+            board.start()
+        for board in boards:
+            self._await_start(board)
+
+    @contextlib.contextmanager
+    def sudo_without_password(self) -> Iterator[None]:
+        files = [board.directory / "root/etc/sudoers.d/pi" for board in self.lan.engines]
+        for file in files:
+            file.write_text("pi ALL=NOPASSWD: ALL\n")
+        yield
+        for file in files:
+            file.unlink()
+
+    def _create_logins(self) -> None:
+        key = self.lan.directory / "key"
+        known = self.lan.directory / "known"
+        run("ssh-keygen", "-N", "", "-t", "ed25519", "-f", key)
+        known.write_text("* " + (self.root / "etc/ssh/ssh_host_ed25519_key.pub").read_text())
+        hosts = "".join(f"Host {board.name}\nHostName {board.address}\n" for board in self.lan.engines)
+        self.ssh_settings.write_text(
+            f"IdentityFile {key}\nUserKnownHostsFile {known}\nBatchMode yes\n{hosts}"
+        )
+        run("chroot", self.root, "useradd", "--create-home", "--shell", "/bin/bash", "--groups", "sudo", "pi")
+        run("chroot", self.root, "chpasswd", input=f"pi:{PASSWORD}\n")
+        for home in ("home/pi", "root"):
+            (self.root / home / ".ssh").mkdir(exist_ok=True)
+            shutil.copy(f"{key}.pub", self.root / home / ".ssh/authorized_keys")
+
+    def _write_card(self, board: Engine) -> None:
+        # The old card is only put aside, because its last processes may still write to it.
+        board.directory.rename(Path(tempfile.mkdtemp(dir=self.lan.directory)) / "card")
+        (board.directory / "disk").mkdir(parents=True)
+        root = board.directory / "root"
+        run("cp", "-a", self.root, root)
+        (root / "etc/hostname").write_text(f"{board.name}\n")
+        (root / "etc/hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {board.name}\n")
+
+    def _await_start(self, board: Engine) -> None:
+        login = f"ssh pi@{board.name} true"
+        wait_until(f"{board.name} takes logins", lambda: self._installer.succeeds(login), BOOT_SECONDS_MAX)
+        if isinstance(board, WithDocker):
+            wait_until(f"the engine of {board.name} answers", board.answers, BOOT_SECONDS_MAX)
+            provide_mosquitto(board)
 
 
 @contextlib.contextmanager
-def three_boards(kind: type[Engine], root: Path, fogfun: Path) -> Iterator[Laptop]:
+def three_boards(kind: type[Engine], root: Path) -> Iterator[Site]:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     lan = Lan(tempfile.mkdtemp(prefix="fogfun-boards-"), 0)
     try:
         lan.engines = [kind(lan, number) for number in (1, 2, 3)]
         for board, name in zip(lan.engines, NAMES, strict=True):
             board.name = name
-        laptop = Laptop(lan, root, fogfun)
-        for board in lan.engines:
-            run("cp", "-a", root, board.directory / "root")
-            (board.directory / "root/etc/hostname").write_text(f"{board.name}\n")
-            (board.directory / "root/etc/hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {board.name}\n")
-            board.start()
-        wait_until(
-            "all logins work", lambda: all(laptop.succeeds(f"ssh pi@{name} true") for name in NAMES), 180
-        )
-        if kind is WithDocker:
-            wait_until("all engines answer", lambda: all(board.answers() for board in lan.engines), 180)
-            provide_mosquitto(lan.engines[0])
-        yield laptop
+        site = Site(lan, root)
+        site.start_broker()
+        site.insert_new_cards(*NAMES)
+        yield site
     finally:
         lan.end()
 
