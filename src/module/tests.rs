@@ -348,7 +348,6 @@ fn the_reference_shows_what_loads() {
         devices,
         python,
         recipes,
-        include_str!("../../docs/guide/timer-recipes.md"),
         include_str!("../../docs/reference/schedules.md"),
         include_str!("../../docs/reference/kafka.md"),
         include_str!("../../docs/reference/rust.md"),

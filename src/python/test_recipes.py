@@ -14,7 +14,7 @@ from fogfun.testing import Harness
 from test_class_edits import load
 
 GUIDE = Path(__file__).parents[2] / "docs/guide"
-NAMES = ["recipes.md", "timer-recipes.md", "http-egress.md"]
+NAMES = ["recipes.md", "http-egress.md"]
 PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in NAMES)
 LEAK = "Sending results over HTTP"
 FORECAST = "An answer from a web service"

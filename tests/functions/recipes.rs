@@ -1,5 +1,5 @@
-//! Promise: the recipes of docs/guide/recipes.md and docs/guide/timer-recipes.md run on a real node as the
-//! pages have them, and through SIGKILL.
+//! Promise: the recipes of docs/guide/recipes.md run on a real node as the page has them, and through
+//! SIGKILL.
 //!
 //! Only their times are shortened. src/python/test_recipes.py checks their logic with the real times.
 
@@ -13,15 +13,14 @@ use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
-const PAGES: &str =
-    concat!(include_str!("../../docs/guide/recipes.md"), include_str!("../../docs/guide/timer-recipes.md"));
+const PAGE: &str = include_str!("../../docs/guide/recipes.md");
 
 const PYTHON_MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
 /// The tests' `Node` always has a module.yaml.
 const MODULE: &str = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n";
 
 fn code(title: &str) -> &'static str {
-    let (_, recipe) = PAGES.split_once(&format!("\n## {title}\n")).unwrap();
+    let (_, recipe) = PAGE.split_once(&format!("\n## {title}\n")).unwrap();
     recipe.split_once("```python\n").unwrap().1.split_once("```").unwrap().0
 }
 
@@ -85,7 +84,7 @@ impl Recipe {
 #[test]
 fn check_finds_nothing_in_any_recipe() {
     let Some(path) = search_path() else { return };
-    let titles: Vec<&str> = PAGES.lines().filter_map(|line| line.strip_prefix("## ")).collect();
+    let titles: Vec<&str> = PAGE.lines().filter_map(|line| line.strip_prefix("## ")).collect();
     assert!(titles.len() >= 6, "{titles:?}");
     for title in titles {
         let node = node(title);
