@@ -26,7 +26,9 @@ def commands(page: str, heading: str, number: int) -> list[Command]:
 def block(page: str, heading: str, language: str, number: int) -> str:
     """The text of that block among the section's blocks in this language, counted from 1."""
     text = (GUIDE / page).read_text(encoding="utf-8")
-    section = text.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    level = "##" if f"\n## {heading}\n" in text else "###"
+    rest = text.partition(f"\n{level} {heading}\n")[2]
+    section = rest.partition("\n## ")[0].partition(f"\n{level} ")[0]
     blocks = re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     assert number <= len(blocks), f'{page} has no block {number} under "{heading}"'
     return blocks[number - 1]

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows docs/reference/swarm-by-hand.md on three Docker engines: tests/trials/swarm_guide.py DIST
+"""Follows docs/reference/swarm.md#by-hand on three Docker engines: tests/trials/swarm_guide.py DIST
 
 DIST is the directory with the images of a release. The commands are read from the page, and only the boards'
 names and addresses are replaced. The engines reach no registry, so local images stand in for Mosquitto's and
@@ -17,7 +17,7 @@ from engines import ENVIRONMENT, Engine, Lan, run, wait_until
 from pages import Command, commands
 from swarm import ROOT, Stack, make_images, with_three_engines
 
-PAGE = "../reference/swarm-by-hand.md"
+PAGE = "../reference/swarm.md"
 OWN_APPLICATION = "Deploy your own application"
 PATIENCE_SECONDS = 180
 PYTHON_STAND_IN = """
@@ -109,7 +109,7 @@ class Reader(Stack):
         return load.sub("", printed) == load.sub("", shown)
 
     def prepare_application(self) -> None:
-        """Takes the numbered steps of the last section, for the application that `fogfun new` writes."""
+        """Takes the page's numbered steps, for the application that `fogfun new` writes."""
         load, tag, _ = commands(PAGE, "Get the images", 1)
         for engine in self.engines:
             for command in (load, tag):
