@@ -152,7 +152,7 @@ impl Checks<'_> {
             self.add(board, text, SET_ASIDE);
         }
         if board.is_ancient {
-            let text = "has a FogFun from before the build 0b7a19d. Upgrade it by hand, one board at a time:\n    \
+            let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a time:\n    \
                         1. Take the steps for your build in docs/reference/upgrade.md, which also says which board goes first.\n    \
                         2. Stop the service, and copy /var/lib/fogfun as your way back.\n    \
                         3. Copy the new package to the board, and run: sudo apt install ./fogfun_*.deb";

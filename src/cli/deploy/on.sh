@@ -38,7 +38,7 @@ logs() {
 service_log() {
     if compgen -G '/run/log/journal/*/system.journal' >/dev/null; then
         echo 'This board keeps its log in RAM, as Raspberry Pi OS does, so a reboot erases it.' \
-            'To keep it, see docs/reference/deploy.md.' >&2
+            'To keep it, see docs/reference/install.md.' >&2
     fi
     # The last lines of a process that has ended lack the unit, but have the identifier.
     journalctl --no-pager --no-hostname --lines="$1" ${2:+"$2"} SYSLOG_IDENTIFIER=fogfun + UNIT=fogfun.service

@@ -149,7 +149,7 @@ fn all_that_is_missing_is_listed_at_once() {
         "a has 5 MiB",
         "install -y npm",
         "cross/package --install armhf\n",
-        "c has a FogFun from before",
+        "c has a FogFun that is too old",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
