@@ -16,7 +16,7 @@
 //! term, and the vote (u64 LE) as payload. More payload may follow the vote.
 //!
 //! A frame's payload is its head in postcard (view, epoch, runtime ms, proven pair), followed by its sections
-//! ([`frame`](fogfun_core::state::frame)). Session entries are encoded like a frame's records, without sections.
+//! ([`fogfun_core::state::frame`]). Session entries are encoded like a frame's records, without sections.
 
 use bytes::Bytes;
 use fogfun_core::state::epoch::{Epoch, TimeStamp};

@@ -125,7 +125,7 @@ pub struct Mark {
 #[derive(Clone, Debug)]
 pub enum LogEntry {
     /// The changes of all workers in one epoch. The view is 1 on a single node; `time` is the time of the
-    /// cut. The sections ([`frame`](fogfun_core::state::frame)) are in ascending order of groups across all pieces.
+    /// cut. The sections ([`fogfun_core::state::frame`]) are in ascending order of groups across all pieces.
     Frame { view: u64, epoch: Epoch, time: TimeStamp, sections: Vec<Vec<u8>> },
     /// Brokers' responses about committed records: keys of kind `Session` and `Progress`, with values. An
     /// empty value deletes the key of an incarnation that has ended.

@@ -28,7 +28,7 @@ use pause::{Detours, Pause};
 use super::mailbox::{Mailbox, Waiting};
 use super::states::States;
 use super::{FunctionIndex, GroupSet, WORKING};
-use crate::remote::permits::Pace;
+use crate::permits::Pace;
 
 #[derive(Debug)]
 pub(crate) struct Instance {

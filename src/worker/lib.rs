@@ -63,6 +63,8 @@ mod offload;
 mod operations;
 mod outputs;
 mod overlay;
+mod permits;
+mod quarantine;
 mod recording;
 mod recovery;
 mod remembered;

@@ -48,21 +48,19 @@ use fogfun_core::value::TypeName;
 use fogfun_core::wiring::Wiring;
 use methods::{Methods, SkippedRecord};
 
+use self::breaker::{CircuitBreaker, Ended};
 use super::call_context::{CallContext, Next};
 use super::call_table::CallTable;
 use super::functions::RemoteIndex;
 use super::instances::{Instance, InstanceIndex, Instances, Status};
 use super::io::ShellRequest;
 use super::memory::Share;
-use crate::remote::breaker::{CircuitBreaker, Ended};
-use crate::remote::permits::{Pace, Permits};
+use crate::permits::{Pace, Permits};
 
-pub(crate) mod breaker;
+mod breaker;
 mod delays;
 mod failures;
 mod methods;
-pub(crate) mod permits;
-pub(crate) mod quarantine;
 mod replies;
 mod status;
 mod waiting;

@@ -15,8 +15,8 @@ use fogfun_core::state::base::BaseRead;
 
 use super::Remote;
 use crate::call_context::{CallContext, Next};
-use crate::remote::permits::Pace;
-use crate::remote::quarantine::Hang;
+use crate::permits::Pace;
+use crate::quarantine::Hang;
 
 /// A failure whose cause may be the messages or the endpoint.
 #[derive(Debug)]
