@@ -75,6 +75,8 @@ pub enum ReplayError {
     Stuck { address: String },
     #[error("the replay ends, because {address} gets messages without end; look for a loop in the new code")]
     Loop { address: String },
+    #[error("the replay ends, because a recorded call of {address} has an impossible time")]
+    Damaged { address: String },
 }
 
 /// Takes a journal's entries with [`push`](Self::push). Those before the start only supply states and

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::Rename;
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
-use fogfun_core::journal::Entry;
+use fogfun_core::journal::{Entry, TIME_MS_MAX};
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::remote::outcome::{AttemptResult, judge};
 use fogfun_core::state::base::BaseRead;
@@ -71,7 +71,8 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
     }
 
     pub(super) fn set_timer(&mut self, Timer { sender, due_ms, sent }: &Timer) {
-        let key = TimerKey::new(*due_ms, sender, self.worker.storage.next_arrival(sender.key_group()));
+        let due_ms = TIME_MS_MAX.min(*due_ms);
+        let key = TimerKey::new(due_ms, sender, self.worker.storage.next_arrival(sender.key_group()));
         let envelope = Envelope { caller: Some(sender.clone()), value: sent.value.clone(), headers: None };
         let token = sent.token.as_deref().map(Into::into);
         self.worker
@@ -145,8 +146,8 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         // The base has no timer, so the worker need not remember which ones are gone.
         self.worker.timers.folded(epoch);
         self.drain(target, shell, &mut entries)?;
-        let Some(entries) = Entry::decode_all(&entries) else { unreachable!("the worker has encoded them") };
-        Ok(entries)
+        // The entries have the recorded times, which may lie beyond those that a reader takes.
+        Entry::decode_all(&entries).ok_or_else(|| ReplayError::Damaged { address: target.to_string() })
     }
 
     fn drain(

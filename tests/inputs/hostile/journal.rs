@@ -19,7 +19,7 @@ use fogfun::worker::{NoNotes, Worker, WorkerConfig};
 use fogfun::{Context, FunctionError, Module, PersistedValue, TypeName, TypedValue};
 
 const METER: TypeName = TypeName::from_static("home/meter");
-const MODULE: &str = "kind: fogfun.dead-letters.v1/policy\nspec: {whenFull: drop}";
+const MODULE: &str = "kind: fogfun.http.v1/ingress\nspec: {id: a/b, port: 8080}";
 const SUM: PersistedValue<i32> = PersistedValue::new("sum");
 
 pub fn run(data: &[u8]) {
