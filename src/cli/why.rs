@@ -19,6 +19,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     let Why { address, since, full, max, erase, data, json, .. } = arguments;
     let (function_type, id) = named(&address)?;
     let is_search = query.is_search();
+    let asks_for_expiries = query.text.as_ref().is_some_and(|text| text.to_lowercase().contains("expire"));
     if is_search && let Some(word) = function_type.as_ref().filter(|word| !word.contains('/')) {
         return Err(Failure::usage(format!(
             "`{word}` is no function type such as home/door; put a time or a text with a space in quotes"
@@ -62,17 +63,21 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
         {
             print(&format!("This board's journal begins at {}.", span::time(begin)));
         }
+        let is_empty = history.calls.is_empty() && history.expired.is_empty();
         put(&format!("{}\n", screen.lines(&history).join("\n")));
-        if history.calls.is_empty() && is_search {
+        if is_empty && is_search {
             print(&format!("It was searched {}.", span::words(since_unix_ms, until_unix_ms)));
         }
-        if let Some(sentence) = when_active(&history.active, since_unix_ms) {
+        if asks_for_expiries && id.is_none() {
+            print("Expired states are shown only for one id: name its function type and the id.");
+        }
+        if is_empty && let Some(sentence) = when_active(&history.active, since_unix_ms) {
             print(&sentence);
         }
-        if history.calls.is_empty() && function_type.is_some() {
+        if is_empty && function_type.is_some() {
             print_recent_addresses(&data);
         }
-        Ok(if history.calls.is_empty() { Exit::NotFound } else { Exit::Done })
+        Ok(if is_empty { Exit::NotFound } else { Exit::Done })
     })
 }
 

@@ -146,7 +146,8 @@ impl Plug {
 
     fn wait_for(&self, why: &[&str], text: &str) {
         let said = || String::from_utf8(self.node.command(&[&["why"], why].concat()).stdout).unwrap();
-        wait_until(&format!("`why` says: {text}"), PATIENCE, || said().contains(text));
+        let unwrapped = || said().split_whitespace().collect::<Vec<_>>().join(" ");
+        wait_until(&format!("`why` says: {text}"), PATIENCE, || unwrapped().contains(text));
     }
 
     /// Replays the journal with the code that these replacements make.
@@ -185,6 +186,8 @@ fn records_that_nothing_handled_are_explained_and_replayed_as_the_new_code_reads
         plug.wait_for(&["home/plug", "a"], text);
     }
     plug.wait_for(&["--find", "skipped"], "needs `mode`");
+    plug.wait_for(&["--find", "expired"], "only for one id");
+    assert!(plug.node.command(&["why", "home/plug", "a", "--find", "expired"]).status.success());
     plug.node.stop();
 
     plug.assert_replay(&[], &["2 results are the same, and none differs."]);

@@ -2,9 +2,10 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, windows};
+use fogfun_core::jiff::Timestamp;
 use fogfun_process::clock::wall_ms;
 
-use crate::cli::terminal::{BOLD, Colour, FAINT, RED, YELLOW, fit, paint};
+use crate::cli::terminal::{BOLD, Colour, FAINT, RED, YELLOW, fit, paint, wrap};
 use crate::cli::words::{count, duration};
 use crate::cli::{decode, span};
 
@@ -40,7 +41,7 @@ impl Screen {
         }
         lines.extend(gaps.map(|gap| self.gap(gap)));
         lines.extend(expired.map(|expiry| self.expiry(expiry)));
-        if history.calls.is_empty() {
+        if history.calls.is_empty() && history.expired.is_empty() {
             lines.push(match history.since_ms {
                 Some(since) => format!(
                     "No calls match. The journal begins at {}.",
@@ -105,7 +106,13 @@ impl Screen {
             ("refused", &call.refused, RED),
             ("skipped", &call.skipped, YELLOW),
         ] {
-            lines.extend(reason.as_ref().map(|reason| paint(&self.line(word, reason), style, self.colour)));
+            let Some(reason) = reason else { continue };
+            // The first line has the topic already.
+            let topic = call.topic.as_ref().map_or_else(String::new, |topic| format!("{topic}: "));
+            let text = format!("{word}: {}", reason.strip_prefix(topic.as_str()).unwrap_or(reason));
+            for line in wrap(&text, self.width.saturating_sub(INDENT.len())) {
+                lines.push(paint(&fit(&format!("{INDENT}{line}"), self.width), style, self.colour));
+            }
         }
         lines.extend(self.causes(call));
         lines
@@ -202,7 +209,7 @@ fn sender_of(call: &CallEntry) -> String {
         _ if call.is_timer => "its timer".to_owned(),
         (Some(schedule), ..) => format!("tick of {schedule}"),
         (_, Some(topic), _) => topic.clone(),
-        _ if call.value.typename == windows::MESSAGE_TYPENAME => "closed".to_owned(),
+        _ if call.value.typename == windows::MESSAGE_TYPENAME => "its windows".to_owned(),
         (.., Some(caller)) => caller.clone(),
         (.., None) => "from outside".to_owned(),
     }
@@ -211,7 +218,8 @@ fn sender_of(call: &CallEntry) -> String {
 /// Says for which time a tick was planned.
 fn tick(value: &AdminValue) -> Option<String> {
     let tick: serde_json::Value = serde_json::from_slice(&BASE64_STANDARD.decode(&value.bytes).ok()?).ok()?;
-    let due = format!("due {}", tick["time"].as_str()?);
+    let time: Timestamp = tick["time"].as_str()?.parse().ok()?;
+    let due = format!("due at {}", span::time(u64::try_from(time.as_millisecond()).ok()?));
     Some(match tick["missed"].as_u64()? {
         0 => due,
         missed => format!("{due}, {missed} missed"),
@@ -278,6 +286,15 @@ mod tests {
     }
 
     #[test]
+    fn a_long_reason_is_shown_whole_and_without_its_topic() {
+        let reason = ["word"; 40].join(" ");
+        let skipped = Some(format!("in/x: {reason}"));
+        let lines = SCREEN.call(&CallEntry { topic: Some("in/x".into()), skipped, ..CallEntry::default() });
+        let wrapped: Vec<&str> = lines[1..].iter().map(|line| line.trim()).collect();
+        assert_eq!(wrapped.join(" "), format!("skipped: {reason}"));
+    }
+
+    #[test]
     fn a_change_always_shows_its_new_value() {
         let long = AdminValue::new("a/json", "9".repeat(500).as_bytes());
         let whole = ChangeEntry {
@@ -300,7 +317,7 @@ mod tests {
         let after = Some(json(windows::STATE_TYPENAME, r#"{"clock":1790000000000,"open":[]}"#));
         let tick = CallEntry {
             schedule: Some("morning".into()),
-            value: json("a/json", r#"{"schedule":"morning","time":"07:00","missed":2}"#),
+            value: json("a/json", r#"{"schedule":"morning","time":"1970-01-01T01:00:07+01:00","missed":2}"#),
             changes: vec![ChangeEntry {
                 name: "hours".into(),
                 subkey: String::new(),
@@ -313,11 +330,8 @@ mod tests {
             ..CallEntry::default()
         };
         let calls = vec![CallEntry { is_timer: true, value: timer, ..CallEntry::default() }, tick];
-        let expected = [
-            "tick of morning: due 07:00, 2 missed",
-            "hours: no open window",
-            "its timer: close the due windows of hours",
-        ];
+        let due = format!("tick of morning: due at {}, 2 missed", span::time(7_000));
+        let expected = [due.as_str(), "hours: no open window", "its timer: close the due windows of hours"];
         assert_eq!(told(&IdCalls { calls, ..IdCalls::default() }), expected);
     }
 
