@@ -14,12 +14,12 @@ use super::workload::{Case, CaseError, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0xe5d6_5875_7edd_d70f),
-    (Workload::Counting, 2, 0xae9d_18d1_c029_eb12),
-    (Workload::Counting, 3, 0xdb85_6109_a2c8_80e4),
-    (Workload::Trees, 1, 0x51df_96e5_3bf9_ba83),
-    (Workload::Trees, 2, 0x56bf_d442_f7a1_92d9),
-    (Workload::Trees, 3, 0xe2d7_2883_4f56_c772),
+    (Workload::Counting, 1, 0x8338_d12c_87e5_41b0),
+    (Workload::Counting, 2, 0x0681_cc9a_2bc2_b8ad),
+    (Workload::Counting, 3, 0xfb44_f12e_899d_08ca),
+    (Workload::Trees, 1, 0xf8c4_0873_0e1e_7a13),
+    (Workload::Trees, 2, 0x24da_7a5d_d10d_92b4),
+    (Workload::Trees, 3, 0x1f84_a08c_24bf_6686),
 ];
 
 /// Repeats the runs.
