@@ -41,7 +41,8 @@ pub(super) fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
 }
 
 pub(super) fn nothing_recorded(span: &str) -> Failure {
-    let text =
-        format!("this board's journal has no call to replay {span}; in a cluster, each board has its own");
+    let text = format!(
+        "this board's journal has no call to replay {span}; in a cluster each board has its own, and on a nearly full disk the node deletes it"
+    );
     Failure(Exit::NotFound, text)
 }

@@ -117,7 +117,7 @@ fn when_active(active: &[Period], since_unix_ms: Option<u64>) -> Option<String> 
     let others = if active.len() > periods.len() { ", and at other times" } else { "" };
     let periods = periods.join(", ");
     (!active.is_empty()).then(|| {
-        format!("This board was active {periods}{others}. In a cluster, each board has only its own calls.")
+        format!("This board was active {periods}{others}, as far as its journal shows. In a cluster, each board has only its own calls.")
     })
 }
 

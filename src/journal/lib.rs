@@ -36,7 +36,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::busy::{BUSY, CLIENTS_MAX};
 use fogfun_core::admin::status::JournalStatus;
-use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
+use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, Rename};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::{NoThread, detach, spawn_thread};
@@ -65,6 +65,7 @@ pub struct Journal(Arc<Shared>);
 
 struct Shared {
     data: PathBuf,
+    renames: Vec<Rename>,
     writer: Writer,
     has_thread: OnceLock<bool>,
     /// Searches take turns, because each needs a core and a few megabytes.
@@ -74,9 +75,11 @@ struct Shared {
 }
 
 impl Journal {
-    pub fn new(data: &Path, bytes_max: u64) -> Self {
+    /// `renames` are those that the module declares.
+    pub fn new(data: &Path, bytes_max: u64, renames: Vec<Rename>) -> Self {
         Self(Arc::new(Shared {
             data: data.to_owned(),
+            renames,
             writer: Writer::new(Files::of(data), bytes_max, Box::new(Now::read)),
             has_thread: OnceLock::new(),
             timeline: Mutex::default(),
@@ -148,7 +151,8 @@ impl Journal {
                     return;
                 }
                 let place = Arc::clone(&self.0.searches);
-                let search = Search::new(function_type, id, query.unwrap_or_default(), *calls, wall_ms());
+                let search = Search::new(function_type, id, query.unwrap_or_default(), *calls, wall_ms())
+                    .with_renames(&self.0.renames);
                 let journal = self.clone();
                 detach(move || {
                     let reply = journal.search(search, &|| client.is_closed());

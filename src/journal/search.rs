@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use fogfun_core::admin::{CallQuery, IdCalls};
+use fogfun_core::admin::{CallQuery, IdCalls, Rename};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::journal::{Call, Effect, Entry, Event, Gap, Outcome, Sent};
 use fogfun_core::value::{Address, TypedValue};
@@ -22,7 +22,8 @@ const VALUE_BYTES_MAX: usize = 1024 * 1024;
 const CAUSES_MAX: usize = 8;
 
 pub(super) struct Search {
-    function_type: Option<String>,
+    /// The type that was asked for, and its former names. Empty for all types.
+    function_types: Vec<String>,
     id: Option<String>,
     query: CallQuery,
     now_unix_ms: u64,
@@ -71,7 +72,7 @@ impl Search {
             shown: Shown { is_whole: query.is_whole, bytes: 0 },
             expiries: (function_type.is_some() && id.is_some() && !is_poll)
                 .then(|| Expiries::new(found.now_ms)),
-            function_type,
+            function_types: Vec::from_iter(function_type),
             id,
             query,
             now_unix_ms,
@@ -82,6 +83,16 @@ impl Search {
             later: None,
             has_reached_span: false,
         }
+    }
+
+    /// Also finds the calls that the function has had under a former name.
+    pub(super) fn with_renames(mut self, renames: &[Rename]) -> Self {
+        for rename in renames {
+            if rename.name.is_none() && self.function_types.first() == Some(&rename.to) {
+                self.function_types.push(rename.function_type.clone());
+            }
+        }
+        self
     }
 
     /// `in_memory` is empty unless the board is active. It may begin with blocks that are in a file by now.
@@ -197,7 +208,8 @@ impl Search {
         let is_in_span = self.wants_calls() && wanted.overlaps(&block.times());
         self.has_reached_span |= is_in_span;
         let may_match = (is_in_span || self.looks_for_expiries())
-            && self.function_type.iter().chain(&self.id).all(|name| block.may_have(name));
+            && self.id.as_ref().is_none_or(|id| block.may_have(id))
+            && self.asks_for_type(|name| block.may_have(name));
         if !may_match && !self.clues.iter().any(|clue| block.may_have(clue.sender.id())) {
             return;
         }
@@ -256,7 +268,11 @@ impl Search {
 
     fn is_asked(&self, address: &Address) -> bool {
         self.id.as_ref().is_none_or(|id| id == address.id())
-            && self.function_type.as_ref().is_none_or(|name| name == address.function_type().as_str())
+            && self.asks_for_type(|name| name == address.function_type().as_str())
+    }
+
+    fn asks_for_type(&self, matches: impl Fn(&str) -> bool) -> bool {
+        self.function_types.is_empty() || self.function_types.iter().any(|name| matches(name))
     }
 
     /// Returns the call's position among those found.

@@ -427,7 +427,7 @@ fn an_empty_answer_says_when_the_board_was_active() {
 #[test]
 fn searches_beyond_the_bound_are_refused_as_busy() {
     let data = stored(vec![reading(0)]);
-    let journal = Journal::new(data.path(), BYTES_MAX);
+    let journal = Journal::new(data.path(), BYTES_MAX, Vec::new());
     let turn = journal.0.timeline.lock().unwrap();
     let ask = |_| {
         let (answer, answered) = smol::channel::bounded(1);
@@ -448,4 +448,17 @@ fn searches_beyond_the_bound_are_refused_as_busy() {
             other => panic!("{other:?}"),
         }
     }
+}
+
+#[test]
+fn a_search_finds_the_calls_under_a_former_name() {
+    let data = stored(vec![reading(0), reading(1)]);
+    let files = Files::of(data.path()).list().unwrap();
+    let count = |renames: &[Rename]| {
+        let query = CallQuery::default();
+        let search = Search::new(Some("a/g".into()), Some("x".into()), query, IdCalls::default(), 2000);
+        search.with_renames(renames).run(Vec::new(), &files, &mut Timeline::default(), &|| false).calls.len()
+    };
+    let rename = Rename { function_type: "a/f".into(), name: None, to: "a/g".into() };
+    assert_eq!((count(&[]), count(&[rename])), (0, 2));
 }

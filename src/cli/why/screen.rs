@@ -47,7 +47,10 @@ impl Screen {
                     "No calls match. The journal begins at {}.",
                     self.time(history.since_unix_ms, since)
                 ),
-                None => "No calls: this board has no journal.".to_owned(),
+                None => {
+                    "No calls: this board has no journal. A node deletes it when its disk is nearly full."
+                        .to_owned()
+                }
             });
         }
         if history.waiting_count > 0 {

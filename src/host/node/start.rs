@@ -287,7 +287,11 @@ impl Services {
             teardown.defer(move || watchdog.end(thread));
         }
         Ok(Self {
-            journal: Journal::new(&start.data, start.board.journal_bytes),
+            journal: Journal::new(
+                &start.data,
+                start.board.journal_bytes,
+                start.application.specification.renames(),
+            ),
             start,
             is_served,
             supervisor,
