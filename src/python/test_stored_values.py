@@ -208,6 +208,11 @@ class Dataclasses(Meters):
         with self.assertRaisesRegex(TypeError, "give an `InitVar` a default"):
             self.do("self.other = Raw(10)")
 
+    def test_a_field_for_a_window_takes_a_weighted_one(self) -> None:
+        self.start(("other: int = 0", "other: Optional[Window] = None"))
+        self.do("self.other = WeightedWindow(self.now, self.now, 1, 2, 2, 2, 2, 2, 7, 2)")
+        self.assertRegex(self.field("other"), r"^Window\(.*last=7.0\)$")
+
     def test_a_union_returns_a_subclass_as_itself(self) -> None:
         for annotation in ["Union[Totals, Solar]", "Union[Solar, Totals]"]:
             self.start(("list[Totals]", f"list[{annotation}]"))

@@ -26,6 +26,7 @@ from ._codecs import (
 )
 from ._declarations import signature
 from ._unused import UNUSED
+from ._windows import WeightedWindow, Window
 
 
 class StoredCodecs(Codecs):
@@ -161,10 +162,14 @@ class _Structure:
         self._attributes = attributes
         self._description = f"a `{cls.__name__}`"
         self._construct = Constructor(cls)
-        self._can_construct = _takes_its_attributes(cls)
+        self._storable = {cls} if _takes_its_attributes(cls) else set()
+        if cls is Window:
+            # Released programs keep a weighted window in such a field, and need only what all windows have.
+            self._storable.add(WeightedWindow)
         # `dataclasses` compiles the `__init__` that it writes from a text.
         file = getattr(getattr(cls.__init__, "__code__", None), "co_filename", None)
         self._runs_own_code = hasattr(cls, "__post_init__") or file != "<string>"
+        self._checks_undeclared = not self._runs_own_code and cls is not Window
 
     def load(self, plain: Any) -> Any:
         if not isinstance(plain, dict):
@@ -203,13 +208,13 @@ class _Structure:
             unused.add(loaded, plain)
 
     def dump(self, value: Any) -> dict[str, Any]:
-        if type(value) is not self._cls or not self._can_construct:
+        if type(value) not in self._storable:
             raise self._refusal(value)
         plain = {}
         for name, key, codec, _ in self._attributes.values():
             part = getattr(value, name)
             plain[key] = part if type(part) is codec.exact else convert(codec.dump, part, f".{name}")
-        if not self._runs_own_code and len(getattr(value, "__dict__", ())) > len(plain):
+        if self._checks_undeclared and len(getattr(value, "__dict__", ())) > len(plain):
             self._refuse_undeclared(value)
         if unused := UNUSED.get(None):
             plain.update(unused.of(value))
