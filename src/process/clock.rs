@@ -1,6 +1,6 @@
 //! The node's clock. It counts runtime time: microseconds that never go back, even across a restart.
 //!
-//! Runtime time is [where the start resumes](fogfun_engine::time), plus the CLOCK_BOOTTIME (which includes
+//! Runtime time is where the start resumes (`src/engine/time.rs`), plus the CLOCK_BOOTTIME (which includes
 //! suspend) elapsed since. It never jumps. [`embassy_time::Instant::now`] and its timers use the same clock,
 //! through the driver at the end of this file.
 
