@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 # The largest compiler process of the release build (measured).
-COMPILER_BYTES = 1_200_000_000
+COMPILER_BYTES = 1_300_000_000
 # What the README names for a build with several such processes.
 BUILD_BYTES = 3_000_000_000
 # The limit of a container, with control groups of version 2 and 1.
