@@ -25,7 +25,9 @@ impl TemporaryDirectory {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", GUARD]).arg(&path);
         // Neither Ctrl-C nor a terminal's hang-up reaches another process group.
-        shell.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        shell.process_group(0);
+        // The guard shares the standard output, so a pipe from this process ends only after the removal.
+        shell.stdin(Stdio::piped()).stderr(Stdio::null());
         let guard = shell.spawn().map_err(|error| {
             let _left_behind = fs::remove_dir(&path);
             format!("cannot run /bin/sh: {error}")
