@@ -23,6 +23,9 @@ pub struct Fields<'n> {
     missing: Vec<(&'static str, &'static str)>,
 }
 
+/// Returns the help for a key that is often written in the wrong place, or `None` for any other key.
+pub type Hint = fn(key: &str) -> Option<&'static str>;
+
 impl<'n> Fields<'n> {
     /// The fields of `node`; `what` names the mapping in errors.
     pub fn of(node: &'n Yaml, what: &'static str, report: &mut Report) -> Option<Self> {
@@ -93,7 +96,7 @@ impl<'n> Fields<'n> {
 
     /// Returns whether the mapping has keys that have not been requested so far.
     pub fn has_others(&self) -> bool {
-        self.entries.iter().any(|entry| !self.known.contains(&entry.key.as_str()))
+        self.others().next().is_some()
     }
 
     /// Returns the position of the key, as opposed to its value.
@@ -103,40 +106,43 @@ impl<'n> Fields<'n> {
 
     /// Reports missing and unknown keys. A misspelt required key is reported only as unknown.
     pub fn finish(self, report: &mut Report) {
+        self.reject_others(|_| None, report);
+    }
+
+    /// Like [`finish`](Self::finish), but only warns of unknown keys, because StateFun ignores them.
+    pub fn finish_leniently(self, hint: Hint, report: &mut Report) {
+        if !self.missing.is_empty() {
+            // An error hides the warnings, so the likely cause of one must be an error too.
+            self.reject_others(hint, report);
+            return;
+        }
+        for Entry { key, key_place, .. } in self.others() {
+            let message =
+                format!("unknown key `{key}` in {} is ignored, as in Stateful Functions", self.what);
+            report.warn(*key_place, message, self.help(key, hint));
+        }
+    }
+
+    fn reject_others(&self, hint: Hint, report: &mut Report) {
         let mut misspelt = Vec::new();
-        for entry in self.entries {
-            if self.known.contains(&entry.key.as_str()) {
-                continue;
-            }
-            let unused = self
-                .known
-                .iter()
-                .filter(|known| !self.entries.iter().any(|entry| entry.key == **known))
-                .copied();
-            misspelt.extend(suggest::nearest(&entry.key, unused));
-            let message = format!("unknown key `{}` in {}", entry.key, self.what);
-            report.add(entry.key_place, message, suggest::help(&entry.key, self.known.iter().copied()));
+        for Entry { key, key_place, .. } in self.others() {
+            let unused = self.known.iter().copied().filter(|known| self.key_place(known).is_none());
+            misspelt.extend(suggest::nearest(key, unused));
+            report.add(*key_place, format!("unknown key `{key}` in {}", self.what), self.help(key, hint));
         }
         self.report_missing(&misspelt, report);
     }
 
-    /// Like [`finish`](Self::finish), but only warns of unknown keys. `homes` says where some keys belong.
-    pub fn finish_leniently(self, homes: &[(&[&str], &str)], report: &mut Report) {
-        for Entry { key, key_place, .. } in
-            self.entries.iter().filter(|it| !self.known.contains(&it.key.as_str()))
-        {
-            let help = match homes.iter().find(|(keys, _)| keys.contains(&key.as_str())) {
-                Some((_, home)) => format!("it belongs {home}"),
-                None if key.contains('.') => {
-                    "a setting of Kafka's clients belongs under `properties`".to_owned()
-                }
-                None => suggest::help(key, self.known.iter().copied()),
-            };
-            // An error hides the warnings, so the likely cause of one must be an error too.
-            let add = if self.missing.is_empty() { Report::warn } else { Report::add };
-            add(report, *key_place, format!("unknown key `{key}` in {}", self.what), help);
+    /// The entries whose keys have not been requested so far.
+    fn others(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| !self.known.contains(&entry.key.as_str()))
+    }
+
+    fn help(&self, key: &str, hint: Hint) -> String {
+        match hint(key) {
+            Some(help) => help.to_owned(),
+            None => suggest::help(key, self.known.iter().copied()),
         }
-        self.report_missing(&[], report);
     }
 
     fn report_missing(&self, misspelt: &[&str], report: &mut Report) {

@@ -54,6 +54,18 @@ impl Yaml {
         self.entries().iter().find(|entry| entry.key == key).map(|entry| &entry.value)
     }
 
+    pub fn find_mut(&mut self, key: &str) -> Option<&mut Self> {
+        let Value::Mapping(entries) = &mut self.value else { return None };
+        entries.iter_mut().find(|entry| entry.key == key).map(|entry| &mut entry.value)
+    }
+
+    /// Removes a key from a mapping, and returns its entry.
+    pub fn remove(&mut self, key: &str) -> Option<Entry> {
+        let Value::Mapping(entries) = &mut self.value else { return None };
+        let index = entries.iter().position(|entry| entry.key == key)?;
+        Some(entries.remove(index))
+    }
+
     /// The entries of a document's `spec`, if that is a mapping.
     pub fn spec_mut(&mut self) -> Option<&mut Vec<Entry>> {
         let Value::Mapping(parts) = &mut self.value else { return None };

@@ -98,7 +98,7 @@ fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>
         let types = [("exactly-once", ()), ("at-least-once", ()), ("none", ())];
         semantic.optional("type").and_then(|node| word(node, &types, report));
         semantic.skip(&["transactionTimeout", "transactionTimeoutMillis"]);
-        semantic.finish_leniently(&HOMES, report);
+        semantic.finish_leniently(hint, report);
     }
     let bytes_max = properties.size("max.request.size", report).unwrap_or(usize::MAX);
     let egress = Egress {
@@ -120,7 +120,7 @@ fn finish<'n>(
     let name = fields.required("id", "example/orders").and_then(|node| fields::type_name(node, report));
     let mut files = Vec::new();
     let cluster = cluster::read(&mut fields, &mut properties, &mut files, report);
-    fields.finish_leniently(&HOMES, report);
+    fields.finish_leniently(hint, report);
     properties.finish(report);
     Some(Declared::new(KafkaConfig { name: name?, cluster, role }, spec, files))
 }
@@ -134,7 +134,7 @@ fn separate_ids(documents: &mut [Yaml], report: &mut Report) {
     let egresses: Vec<String> = documents.iter().filter_map(|document| id_of(document, EGRESS)).collect();
     for document in documents {
         if let Some(id) = id_of(document, INGRESS).filter(|id| egresses.contains(id))
-            && let Some(node) = find_mut(document, "spec").and_then(|spec| find_mut(spec, "id"))
+            && let Some(node) = document.find_mut("spec").and_then(|spec| spec.find_mut("id"))
         {
             let message = format!("an egress has the id `{id}` too, so this ingress is called `{id}-in`");
             report.warn(
@@ -145,11 +145,6 @@ fn separate_ids(documents: &mut [Yaml], report: &mut Report) {
             node.value = Value::Text(format!("{id}-in"));
         }
     }
-}
-
-fn find_mut<'n>(node: &'n mut Yaml, key: &str) -> Option<&'n mut Yaml> {
-    let Value::Mapping(entries) = &mut node.value else { return None };
-    entries.iter_mut().find(|entry| entry.key == key).map(|entry| &mut entry.value)
 }
 
 fn topics(node: &Yaml, report: &mut Report) -> Vec<Topic> {
@@ -193,7 +188,7 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     if targets.is_empty() {
         fields.finish(report);
     } else {
-        fields.finish_leniently(&HOMES, report);
+        fields.finish_leniently(hint, report);
     }
     Some(Topic { name: name?, format: format?, value_type, targets, ignored, skip_to, ignores_tombstones })
 }
@@ -246,7 +241,7 @@ fn start(node: &Yaml, has_group: bool, report: &mut Report) -> Option<Start> {
         }),
         None => None,
     };
-    fields.finish_leniently(&HOMES, report);
+    fields.finish_leniently(hint, report);
     start
 }
 
@@ -300,23 +295,33 @@ fn word<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Report) -> Optio
     found.map(|(_, meaning)| *meaning)
 }
 
+/// Says where a key belongs that is often written elsewhere.
+fn hint(key: &str) -> Option<&'static str> {
+    Some(match key {
+        "transactionTimeout" | "transactionTimeoutMillis" => {
+            "it belongs under `deliverySemantic` of an egress"
+        }
+        "deliverySemantic" => "it belongs directly under `spec` of an egress",
+        "offsets" | "date" => "it belongs under `startupPosition`, with the `type` that uses it",
+        "topic" | "valueType" | "targets" | "format" | "ignoreOffsetsOf" | "skipTo" | "ignoreTombstones" => {
+            "it belongs in an entry of an ingress's `topics`"
+        }
+        "consumerGroupId" | "startupPosition" | "autoOffsetResetPosition" | "storedAs" => {
+            "it belongs directly under `spec` of an ingress"
+        }
+        "topics" => {
+            "it belongs directly under `spec` of an ingress. An egress takes the topic from each record"
+        }
+        "address" | "properties" => "it belongs directly under `spec`",
+        "id" => {
+            "it belongs only under `spec`, where it names the document. The id of the targets is the \
+             record's key"
+        }
+        _ if key.contains('.') => "a setting of Kafka's clients belongs under `properties`",
+        _ => return None,
+    })
+}
+
 const DATE: &str = "2026-02-01 04:15:00.000 +0000";
 /// Half of what a broker accepts by default.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
-
-/// Where keys belong that are often written elsewhere.
-const HOMES: [(&[&str], &str); 7] = [
-    (&["transactionTimeout", "transactionTimeoutMillis"], "under `deliverySemantic` of an egress"),
-    (&["deliverySemantic"], "directly under `spec` of an egress"),
-    (&["offsets", "date"], "under `startupPosition`, with the `type` that uses it"),
-    (
-        &["topic", "valueType", "targets", "format", "ignoreOffsetsOf", "skipTo", "ignoreTombstones"],
-        "in an entry of an ingress's `topics`",
-    ),
-    (
-        &["consumerGroupId", "startupPosition", "autoOffsetResetPosition", "storedAs", "topics"],
-        "directly under `spec` of an ingress",
-    ),
-    (&["address", "properties"], "directly under `spec`"),
-    (&["id"], "only under `spec`, where it names the document. The id of the targets is the record's key"),
-];

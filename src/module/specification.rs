@@ -20,8 +20,8 @@ use super::declared::{FileUse, NamedFile};
 use super::error::{LoadErrors, Report, Source, Span};
 use super::fields::{self, Fields};
 use super::kinds::{
-    KINDS, Specification, TIME_KIND, TimeSettings, kind_names, merge_wiring, read_zone_file, share_broker,
-    twice,
+    KINDS, Specification, TIME_KIND, TimeSettings, is_fogfuns, kind_names, merge_wiring, read_zone_file,
+    share_broker, twice,
 };
 use super::protocols::PROTOCOLS;
 use super::yaml::{self, Value, Yaml};
@@ -196,7 +196,11 @@ impl Specification {
         }
         let kind = fields.required("kind", "fogfun.mqtt.v1/ingress");
         let spec = fields.required("spec", "{…}");
-        fields.finish(report);
+        if kind.and_then(Yaml::text).is_some_and(is_fogfuns) {
+            fields.finish(report);
+        } else {
+            fields.finish_leniently(document_hint, report);
+        }
         let Some(kind_node) = kind else { return };
         let Some(kind) = fields::type_name(kind_node, report) else {
             return;
@@ -322,6 +326,22 @@ impl Specification {
             endpoint::fit(endpoint, board, share, report);
         }
     }
+}
+
+/// Recognises the optional keys of StateFun's kinds that lack their indentation.
+fn document_hint(key: &str) -> Option<&'static str> {
+    let keys_of_spec = [
+        "maxNumBatchRequests",
+        "transport",
+        "timeouts",
+        "topics",
+        "consumerGroupId",
+        "startupPosition",
+        "autoOffsetResetPosition",
+        "deliverySemantic",
+        "properties",
+    ];
+    keys_of_spec.contains(&key).then_some("it belongs under `spec`, so indent it")
 }
 
 /// Reads the files of a broker connection. Checks that TLS files are PEM, and returns the password, if any.

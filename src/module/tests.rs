@@ -17,6 +17,7 @@ mod endpoints;
 mod entities;
 mod http_egress;
 mod http_requests;
+mod ignored_keys;
 mod kafka;
 mod kafka_offsets;
 mod pasted;
@@ -364,7 +365,8 @@ fn the_reference_shows_what_loads() {
     // The reference must list every key. The help for an unknown key enumerates them.
     let transport = |name: &str| {
         format!(
-            "io.statefun.endpoints.v2/http\nspec: {{transport: {{type: io.statefun.transports.v1/{name}, nothing-like-it: 1}}}}"
+            "io.statefun.endpoints.v2/http\nspec: {{functions: a/*, urlPathTemplate: 'http://a', \
+             transport: {{type: io.statefun.transports.v1/{name}, nothing-like-it: 1}}}}"
         )
     };
     let specs = super::kinds::kind_names().into_iter().map(|kind| {
@@ -377,8 +379,11 @@ fn the_reference_shows_what_loads() {
         .map(|part| format!("io.statefun.endpoints.v2/http\nspec: {{{part}: {{nothing-like-it: 1}}}}"));
     for yaml in specs.iter().chain(&parts).chain([&entity]).chain(&[transport("async"), transport("okhttp")])
     {
-        let errors = parse(&format!("kind: {yaml}")).unwrap_err();
-        let help = errors.lines().find(|line| line.contains("help: there ")).unwrap();
+        let reported = match parse(&format!("kind: {yaml}")) {
+            Ok(module) => module.warnings[0].to_string(),
+            Err(errors) => errors,
+        };
+        let help = reported.lines().find(|line| line.contains("help: there ")).unwrap();
         for key in help.split('`').skip(1).step_by(2) {
             assert!(reference.contains(&format!("`{key}`")), "{yaml} has {key}");
         }

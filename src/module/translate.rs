@@ -28,7 +28,11 @@ pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
     {
         let version = legacy::version(only, &mut report);
         let modern = version.map(|version| legacy::documents(only, version, &mut report));
-        return report.finish(documents(&modern.unwrap_or_default(), false));
+        let mut omitted = Lines::default();
+        for warning in report.take_warnings() {
+            omitted.comment(0, &format!("Omitted from line {}: {}.", warning.place.line, warning.message));
+        }
+        return report.finish(omitted.text + &documents(&modern.unwrap_or_default(), false));
     }
     if read.is_empty() {
         let help = "there is nothing to translate".to_owned();

@@ -43,7 +43,8 @@ fn a_module_from_windows_is_read() {
 fn a_huge_key_and_deep_nesting_are_refused_in_few_words() {
     for word in ["k", "k ", "ö"] {
         let key = word.repeat(900_000 / word.len());
-        assert_refused(format!("{}  ? {key}\n  : 1\n", module()), &["check"], "unknown key");
+        let in_ingress = module().replace("---\n", &format!("  ? {key}\n  : 1\n---\n"));
+        assert_refused(in_ingress, &["check"], "unknown key");
     }
     for levels in [33, 1_000] {
         let nested = format!("a: {}{}", "[".repeat(levels), "]".repeat(levels));

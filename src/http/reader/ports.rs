@@ -48,7 +48,7 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<
 pub(super) fn read_playground_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<HttpConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `io.statefun.playground.v1/ingress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
-    fields.finish(report);
+    fields.finish_leniently(playground_hint, report);
     let role = HttpRole::Ingress(HttpIngress {
         dialect: Dialect::Playground,
         path: String::new(),
@@ -68,10 +68,18 @@ pub(super) fn read_playground_egress(spec: &Yaml, report: &mut Report) -> Option
     let mut fields = Fields::of(spec, "`spec` of `io.statefun.playground.v1/egress`", report)?;
     let listen = listen(&mut fields, EVERY_INTERFACE, report);
     let topics = fields.required("topics", "[greetings]").and_then(|node| topics(node, report));
-    fields.finish(report);
+    fields.finish_leniently(playground_hint, report);
     let role = HttpRole::PlaygroundEgress { topics: topics.unwrap_or_default() };
     let config = HttpConfig { name: PLAYGROUND_EGRESS, listen: listen?, role };
     Some(Declared::new(config, spec, Vec::new()))
+}
+
+fn playground_hint(key: &str) -> Option<&'static str> {
+    match key {
+        "id" => Some("remove it: the ids of the playground's ingress and egress are fixed"),
+        "topics" => Some("it belongs under `spec` of `io.statefun.playground.v1/egress`"),
+        _ => None,
+    }
 }
 
 fn listen(fields: &mut Fields<'_>, default: Ipv4Addr, report: &mut Report) -> Option<SocketAddr> {
@@ -146,7 +154,8 @@ fn topics(node: &Yaml, report: &mut Report) -> Option<Vec<String>> {
             continue;
         };
         if topics.iter().any(|earlier| earlier == topic) {
-            report.add(node.place, format!("the topic `{topic}` appears twice"), None);
+            let message = format!("the topic `{topic}` appears twice, so this entry is ignored");
+            report.warn(node.place, message, "remove it".to_owned());
             continue;
         }
         topics.push(topic.to_owned());

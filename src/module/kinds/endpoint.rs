@@ -1,6 +1,7 @@
 //! `io.statefun.endpoints.v2/http` and `.v1/http`: which functions are served where.
 //!
 //! StateFun's fields keep their meaning. FogFun adds `program`, `batch`, `retry`, `onFailure` and `headers`.
+//! An unknown key is a warning, because StateFun ignores it. Inside the keys that FogFun adds it is an error.
 
 use std::time::Duration;
 
@@ -62,7 +63,11 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
     let words = [("dead-letter", OnFailure::DeadLetter), ("block", OnFailure::Block)];
     let on_failure = fields.one_of("onFailure", &words, report);
     transport.headers = headers(fields.optional("headers"), &mut files, report);
-    fields.finish(report);
+    let hint = match version {
+        Version::V1 => v1_hint,
+        Version::V2 => v2_hint,
+    };
+    fields.finish_leniently(hint, report);
     let (functions, url) = functions.zip(url)?;
     let is_tls = url.url(&TypeName::from_static("example/name")).is_some_and(|url| url.tls);
     if let (false, Some(file)) = (is_tls, files.iter().find(|file| is_of_tls(file.used_as))) {
@@ -71,7 +76,36 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
     }
     let on_failure = on_failure.unwrap_or_default();
     let config = EndpointConfig { functions, url, batch, transport, retry, on_failure };
-    Some(Declared::new(config, spec, files))
+    Some(Declared::new(config, &without_ignored(spec, version), files))
+}
+
+fn v1_hint(key: &str) -> Option<&'static str> {
+    match key {
+        "transport" => Some("it belongs in an endpoint of the kind `io.statefun.endpoints.v2/http`"),
+        _ => transport::hint(key),
+    }
+}
+
+fn v2_hint(key: &str) -> Option<&'static str> {
+    match key {
+        "type" | "timeouts" | "call" | "connect" => Some("it belongs under `transport`"),
+        "timeout" => Some("to limit the time of a request, set `call` under `transport`"),
+        _ => transport::hint(key),
+    }
+}
+
+/// Removes the ignored keys that [`Declared::explicit`] would later take for settings.
+fn without_ignored(spec: &Yaml, version: Version) -> Yaml {
+    let mut spec = spec.clone();
+    let key_of_other_version = match version {
+        Version::V1 => "transport",
+        Version::V2 => "timeouts",
+    };
+    spec.remove(key_of_other_version);
+    if let Some(node) = spec.find_mut("transport") {
+        transport::remove_ignored(node);
+    }
+    spec
 }
 
 fn url(node: &Yaml, functions: Option<&Served>, report: &mut Report) -> Option<UrlTemplate> {

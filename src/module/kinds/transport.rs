@@ -28,7 +28,7 @@ pub(super) fn read(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut
         Some(ASYNC) => read_async(fields, files, report),
         Some(OKHTTP) => {
             let transport = okhttp(fields.optional("timeouts"), report);
-            fields.finish(report);
+            fields.finish_leniently(hint, report);
             transport
         }
         other => {
@@ -60,9 +60,44 @@ pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut Report) -> Transport 
         times.connect = part("connect", CONNECT);
         times.read = Some(part("read", SILENCE));
         times.write = Some(part("write", SILENCE));
-        fields.finish(report);
+        fields.finish_leniently(hint, report);
     }
     Transport { redirects_max: OKHTTP_REDIRECTS_MAX, pool_ttl: OKHTTP_POOL_TTL, ..times }
+}
+
+/// Says where a key of an endpoint belongs that is often written elsewhere.
+pub(super) fn hint(key: &str) -> Option<&'static str> {
+    Some(match key {
+        "functions"
+        | "urlPathTemplate"
+        | "maxNumBatchRequests"
+        | "program"
+        | "batch"
+        | "retry"
+        | "onFailure"
+        | "headers" => "it belongs directly under `spec`",
+        "call" | "connect" => "it belongs under `timeouts`",
+        "timeout" => "to limit the time of a request, set `call` under `timeouts`",
+        "read" | "write" => "it belongs under `timeouts` of the transport `io.statefun.transports.v1/okhttp`",
+        "pool_ttl"
+        | "pool_size"
+        | "payload_max_bytes"
+        | "trust_cacerts"
+        | "client_cert"
+        | "client_key"
+        | "client_key_password" => {
+            "it belongs directly under `transport`, with the type `io.statefun.transports.v1/async`"
+        }
+        _ => return None,
+    })
+}
+
+/// Removes the sizes from a `transport` of the type `okhttp`, which ignores them.
+pub(super) fn remove_ignored(transport: &mut Yaml) {
+    if transport.find("type").and_then(Yaml::text) == Some(OKHTTP) {
+        transport.remove("pool_size");
+        transport.remove("payload_max_bytes");
+    }
 }
 
 fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
@@ -91,7 +126,7 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
                 report.warn(node.place, message, None);
             }
         }
-        timeouts.finish(report);
+        timeouts.finish_leniently(hint, report);
     }
     times.connect = times.connect.min(times.call);
     let pool_ttl = fields.duration("pool_ttl", Duration::ZERO, TIME_MAX, report);
@@ -100,7 +135,7 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
         fields.number(key, least, u32::MAX, report);
     }
     let tls = tls(&mut fields, files, report);
-    fields.finish(report);
+    fields.finish_leniently(hint, report);
     Transport { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..times }
 }
 

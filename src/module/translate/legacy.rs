@@ -3,6 +3,8 @@
 //! - `"3.0"` (StateFun 3.0) is supported. It has the same settings in another layout.
 //! - `"1.0"` and `"2.0"` (StateFun 2.x) use another wire protocol. The error shows the converted documents,
 //!   to help with the migration.
+//!
+//! StateFun ignores unknown keys at every level of this layout, so they are warnings.
 
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
@@ -55,7 +57,7 @@ pub(super) fn documents(document: &Yaml, version: Version, report: &mut Report) 
             documents.extend(ingress_or_egress(&part, item, version, report));
         }
     }
-    spec.finish(report);
+    spec.finish_leniently(hint, report);
     documents
 }
 
@@ -64,15 +66,18 @@ fn module_spec<'n>(document: &'n Yaml, report: &mut Report) -> Option<&'n Yaml> 
     let mut fields = Fields::of(document, "a legacy module", report)?;
     fields.skip(&["version"]);
     let module = fields.required("module", "{meta: {type: remote}, spec: {…}}");
-    fields.finish(report);
+    fields.finish_leniently(hint, report);
     let mut module = Fields::of(module?, "`module`", report)?;
     let meta = module.required("meta", "{type: remote}");
     let spec = module.required("spec", "{…}");
-    module.finish(report);
+    module.finish_leniently(hint, report);
     let mut meta = Fields::of(meta?, "`meta` of `module`", report)?;
     let module_type = meta.required("type", "remote");
-    meta.finish(report);
-    fields::one_of(module_type?, &[("remote", ())], report)?;
+    meta.finish_leniently(hint, report);
+    let module_type = module_type?;
+    if !module_type.text().is_some_and(|text| text.eq_ignore_ascii_case("remote")) {
+        return fields::expected(module_type.place, "`remote`", &module_type.value, report);
+    }
     spec
 }
 
@@ -91,7 +96,7 @@ fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut Report) ->
             continue;
         };
         let inner = outer.required(item, "{meta: {…}, spec: {…}}");
-        outer.finish(report);
+        outer.finish_leniently(hint, report);
         let Some(mut fields) = inner.and_then(|inner| Fields::of(inner, "an item of the list", report))
         else {
             continue;
@@ -99,7 +104,7 @@ fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut Report) ->
         let place = fields.place();
         let meta = fields.required("meta", "{…}");
         let spec = fields.required("spec", "{…}");
-        fields.finish(report);
+        fields.finish_leniently(hint, report);
         if let (Some(meta), Some(spec)) = (meta, spec) {
             parts.push(Part { place, meta, spec });
         }
@@ -110,32 +115,47 @@ fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut Report) ->
 fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Yaml> {
     let mut meta = Fields::of(part.meta, "`meta` of an endpoint", report)?;
     let kind = meta.required("kind", "http");
-    meta.finish(report);
-    fields::one_of(kind?, &[("http", ()), (ENDPOINT_V1, ())], report)?;
-    Some(document(part.place, kind?.place, ENDPOINT_V1, part.spec.clone()))
+    meta.finish_leniently(hint, report);
+    let kind = kind?;
+    let kinds = [("http", ENDPOINT_V1), (ENDPOINT_V1, ENDPOINT_V1), (ENDPOINT_V2, ENDPOINT_V2)];
+    let modern = fields::one_of(kind, &kinds, report)?;
+    Some(document(part.place, kind.place, modern, part.spec.clone()))
 }
 
 fn ingress_or_egress(part: &Part<'_>, what: &str, version: Version, report: &mut Report) -> Option<Yaml> {
     let mut meta = Fields::of(part.meta, "`meta` of an ingress or egress", report)?;
     let kind_node = meta.required("type", "io.statefun.kafka/ingress");
     let id = meta.required("id", "example/orders");
-    meta.finish(report);
+    meta.finish_leniently(hint, report);
     let kind_node = kind_node?;
     let id = id?;
     let written = fields::text(kind_node, report)?;
     let kinds = if version == Version::V3 { V3_KINDS } else { V2_KINDS };
     let known = kinds.iter().filter(|(_, modern)| modern.ends_with(what));
-    let Some((_, modern)) = known.clone().find(|(old, _)| *old == written) else {
+    let Some((_, modern)) = known.clone().find(|(old, modern)| *old == written || *modern == written) else {
         let help = suggest::help(written, known.map(|(old, _)| *old));
         return report.reject(kind_node.place, format!("unknown type `{written}` in a legacy module"), help);
     };
     let mut spec = renamed(part.spec.clone());
-    if let Value::Mapping(entries) = &mut spec.value
-        && !entries.iter().any(|entry| entry.key == "id")
+    if let Some(ignored) = spec.remove("id")
+        && let Some(name) = id.text()
+        && ignored.value.text() != Some(name)
     {
+        let message = "`id` in `spec` is ignored: `meta` overrides it, as in Stateful Functions";
+        report.warn(ignored.key_place, message, format!("remove it; the id is `{name}`"));
+    }
+    if let Value::Mapping(entries) = &mut spec.value {
         entries.insert(0, entry("id", id.clone()));
     }
     Some(document(part.place, kind_node.place, modern, spec))
+}
+
+fn hint(key: &str) -> Option<&'static str> {
+    match key {
+        "endpoints" | "ingresses" | "egresses" => Some("it belongs directly under `spec` of `module`"),
+        "maxNumBatchRequests" | "timeouts" => Some("it belongs under `spec` of an endpoint"),
+        _ => None,
+    }
 }
 
 /// Converts a 2.x function into an endpoint.
@@ -153,7 +173,7 @@ fn function(part: &Part<'_>) -> Option<Yaml> {
     Some(document(part.place, part.place, ENDPOINT_V2, spec))
 }
 
-/// Renames the legacy key `typeUrl` to `valueType`.
+/// Renames the legacy key `typeUrl` to `valueType`, unless the entry has both.
 fn renamed(mut spec: Yaml) -> Yaml {
     let Value::Mapping(entries) = &mut spec.value else {
         return spec;
@@ -161,7 +181,7 @@ fn renamed(mut spec: Yaml) -> Yaml {
     let lists = entries.iter_mut().filter(|entry| matches!(entry.key.as_str(), "topics" | "streams"));
     for list in lists {
         let Value::Sequence(items) = &mut list.value.value else { continue };
-        for item in items {
+        for item in items.iter_mut().filter(|item| item.find("valueType").is_none()) {
             let Value::Mapping(entries) = &mut item.value else { continue };
             for entry in entries.iter_mut().filter(|entry| entry.key == "typeUrl") {
                 entry.key = "valueType".to_owned();
