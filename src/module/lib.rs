@@ -23,6 +23,7 @@ mod broker_url;
 mod endpoint;
 mod hardware;
 mod kinds;
+mod plug_in;
 mod protocols;
 mod renew;
 mod specification;

@@ -25,7 +25,7 @@ use super::kinds::{
 };
 use super::protocols::PROTOCOLS;
 use super::yaml::{self, Value, Yaml};
-use super::{endpoint, suggest, translate};
+use super::{endpoint, plug_in, suggest, translate};
 
 /// Chosen: longer than a person looks at one call.
 const BREAKPOINT_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -211,6 +211,10 @@ impl Specification {
         }
         let kind = kind.as_str();
         let names = kind_names();
+        if plug_in::defines(kind, &names) {
+            plug_in::report_kind(kind, kind_node.place, report);
+            return;
+        }
         if !names.contains(&kind) {
             report.add(kind_node.place, format!("unknown kind `{kind}`"), suggest::help(kind, names));
             return;

@@ -21,6 +21,7 @@ mod ignored_keys;
 mod kafka;
 mod kafka_offsets;
 mod pasted;
+mod plug_ins;
 mod schedules;
 
 fn environment(name: &str) -> Option<String> {

@@ -12,10 +12,10 @@ use fogfun_core::remote::config::Transport;
 use fogfun_core::value::credentials::TlsFiles;
 
 use crate::declared::{FileUse, NamedFile};
-use crate::error::Report;
+use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
-use crate::suggest;
 use crate::yaml::Yaml;
+use crate::{plug_in, suggest};
 
 /// Reads `transport`. Omitted and invalid fields get their defaults.
 pub(super) fn read(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report) -> Transport {
@@ -33,11 +33,20 @@ pub(super) fn read(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut
         }
         other => {
             if let (Some(node), Some(other)) = (type_node, other) {
-                let help = suggest::help(other, [ASYNC, OKHTTP]);
-                report.add(node.place, format!("there is no transport `{other}`"), help);
+                report_unknown(other, node.place, report);
             }
             okhttp(None, report)
         }
+    }
+}
+
+fn report_unknown(name: &str, place: Span, report: &mut Report) {
+    if plug_in::defines(name, &[ASYNC, OKHTTP]) {
+        let message =
+            format!("unknown transport `{name}`: only a Java plug-in can define it, and FogFun runs no Java");
+        report.add(place, message, format!("serve the functions over HTTP, and use `{ASYNC}`"));
+    } else {
+        report.add(place, format!("there is no transport `{name}`"), suggest::help(name, [ASYNC, OKHTTP]));
     }
 }
 

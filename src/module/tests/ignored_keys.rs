@@ -4,10 +4,10 @@ use super::parse;
 use crate::{Application, Module, Specification, translate};
 
 const V1: &str = "kind: io.statefun.endpoints.v1/http";
-const V2: &str = "kind: io.statefun.endpoints.v2/http";
+pub(super) const V2: &str = "kind: io.statefun.endpoints.v2/http";
 const OKHTTP: &str = "type: io.statefun.transports.v1/okhttp";
 
-const LEGACY: &str = "\
+pub(super) const LEGACY: &str = "\
 version: '3.0'
 module:
   meta: {type: remote}
@@ -26,7 +26,7 @@ module:
           spec: {address: 'k:2', topics: [{topic: t, valueType: a/v, targets: [a/f]}]}
 ";
 
-fn endpoint(kind: &str, line: &str) -> String {
+pub(super) fn endpoint(kind: &str, line: &str) -> String {
     format!("{kind}\nspec:\n  functions: a/*\n  urlPathTemplate: http://a\n  {line}\n")
 }
 

@@ -8,9 +8,9 @@
 
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
-use crate::kinds::{ENDPOINT_V1, ENDPOINT_V2};
-use crate::suggest;
+use crate::kinds::{ENDPOINT_V1, ENDPOINT_V2, kind_names};
 use crate::yaml::{Entry, Value, Yaml};
+use crate::{plug_in, suggest};
 
 /// The legacy form of StateFun 3.0 or of 2.x.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -117,6 +117,10 @@ fn endpoint(part: &Part<'_>, report: &mut Report) -> Option<Yaml> {
     let kind = meta.required("kind", "http");
     meta.finish_leniently(hint, report);
     let kind = kind?;
+    if let Some(name) = kind.text().filter(|name| is_of_plug_in(name)) {
+        plug_in::report_kind(name, kind.place, report);
+        return None;
+    }
     let kinds = [("http", ENDPOINT_V1), (ENDPOINT_V1, ENDPOINT_V1), (ENDPOINT_V2, ENDPOINT_V2)];
     let modern = fields::one_of(kind, &kinds, report)?;
     Some(document(part.place, kind.place, modern, part.spec.clone()))
@@ -130,6 +134,10 @@ fn ingress_or_egress(part: &Part<'_>, what: &str, version: Version, report: &mut
     let kind_node = kind_node?;
     let id = id?;
     let written = fields::text(kind_node, report)?;
+    if is_of_plug_in(written) {
+        plug_in::report_kind(written, kind_node.place, report);
+        return None;
+    }
     let kinds = if version == Version::V3 { V3_KINDS } else { V2_KINDS };
     let known = kinds.iter().filter(|(_, modern)| modern.ends_with(what));
     let Some((_, modern)) = known.clone().find(|(old, modern)| *old == written || *modern == written) else {
@@ -148,6 +156,12 @@ fn ingress_or_egress(part: &Part<'_>, what: &str, version: Version, report: &mut
         entries.insert(0, entry("id", id.clone()));
     }
     Some(document(part.place, kind_node.place, modern, spec))
+}
+
+fn is_of_plug_in(kind: &str) -> bool {
+    let mut known = kind_names();
+    known.extend(V3_KINDS.iter().chain(V2_KINDS).map(|(old, _)| *old));
+    plug_in::defines(kind, &known)
 }
 
 fn hint(key: &str) -> Option<&'static str> {
