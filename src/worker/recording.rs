@@ -102,7 +102,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         let Instance { address, mailbox, failures, group, .. } = self.instances.at(self.index);
         let mut waiting = mailbox.in_memory().skip(positions.start).take(positions.len()).peekable();
         let Some(first) = waiting.peek() else { return };
-        let skipped = next.skips.get(positions.start).filter(|_| positions.len() == 1);
+        let skipped = if positions.len() == 1 { next.skips.get(positions.start) } else { None };
         let call = Call {
             address: address.clone(),
             is_timer: positions.len() == 1 && self.journal.is_timer(*group, first.arrival),

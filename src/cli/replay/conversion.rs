@@ -57,7 +57,10 @@ impl<'a> Conversion<'a> {
 
     /// Returns `None` if the record stays as it is.
     pub(super) fn convert(&mut self, target: &Address, record: &Envelope) -> Option<Converted> {
-        let topic = record.topic().filter(|_| record.caller.is_none())?;
+        if record.caller.is_some() {
+            return None;
+        }
+        let topic = record.topic()?;
         let mut note = None;
         let converted = match self.reader(target, topic, record) {
             Some(reader) => reader.convert(record, &mut note),

@@ -72,8 +72,8 @@ impl Subscriber {
             match client.receive().await? {
                 Packet::Publish(record) if takes_retained || !record.retain => self.post(Parcel::new(record)),
                 Packet::SubAck { id, reasons } => {
-                    let asked = filters.get(usize::from(id).wrapping_sub(1));
-                    if let Some(asked) = asked.filter(|_| reasons.iter().any(|reason| *reason >= REFUSED)) {
+                    let is_refused = reasons.iter().any(|reason| *reason >= REFUSED);
+                    if is_refused && let Some(asked) = filters.get(usize::from(id).wrapping_sub(1)) {
                         let filter = asked.pattern.unshared_filter();
                         log::warn!("the broker refuses the subscription to `{filter}`; check its ACL");
                     }
@@ -107,9 +107,11 @@ fn subscribe(widest: &WidestFilter<'_>, id: u16, ack: &ConnAck) -> Packet {
         qos: Qos::AtMostOnce,
         retain_handling: RetainHandling::Always,
     }];
-    match widest.identifier.filter(|_| ack.subscription_ids_available) {
-        Some(identifier) => Packet::SubscribeIdentified { id, filters, identifier },
-        None => Packet::Subscribe { id, filters },
+    match widest.identifier {
+        Some(identifier) if ack.subscription_ids_available => {
+            Packet::SubscribeIdentified { id, filters, identifier }
+        }
+        _ => Packet::Subscribe { id, filters },
     }
 }
 

@@ -57,7 +57,9 @@ impl Renaming<'_> {
     fn sent(&self, sent: &mut Sent) {
         self.address(&mut sent.target);
         self.message(&sent.target, &mut sent.value);
-        if let Some(token) = sent.token.as_mut().filter(|_| sent.value.typename == CALL_TYPENAME) {
+        if sent.value.typename == CALL_TYPENAME
+            && let Some(token) = &mut sent.token
+        {
             self.token(token);
         }
     }

@@ -31,7 +31,8 @@ pub fn run(data: &[u8]) {
         _ => file = file_of_entries(rest),
     }
     let Ok(recording) = Recording::decode(&file) else { return };
-    let (since, until) = (Some(*recording.span.start()), Some(*recording.span.end()));
+    let since = Some(*recording.span.start());
+    let until = Some(*recording.span.end());
     let span =
         CallQuery { since_unix_ms: since, until_unix_ms: until, has_series: true, ..CallQuery::default() };
     recording.search(Some((METER.to_string(), "x".to_owned())), span);
