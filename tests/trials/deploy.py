@@ -9,6 +9,7 @@ import re
 import shutil
 import signal
 import sys
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -20,6 +21,8 @@ from pages import commands
 OF_STACK = '-h 10.99.0.1 -u devices -P "$(cat devices-password)"'
 SECRET = "s3cret of $HOME #1"
 BOARDS = " ".join(f"pi@{name}" for name in NAMES)
+# A node stores the broker's confirmation of a result within 10 s (docs/guide/backup.md). 2 s are a margin.
+CONFIRMATION_SECONDS = 12
 
 
 @dataclass
@@ -104,7 +107,7 @@ def services(site: Site, release: Release) -> None:
         user.type("fogfun deploy")
         assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
 
-    user.follow("backup.md", "Back up the service every hour", 2)
+    fetch_snapshot_at_rest(user)
     site.insert_new_cards(*NAMES)
     with user.books("Celsius", "three new cards get the snapshot"):
         user.follow("backup.md", "Restore")
@@ -175,7 +178,7 @@ def classes(site: Site, release: Release) -> None:
         assert sorted(nodes.split()) == [f"{name},Ready" for name in NAMES], nodes
         assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
 
-    user.follow("backup.md", "Back up the service every hour", 2)
+    fetch_snapshot_at_rest(user)
     site.insert_new_cards(*NAMES)
     user.follow("backup.md", "Restore")
     with user.books("°C", "a Swarm of three new cards gets the snapshot"):
@@ -320,6 +323,12 @@ def way_back(user: User, unit: str) -> None:
 def await_snapshot(user: User) -> None:
     pattern = "machine*/root/mnt/backup/home/*.snapshot"
     wait_until("a snapshot", lambda: any(user.site.lan.directory.glob(pattern)), PATIENCE_SECONDS)
+
+
+def fetch_snapshot_at_rest(user: User) -> None:
+    """Fetches a snapshot that records all results as delivered, so that a restore must repeat none."""
+    time.sleep(CONFIRMATION_SECONDS)
+    user.follow("backup.md", "Back up the service every hour", 2)
 
 
 def assert_page_is_open(user: User) -> None:
