@@ -40,6 +40,7 @@ pub fn ask(port: u16, bodies: &[Bytes], warm_up: u64, calls: u64, mut told: impl
     let mut client = HttpClient::new(endpoints, &executor, Arc::clone(&inbox));
     let mut bodies = bodies.iter().cycle();
     let mut call = |number| Call {
+        reply_bytes_max: None,
         number: CallNumber(number),
         endpoint: EndpointIndex(0),
         url: Arc::clone(&url),

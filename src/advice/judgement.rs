@@ -41,7 +41,7 @@ use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
 use fogfun_core::admin::{DeadLetterSummary, FullGroup, Platform, Status};
 use fogfun_core::value::percent::percent_encoded;
-use functions::{of_endpoints, of_failing, of_unbound};
+use functions::{of_endpoints, of_failing, of_too_large, of_unbound};
 use intake::of_intake;
 use programs::of_programs;
 use serde::Serialize;
@@ -174,6 +174,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     needs.extend(listener::of_relays(cluster));
     needs.extend(of_dead_letters(status, &clock));
     needs.extend(of_unbound(status));
+    needs.extend(of_too_large(status));
     needs.extend(states::of_states(status));
     if node.serving {
         needs.extend(progress::of_progress(status, &clock, &needs));

@@ -112,7 +112,7 @@ pub(super) struct Run {
     /// the data directory (default: data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
-    /// a board profile: a name such as rpi4, or a TOML file (default: auto, which spares an SD card)
+    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which spares an SD card)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
     /// the number of worker threads (default: from the board profile)
@@ -199,7 +199,7 @@ pub(super) struct Check {
     /// the module file (default: the one built into this program, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
-    /// a board profile: a name such as rpi4, or a TOML file (default: auto, which spares an SD card)
+    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which spares an SD card)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
     /// warn of what app.py changes for the data in this directory (default: data)
@@ -440,7 +440,7 @@ pub(super) struct Doctor {
     /// or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
-    /// a board profile: a name such as rpi4, or a TOML file (default: auto, which spares an SD card)
+    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which spares an SD card)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
     /// print JSON
@@ -530,7 +530,7 @@ pub(super) struct Sim {
     #[argh(option)]
     pub(super) compute: Option<Mode>,
     /// only this workload: counting, trees, growth, timers, damage, hangs, schedules, downtime, kafka,
-    /// listener, lamps, http or readings
+    /// listener, lamps, http, readings or sizes
     #[argh(option)]
     pub(super) workload: Option<String>,
     /// records per run (default: set by the workload)

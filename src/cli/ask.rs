@@ -232,7 +232,7 @@ pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
 
 /// The errors of a connection whose node has ended.
 const ENDED: [ErrorKind; 3] = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
-/// A longer cell shifts only the rest of its own row, since a value may have 256 KiB.
+/// A longer cell shifts only the rest of its own row, since a value may have megabytes.
 const COLUMN_CHARS_MAX: usize = 100;
 
 #[cfg(test)]

@@ -131,6 +131,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         return vec![("Waiting", waiting)];
     }
     let boards = boards(status).into_iter().chain(compared(status).map(|words| ("Compared", words)));
+    let boards = boards.chain(lower_limits(status).map(|words| ("Sizes", words)));
     let own = copies(node).into_iter().find(|copy| copy.is_here).and_then(|copy| copy.computes);
     let own = own.or_else(|| node.compute.as_ref().map(computes));
     let boards = boards.chain(own.map(|words| ("Computes", words)));
@@ -244,6 +245,12 @@ fn waiting(status: &Status) -> String {
     let words = if words.is_empty() { "nothing".to_owned() } else { words.join(", ") };
     let has_left = status.flink().is_some_and(FlinkStatus::has_left);
     words + if has_left { " on this node; Flink's messages and timers are not counted" } else { "" }
+}
+
+/// Names the boards that keep the limits on sizes below this board's.
+fn lower_limits(status: &Status) -> Option<String> {
+    let boards = status.node.cluster.as_ref()?.lower_limits.join(", ");
+    (!boards.is_empty()).then(|| format!("limited by less memory or an older FogFun on {boards}"))
 }
 
 /// Summarises how current the boards' copies are; `None` outside a cluster.

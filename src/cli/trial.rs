@@ -100,7 +100,8 @@ async fn probe_targets(application: &Application, client: &HttpClient) -> Result
             continue;
         };
         let body = encode_request(&address, iter::empty(), iter::empty());
-        let call = Call { number: CallNumber(0), endpoint, url, body, trial: Trial::Probe };
+        let call =
+            Call { number: CallNumber(0), endpoint, url, body, trial: Trial::Probe, reply_bytes_max: None };
         let outcome = client.perform(&call).await;
         let why = match judge(&outcome, &config.retry) {
             AttemptResult::Reply(_) => continue,

@@ -117,6 +117,9 @@ pub struct PeerInfo {
     /// The board's periodic snapshots; `None` if its version does not say.
     #[n(28)]
     pub snapshots: Option<SnapshotsInfo>,
+    /// The memory of each of the board's workers. `None` if its version has only the default limits on sizes.
+    #[n(29)]
+    pub worker_memory_bytes: Option<u64>,
 }
 
 impl PeerInfo {
@@ -378,6 +381,14 @@ impl Table {
 
     pub fn of(&self, board: BoardId) -> Option<&PeerInfo> {
         self.rows.get(&board).map(|row| &row.peer_info)
+    }
+
+    /// The least memory of a worker on this board and the members. A member without a row counts with
+    /// `unknown_bytes`, and one of an older release with none.
+    pub fn least_memory_bytes(&self, members: &Members, unknown_bytes: u64) -> u64 {
+        let of_board =
+            |board| self.of(board).map_or(unknown_bytes, |row| row.worker_memory_bytes.unwrap_or(0));
+        members.all().map(of_board).fold(of_board(self.own), u64::min)
     }
 
     pub fn checkpoints(&self) -> &Checkpoints {

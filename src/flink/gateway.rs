@@ -18,7 +18,7 @@ use fogfun_core::connector::{
     Condition, Connector, MessageId, Opening, Outgoing, REPLY_TYPE, Reason, SendError, Stored,
     UNDECODED_TYPENAME, WorkerApi,
 };
-use fogfun_core::limits::VALUE_BYTES_MAX;
+use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, SESSION_TYPE};
@@ -180,7 +180,7 @@ fn take(now: Instant, steps: &mut Move, bytes: &[u8], is_transactional: bool, wo
         Ok(_) => "the parcel is meant for Flink",
         Err(error) => &error.to_string(),
     };
-    let argument = TypedValue::new(UNDECODED_TYPENAME, &bytes[..bytes.len().min(VALUE_BYTES_MAX)]);
+    let argument = TypedValue::new(UNDECODED_TYPENAME, &bytes[..bytes.len().min(VALUE_BYTES_DEFAULT)]);
     worker.dead_letter(
         Envelope { caller: None, value: argument, headers: None },
         Reason::new(DeadLetterKind::NotParcel, refusal),

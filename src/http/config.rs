@@ -43,8 +43,8 @@ pub struct HttpIngress {
     pub origins: Vec<String>,
     /// Whether a `GET` sends a record too. Off by default, because programs follow links unasked.
     pub allows_get: bool,
-    /// The longest body, in bytes; a longer one is refused unread.
-    pub payload_bytes_max: usize,
+    /// The longest body, in bytes; if it is less than the limit of a value. A longer one is refused unread.
+    pub payload_bytes_max: Option<usize>,
     /// Idempotency keys remembered per target. A repeat of a forgotten key counts again. Zero remembers none.
     pub idempotency_keys: u16,
     /// The longest that `Prefer: wait=…` may hold a request open; zero never waits for a reply.

@@ -1,14 +1,14 @@
 //! A board's resource limits: memory, storage, time and retries. Each board has one TOML file.
 //!
-//! `boards/` has the four built-in profiles, with the source of each number. A custom file lists only what
+//! `boards/` has the built-in profiles, with the source of each number. A custom file lists only what
 //! differs from `boards/generic.toml`. Its table `[about]` is documentation and is ignored.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::limits::{
-    DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_MAX, PUBLISH_RESERVE_BYTES, VALUE_BYTES_MAX,
-    WORKERS_MAX, WorkerLimits, channel_bytes_max,
+    DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_DEFAULT, MQTT_PAYLOAD_BYTES_MAX,
+    PUBLISH_RESERVE_BYTES, SizeLimits, WORKERS_MAX, WorkerLimits, channel_bytes_max,
 };
 use fogfun_store::Compression;
 use toml::de::{DeTable, DeValue};
@@ -76,6 +76,7 @@ board! {
     /// under load. Too large: less memory for everything else.
     epoch_bytes: u64 = 4_194_304, 1_048_576 ..= 67_108_864;
     /// The memory account, in bytes: mailboxes, overlay, dirty pages, frame buffers, channels, MQTT windows.
+    /// From 128 MiB for each worker, it also raises the limits on the sizes of values, replies and effects.
     /// Too small: workers spill early, then close the ingress. Too large: the kernel kills the process.
     memory_bytes: u64 = 67_108_864, 16_777_216 ..= 17_179_869_184;
     /// The log size at which it is folded into the base, in bytes. At twice this size the node stops
@@ -220,7 +221,9 @@ impl BoardProfile {
         WorkerLimits {
             memory_bytes,
             epoch_bytes: bytes(self.worker_epoch_bytes()),
-            effects_bytes_max: EFFECTS_BYTES_MAX.min(memory_bytes / 2),
+            sizes: self.sizes().within(memory_bytes),
+            calls_bytes: bytes(self.calls_bytes() / u64::from(self.workers)),
+            usual_reply_bytes: SizeLimits::DEFAULT.body_bytes,
             channel_bytes: self.channel_bytes.min(channel_bytes_max(memory_bytes, self.workers.into())),
             messages_max: u64::from(self.waiting_messages_max),
             dead_letters_max: DEAD_LETTERS_MAX,
@@ -231,6 +234,17 @@ impl BoardProfile {
             backoff_min: Duration::from_millis(self.retry_first_ms),
             backoff_max: Duration::from_millis(self.retry_max_ms),
         }
+    }
+
+    /// The limits on sizes, unless a smaller board is in the same cluster.
+    #[doc(hidden)]
+    pub fn sizes(&self) -> SizeLimits {
+        SizeLimits::of_memory(self.worker_memory_bytes())
+    }
+
+    /// The memory that all calls of remote functions share, in bytes.
+    pub(crate) fn calls_bytes(&self) -> u64 {
+        self.memory_bytes / 4
     }
 
     /// A worker's share of the memory account, in bytes.
@@ -244,9 +258,11 @@ impl BoardProfile {
     }
 
     /// The part of a worker's share for waiting messages and caches. The rest is reserved for three frames:
-    /// the growing one, the one being written, and its copy in the log's buffer.
+    /// the growing one, the one being written, and its copy in the log's buffer. The last effects of an epoch
+    /// may exceed its bound, so a higher limit on effects makes a frame larger.
     pub fn worker_account_bytes(&self) -> u64 {
-        self.worker_memory_bytes().saturating_sub(FRAMES_AT_ONCE * self.epoch_bytes)
+        let raised_bytes = (self.sizes().effects_bytes - EFFECTS_BYTES_DEFAULT) as u64;
+        self.worker_memory_bytes().saturating_sub(FRAMES_AT_ONCE * (self.epoch_bytes + raised_bytes))
     }
 
     /// `epoch_bytes`, lowered so that a frame of all workers takes about an eighth of the log at most. Frames
@@ -319,15 +335,16 @@ fn whole_number(value: &DeValue<'_>) -> Option<u64> {
 pub const AUTO_BOARD: &str = "auto";
 
 /// The names of the built-in profiles.
-pub const BOARD_NAMES: [&str; 4] = ["generic", "rpi3bplus", "rpi4", "rpi5"];
+pub const BOARD_NAMES: [&str; 5] = ["generic", "rpi3bplus", "rpi4", "rpi5", "server"];
 
 /// These files are copies of those in `/boards`: a published crate has only its own folder, and a clone made
 /// on Windows has no links. `tests/tidy.rs` compares them.
-const BOARDS: [(&str, &str); 4] = [
+const BOARDS: [(&str, &str); 5] = [
     (BOARD_NAMES[0], include_str!("boards/generic.toml")),
     (BOARD_NAMES[1], include_str!("boards/rpi3bplus.toml")),
     (BOARD_NAMES[2], include_str!("boards/rpi4.toml")),
     (BOARD_NAMES[3], include_str!("boards/rpi5.toml")),
+    (BOARD_NAMES[4], include_str!("boards/server.toml")),
 ];
 
 /// The whole address space of a process on a 32-bit kernel, at best.
@@ -342,7 +359,7 @@ const ABOUT: &str = "about";
 const BOARD_BYTES_MAX: usize = 65_536;
 
 // The ranges of `packet_bytes_max` and `workers` above must match these limits.
-const _: () = assert!(VALUE_BYTES_MAX + 65_536 == 327_680 && WORKERS_MAX == 64);
+const _: () = assert!(MQTT_PAYLOAD_BYTES_MAX + 65_536 == 327_680 && WORKERS_MAX == 64);
 
 #[cfg(test)]
 mod tests {
@@ -354,13 +371,22 @@ mod tests {
     fn every_board_that_comes_with_us_is_sound() {
         for name in BOARD_NAMES {
             let board = BoardProfile::named(name).unwrap_or_else(|errors| panic!("{errors}"));
-            assert!(board.memory_bytes <= BoardProfile::default().memory_bytes * 4, "{name}");
+            let is_small = board.memory_bytes <= BoardProfile::default().memory_bytes * 4;
+            assert_eq!(is_small, name != "server", "{name}");
         }
         assert_eq!(BoardProfile::named("generic").unwrap(), BoardProfile::default());
         let text = BOARDS[0].1;
         for field in FIELDS {
             assert!(text.contains(&format!("\n{} = ", field.name)), "generic.toml names {}", field.name);
         }
+    }
+
+    #[test]
+    fn only_more_memory_for_each_worker_raises_the_limits_on_sizes() {
+        let server = BoardProfile::named("server").unwrap();
+        assert_eq!(BoardProfile::default().worker_limits(0).sizes, SizeLimits::DEFAULT);
+        assert_eq!(server.worker_limits(0).sizes, SizeLimits::HIGHEST);
+        assert_eq!(server.with_workers(4).unwrap().sizes().value_bytes, 2 << 20);
     }
 
     #[test]

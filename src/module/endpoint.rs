@@ -1,17 +1,15 @@
-//! Fits each endpoint's limits to the board's memory, once all documents are read.
+//! Fits each endpoint's limits to the board's memory.
 //!
-//! - All connections to endpoints, each with the largest body in flight, use at most a quarter of the board's
-//!   memory. Endpoints share it evenly. Each keeps at least one connection and bodies of
-//!   [`PAYLOAD_BYTES_FLOOR`], even if that exceeds its share.
-//! - Defaults are lowered first, silently. Then explicit settings are lowered with a warning: first
-//!   `payload_max_bytes` down to the floor, then `pool_size`.
+//! The calls to all endpoints share a quarter of the memory, which the workers divide as the URLs need it. So
+//! one endpoint may have a body of that size, or as many connections as usual replies fit into it. Defaults
+//! are lowered silently, and explicit settings with a warning.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::limits::VALUE_BYTES_MAX;
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::value::credentials::Secret;
 
@@ -26,18 +24,8 @@ struct Configured {
     place: Span,
 }
 
-/// Returns each endpoint's budget for bodies in flight, in bytes.
-pub(super) fn share_bytes(board: &BoardProfile, endpoints: usize) -> u64 {
-    board.memory_bytes / 4 / u64::try_from(endpoints.max(1)).unwrap_or(u64::MAX)
-}
-
-/// Fits an endpoint into its share of the memory, and fills in the board's retry defaults.
-pub(super) fn fit(
-    endpoint: &mut Declared<EndpointConfig>,
-    board: &BoardProfile,
-    share: u64,
-    report: &mut Report,
-) {
+/// Fits an endpoint into the memory for calls, and fills in the board's retry defaults.
+pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile, report: &mut Report) {
     let asked = |path| {
         let node = endpoint.explicit(path)?;
         Some(Configured { number: node.text()?.parse().ok()?, place: node.place })
@@ -50,20 +38,19 @@ pub(super) fn fit(
     let has_first = is_set("retry/backoff");
     let has_last = is_set("retry/backoffMax");
     let config = Arc::make_mut(&mut endpoint.config);
-    let (payload, pool) = affordable(asked_payload, asked_pool, share);
+    let calls_bytes = board.calls_bytes();
+    let (payload, pool) = affordable(asked_payload, asked_pool, calls_bytes);
     config.transport.payload_bytes_max = usize::try_from(payload).unwrap_or(usize::MAX);
     config.transport.pool_size = u16::try_from(pool).unwrap_or(u16::MAX);
-    let help = format!(
-        "`pool_size` × `payload_max_bytes` is limited to {share} bytes, this endpoint's share of a \
-         quarter of the board's `memory_bytes`"
-    );
+    config.sets_payload = asked_payload.is_some();
+    let help = format!("all calls share {calls_bytes} bytes, a quarter of the board's `memory_bytes`");
     warn_if_less("payload_max_bytes", asked_payload, payload, &help, report);
     warn_if_less("pool_size", asked_pool, pool, &help, report);
     // The other half of a request is for its states.
-    let half = payload / 2;
-    let batch = asked_batch.map_or(half, |asked| asked.number.min(half));
+    let body = config.body_bytes_max(&board.sizes()) as u64;
+    let batch = asked_batch.map_or(body / 2, |asked| asked.number.min(body / 2));
     config.batch.bytes_max = usize::try_from(batch).unwrap_or(usize::MAX);
-    let help = format!("a batch may use half of `payload_max_bytes`, which is {payload} on this board");
+    let help = format!("a batch may use half of `payload_max_bytes`, which is {body} on this board");
     warn_if_less("bytes", asked_batch, batch, &help, report);
     let retry = &mut config.retry;
     if !has_attempts {
@@ -82,22 +69,16 @@ pub(super) fn fit(
     }
 }
 
-/// Returns the body size in bytes and the number of connections that fit into `share`.
-fn affordable(payload: Option<Configured>, pool: Option<Configured>, share: u64) -> (u64, u64) {
-    let (mut payload, mut pool) = match (payload, pool) {
-        (Some(payload), None) => (payload.number, (share / payload.number.max(1)).clamp(1, POOL_SIZE)),
-        (payload, pool) => (
-            payload.map_or(PAYLOAD_BYTES_MAX, |asked| asked.number),
-            pool.map_or(POOL_SIZE, |asked| asked.number),
-        ),
+/// Returns the body size in bytes and the number of connections that fit into `calls_bytes`.
+fn affordable(payload: Option<Configured>, pool: Option<Configured>, calls_bytes: u64) -> (u64, u64) {
+    let pool = pool.map_or(POOL_SIZE, |asked| asked.number.max(1));
+    let payload = match payload {
+        Some(asked) => asked.number.clamp(1, calls_bytes),
+        // Few connections leave more for each.
+        None => (calls_bytes / pool).clamp(USUAL_REPLY_BYTES, PAYLOAD_BYTES_MAX),
     };
-    if share < payload.saturating_mul(pool) {
-        payload = payload.min((share / pool.max(1)).max(PAYLOAD_BYTES_FLOOR));
-    }
-    if share < payload.saturating_mul(pool) {
-        pool = (share / payload.max(1)).max(1);
-    }
-    (payload, pool.min(u64::from(u16::MAX)))
+    let fitting = calls_bytes / payload.min(USUAL_REPLY_BYTES);
+    (payload, pool.min(fitting).min(u16::MAX.into()))
 }
 
 /// Reads an endpoint's secrets, and checks that its TLS files are readable.
@@ -168,7 +149,7 @@ fn warn_if_less(name: &str, asked: Option<Configured>, used: u64, help: &str, re
 const PAYLOAD_BYTES_MAX: u64 = 33_554_432;
 /// StateFun's default pool size.
 const POOL_SIZE: u64 = 1_024;
-/// The body size that fits the largest state and the largest message, in bytes.
-const PAYLOAD_BYTES_FLOOR: u64 = 2 * VALUE_BYTES_MAX as u64;
+/// The room that each call has for its reply, in bytes.
+const USUAL_REPLY_BYTES: u64 = SizeLimits::DEFAULT.body_bytes as u64;
 
 const _: () = assert!(fogfun_core::limits::HEADER_BYTES_MAX == 4_096);

@@ -325,9 +325,8 @@ impl Specification {
     }
 
     fn fit_endpoints(&mut self, board: &BoardProfile, report: &mut Report) {
-        let share = endpoint::share_bytes(board, self.endpoints.len());
         for endpoint in &mut self.endpoints {
-            endpoint::fit(endpoint, board, share, report);
+            endpoint::fit(endpoint, board, report);
         }
     }
 }

@@ -33,6 +33,16 @@ class Messages(unittest.TestCase):
         self.assertEqual(harness.deliver().egress, [("a/out", 1), ("a/out", 0)])
         self.assertEqual(harness.deliver().egress, [])
 
+    def test_the_states_of_an_id_may_not_grow_beyond_a_body(self):
+        def fill(context, message):
+            setattr(context.storage, fogfun.value(message), bytes(200_000))
+
+        harness = Harness(program(fill, *(ValueSpec(name, fogfun.BYTES) for name in "abc")))
+        for name in "aba":
+            harness.send("a/f", "x", name)
+        with self.assertRaisesRegex(ValueError, "the total of the states has 600.* the limit is 524288"):
+            harness.send("a/f", "x", "c")
+
     def test_only_a_function_of_another_namespace_may_be_elsewhere(self):
         harness = Harness(program(lambda c, message: fogfun.send(c, fogfun.value(message), "x", 1)))
         harness.send("a/f", "x", "b/elsewhere")

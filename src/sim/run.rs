@@ -329,7 +329,7 @@ impl Run {
         let mut plan = swarm::plan(seed, &self.without);
         // Tiny limits must not restrict the effects that an application's invocation may have.
         plan.limits.memory_bytes = plan.limits.memory_bytes.max(MEMORY_BYTES_MIN);
-        plan.limits.effects_bytes_max = MEMORY_BYTES_MIN / 4;
+        plan.limits.sizes.effects_bytes = MEMORY_BYTES_MIN / 4;
         plan.sabotage = self.sabotage;
         plan
     }

@@ -9,7 +9,7 @@ use std::time::Duration as StdDuration;
 
 use embassy_time::Duration;
 use fogfun_core::compute::Mode;
-use fogfun_core::limits::{WorkerLimits, channel_bytes_max};
+use fogfun_core::limits::{SizeLimits, WorkerLimits, channel_bytes_max};
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_store::{Compression, StoreLimits};
 
@@ -186,7 +186,9 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> Plan {
         limits: WorkerLimits {
             memory_bytes: [MEMORY_BYTES_LITTLE, 1024 * 1024, LARGE_BYTES][below(&mut random, 3)],
             epoch_bytes: [2 * 1024, 64 * 1024, 1024 * 1024][below(&mut random, 3)],
-            effects_bytes_max: 16 * 1024,
+            sizes: SizeLimits { effects_bytes: 16 * 1024, ..SizeLimits::DEFAULT },
+            calls_bytes: 16 * 1024 * 1024,
+            usual_reply_bytes: 512 * 1024,
             channel_bytes: [300, 4 * 1024, 64 * 1024][below(&mut random, 3)],
             messages_max: 100_000,
             dead_letters_max: 10_000,

@@ -395,6 +395,13 @@ fn ticks_that_repeat_come_early_or_miss_an_id_are_found() {
 }
 
 #[test]
+fn a_lower_limit_on_sizes_loses_nothing_and_holds_up_only_large_ids() {
+    holds(1, Workload::Sizes, seeds(20));
+    holds(3, Workload::Sizes, seeds(6));
+    holds_with(Mode::All, 1, Workload::Sizes, seeds(6));
+}
+
+#[test]
 fn a_downtime_raises_no_false_alarm_and_keeps_the_order_of_timers_and_ticks() {
     holds(1, Workload::Downtime, seeds(20));
     holds(3, Workload::Downtime, seeds(5));

@@ -20,6 +20,7 @@
 //! | a hanging function stops no other | a third of the harmless records have their result within a second |
 //! | a downtime costs a device no command | each lamp gets 1, 2, 3 …, and a client that had left gets none |
 //! | a late cut loses only what it may | a crash spares readings that are old, or precede an awaited change |
+//! | a lower limit loses nothing | ids with a large state count on once it is raised, and others meanwhile |
 //! | memory is bounded | every worker's account is checked after every event |
 //! | liveness | all checks pass within virtual minutes after the last fault |
 
@@ -42,6 +43,7 @@ mod listener;
 mod readings;
 mod schedules;
 mod sick;
+mod sizes;
 mod timers;
 mod trees;
 
@@ -73,10 +75,12 @@ pub enum Workload {
     Http,
     /// Readings with QoS 0 in epochs that are cut late, over crashes and takeovers.
     Readings,
+    /// Counters, some with a large state, while the limits on sizes go down and up.
+    Sizes,
 }
 
 impl Workload {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -90,6 +94,7 @@ impl Workload {
         Self::Lamps,
         Self::Http,
         Self::Readings,
+        Self::Sizes,
     ];
 
     pub fn name(self) -> &'static str {
@@ -107,6 +112,7 @@ impl Workload {
             Self::Lamps => "lamps",
             Self::Http => "http",
             Self::Readings => "readings",
+            Self::Sizes => "sizes",
         }
     }
 
@@ -118,7 +124,7 @@ impl Workload {
     pub fn records(self) -> u64 {
         match self {
             Self::Counting => 150,
-            Self::Downtime | Self::Http => 60,
+            Self::Downtime | Self::Http | Self::Sizes => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
             Self::Growth | Self::Damage => 100,
             Self::Lamps | Self::Readings => 3,
@@ -223,6 +229,7 @@ impl Case {
             Workload::Lamps => lamps::run(self, recorder),
             Workload::Http => http::run(self, recorder),
             Workload::Readings => readings::run(self, recorder),
+            Workload::Sizes => sizes::run(self, recorder),
         }
         .map_err(CaseError::Violation)?;
         Ok(Passed {

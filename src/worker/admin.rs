@@ -223,6 +223,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 .catch_up()
                 .is_some_and(|it| it.holds_any(now, &self.timers, &self.connectors)),
             messages_unbound: unbound.into_iter().collect(),
+            too_large: self.too_large_status(),
             dead_letters: self.dead_letters.count(),
             dead_letter_piles: self.dead_letters.status(&self.storage),
             addresses_retrying: retrying,
@@ -263,6 +264,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // The result of a call in flight rests on the old state, and would overwrite this change.
         self.offload.discard_response(index);
         self.remote.outdate(index);
+        self.look_again(index);
         self.journal.outdate_baselines();
         let has_room = self.lifecycle.is_at_rest() || self.fits(0);
         let mut deletes = Deletes::default();
@@ -443,6 +445,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.remote.drop_batch(index, &mut self.instances);
         self.offload.discard_response(index);
+        self.look_again(index);
         self.consume_first(now, index);
         let instance = self.instances.at(index);
         instance.mailbox.forget_first();

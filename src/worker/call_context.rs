@@ -40,6 +40,8 @@ pub(super) enum Next {
     Retry(Duration),
     WaitForMemory(usize),
     WaitForRepair,
+    /// The address has states above the limits, as this text says.
+    WaitForLimit(String),
     /// Make the first message a dead letter, with this reason.
     GiveUp(String),
 }
@@ -69,9 +71,12 @@ impl<B: BaseRead> CallContext<'_, B> {
     ) -> T {
         let Instance { address, states, .. } = self.instances.at(self.index);
         let now_ms = self.now.as_millis();
-        let mut view = self.storage.view(address, states, now_ms);
+        let sizes = self.config.limits.sizes;
+        let mut view = self.storage.view(address, states, now_ms, sizes);
         effects.clear();
-        read(&mut Context::new(address, None, None, now_ms, effects, &mut view, &*self.config.application))
+        let context =
+            Context::new(address, None, None, now_ms, effects, &mut view, &*self.config.application);
+        read(&mut context.with_sizes(sizes))
     }
 
     pub(super) fn check_tokens(&mut self, effects: &Effects) -> Result<(), FunctionError> {

@@ -1,6 +1,7 @@
 //! How an attempt to invoke an address with its first message has ended.
 
 use fogfun_core::function::FunctionError;
+use fogfun_core::limits::TooLarge;
 use fogfun_core::state::value::DeadLetter;
 
 use super::FunctionIndex;
@@ -20,5 +21,7 @@ pub(super) enum Called {
     /// The function has left, so the message goes to the gateway.
     Left,
     Unbound,
+    /// The message was stored under a higher limit.
+    TooLarge(TooLarge),
     NothingWaits,
 }

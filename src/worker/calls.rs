@@ -151,6 +151,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Next::Retry(wait) => self.retry_after(now, index, wait),
             Next::WaitForMemory(bytes) => self.wait_for_memory(index, bytes),
             Next::WaitForRepair => _ = self.waits_for_repair(now, index),
+            Next::WaitForLimit(reason) => self.wait_for_limit(now, index, reason),
             Next::GiveUp(reason) => self.give_up(now, index, &reason),
         }
     }

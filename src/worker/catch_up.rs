@@ -394,7 +394,8 @@ fn fails(instance: &Instance, instances: &Instances, remote: &Remote) -> bool {
         Status::Paused if !instances.has_pause() => true,
         _ => {
             let remotely = instances.find(&instance.address).and_then(|index| remote.has_failed(index));
-            remotely.unwrap_or(instance.failures > 0)
+            let is_retrying = matches!(instance.status(), Status::Retrying { .. });
+            remotely.unwrap_or(instance.failures > 0 || is_retrying)
         }
     }
 }

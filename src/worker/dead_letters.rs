@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, DeadLetterSummary, EventText, FullGroup, NewestDeadLetter};
-use fogfun_core::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_MAX};
+use fogfun_core::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_DEFAULT};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, group_of, kind_prefix};
 use fogfun_core::state::value::{
@@ -55,7 +55,7 @@ pub(crate) struct GroupName {
 
 #[derive(Default, Debug)]
 struct Group {
-    /// Maps the time and key of each dead letter to the bytes of its key and value.
+    /// Maps the time and key of each dead letter to the bytes that it counts towards the bound.
     letters: BTreeMap<(u64, Vec<u8>), usize>,
     bytes: usize,
     /// Dead letters dropped since the data directory was created, by the key group of their address.
@@ -132,10 +132,11 @@ impl DeadLetters {
     }
 
     fn is_full(&self, group: &Group) -> bool {
-        group.letters.len() >= self.messages_max || group.bytes + VALUE_BYTES_MAX > self.bytes_max
+        group.letters.len() >= self.messages_max || group.bytes + VALUE_BYTES_DEFAULT > self.bytes_max
     }
 
     fn index(&mut self, name: GroupName, at_ms: u64, key: &[u8], bytes: usize) {
+        let bytes = bytes.min(VALUE_BYTES_DEFAULT);
         self.memory_bytes += INDEXED_BYTES + key.len();
         let group = self.groups.entry(name).or_default();
         group.bytes += bytes;

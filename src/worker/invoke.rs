@@ -12,7 +12,9 @@ use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::{REPLY_TYPE, Reason};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
-use fogfun_core::function::{CallClock, Context, FunctionError, StatefulFunction, panicked};
+use fogfun_core::function::{
+    CallClock, Context, FunctionError, StatefulFunction, panicked, too_many_effects,
+};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{DeadLetter, Envelope, TimerMark};
@@ -37,6 +39,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
     pub(crate) fn invoke_first(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) {
         debug_assert_eq!(self.instances.at(index).status(), Status::Queued);
+        if !self.too_large.is_empty() {
+            self.too_large.remove(&index);
+        }
         if self.waits_for_repair(now, index) {
             return;
         }
@@ -54,7 +59,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let called = self.call(now, index, effects);
         self.instances.touch_if_dirty(index);
         // A function may have ignored the error of a read.
-        if self.waits_for_repair(now, index) {
+        if self.waits_for_limit(now, index) || self.waits_for_repair(now, index) {
             return;
         }
         match called {
@@ -85,6 +90,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.instances.set_status(index, Status::Unbound);
                 self.park(index);
             }
+            Called::TooLarge(size) => self.wait_for_limit(now, index, format!("its next message has {size}")),
             Called::NothingWaits => {
                 self.instances.set_status(index, Status::Idle);
                 self.abandon_call(now, index);
@@ -108,6 +114,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let application = &*config.application;
         if self.connectors.phase().has_left() {
             return stand_in(address, &waiting.envelope, application, effects);
+        }
+        let sizes = config.limits.sizes;
+        if let Err(size) = sizes.check_argument(waiting.envelope.value.bytes().len()) {
+            return Called::TooLarge(size);
         }
         let function_type = address.function_type();
         let function_index = *function.get_or_insert_with(|| functions.index_of(function_type));
@@ -135,7 +145,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         effects.clear();
         let Envelope { caller, value: argument, headers } = &waiting.envelope;
         let now_ms = now.as_millis();
-        let mut view = storage.view(address, states, now_ms);
+        let mut view = storage.view(address, states, now_ms, sizes);
         let caller = caller.as_ref();
         let headers = headers.as_deref();
         let begun_us = if is_timed { notes.clock_us() } else { None };
@@ -147,8 +157,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             reading / 1000
         };
         let clock = CallClock { unix_ms: &unix_ms, zone: application.zone_rules() };
-        let mut context =
-            Context::new(address, caller, headers, now_ms, effects, &mut view, application).with_clock(clock);
+        let context = Context::new(address, caller, headers, now_ms, effects, &mut view, application);
+        let mut context = context.with_clock(clock).with_sizes(sizes);
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
         notes.end();
         if let Some(begun_us) = begun_us {
@@ -184,10 +194,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             .prepare_cancellations(index, &effects.delayed, self.storage.base())
             .map_err(|error| Unapplied::Failed(error.into()))?;
         let bytes = effects_bytes(effects) + cancellations.bytes();
-        if bytes > self.config.limits.effects_bytes_max {
-            let bound = self.config.limits.effects_bytes_max;
-            let text = format!("its effects take {bytes} bytes; {bound} is the bound");
-            return Err(Unapplied::Failed(FunctionError::new(text)));
+        if let Err(size) = self.config.limits.sizes.check_effects(bytes) {
+            return Err(Unapplied::Failed(too_many_effects(size)));
         }
         let deletes = self.prepare_clears(index, effects, bytes).map_err(Unapplied::Failed)?;
         let bytes = bytes + deletes.bytes;
@@ -199,7 +207,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         if self.journal.needs_entry(now) {
-            self.context(now, index).0.record_call(envelopes as usize, effects);
+            self.context(now, index).0.record_call(envelopes as usize, effects, bytes);
             // A replay reads these effects in the journal, and passes the messages on by itself.
             if self.journal.replayed_unix_us().is_some() {
                 effects.messages.clear();
@@ -378,7 +386,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     pub(super) fn fail(&mut self, now: Instant, at: InstanceIndex, error: &FunctionError) {
-        if self.waits_for_repair(now, at) {
+        if self.waits_for_limit(now, at) || self.waits_for_repair(now, at) {
             return;
         }
         self.context(now, at).0.record_failure(&error.to_string());

@@ -8,6 +8,7 @@ use fogfun_core::compute::message::Outcome;
 pub use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::connector::io::{ConnectorInput, Hold, IdPage, IdQuery, Notice, Parcel, SocketRequest};
 use fogfun_core::connector::moving::{Query, Report};
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::migration::{FormerName, Stage};
@@ -73,6 +74,8 @@ pub enum Broadcast {
     Reloaded,
     /// Every member of the cluster has this board's module, so its renames may begin.
     SameModule,
+    /// The limits of the cluster's smallest member have changed.
+    Sizes(SizeLimits),
     /// A program has said whether it has the new name of the module's rename with this index.
     NameChecked(usize, NameCheck),
     /// Stop accepting records and finish the running work by this deadline. Answered by

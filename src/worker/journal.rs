@@ -133,6 +133,13 @@ impl Journal {
         }
     }
 
+    /// Makes a call that is too large to record begin a gap.
+    pub(crate) fn leave_out(&mut self, now: Instant) {
+        if self.is_recording(now) && self.replayed_unix_us.is_none() {
+            self.paused_until = now + GAP_MIN;
+        }
+    }
+
     /// Marks the rest of the pause as a gap.
     pub(crate) fn begin_gap(&mut self, now: Instant, unix_ms: u64) {
         let until_unix_ms = unix_ms + (self.paused_until - now).as_millis();

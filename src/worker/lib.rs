@@ -74,8 +74,9 @@ mod states;
 mod storage;
 mod table;
 mod tokens;
+mod too_large;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use channels::{Channels, split};
@@ -233,6 +234,8 @@ pub struct Worker<B, N> {
     remote: Remote,
     /// The addresses that have made a quick call in the working epoch, until its reply is applied.
     quick_calls: HashSet<InstanceIndex, FixedState>,
+    /// The addresses that wait for a higher limit until their next turn, each with the reason.
+    too_large: BTreeMap<InstanceIndex, String>,
     offload: Offload,
     journal: Journal,
     expiry: Expiry,
@@ -290,8 +293,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             timers: Timers::default(),
             operations: Operations::default(),
             dead_letters: DeadLetters::new(&config),
-            remote: Remote::default(),
+            remote: Remote::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),
+            too_large: BTreeMap::new(),
             offload: Offload::default(),
             journal: Journal::new(config.placement.worker_count()),
             expiry: Expiry::default(),
@@ -385,6 +389,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.remote.hasten(now, endpoint, &mut self.instances)
             }
             WorkerInput::Broadcast(Broadcast::Reloaded) => self.remote.outdate_specs(),
+            WorkerInput::Broadcast(Broadcast::Sizes(sizes)) => self.change_sizes(sizes),
             WorkerInput::Broadcast(Broadcast::SameModule) => self.passes.migrator.on_same_module(now),
             WorkerInput::Broadcast(Broadcast::NameChecked(index, check)) => {
                 self.with_migrator(now, |migrator, parts| migrator.on_name_checked(parts, index, check));
@@ -545,7 +550,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) {
         self.epochs.delete(&key.stored(&operation.address));
         self.outputs.count(Counter::OperationsEnded);
-        self.deliver(now, key.group, operation.into_message(outcome));
+        self.deliver(now, key.group, operation.into_message(outcome, &self.config.limits.sizes));
     }
 
     /// Follows each input and run: grants credit, opens or closes the intake, flushes the channels, and

@@ -26,7 +26,7 @@ use fogfun_core::compute::request::Request;
 use fogfun_core::compute::response::Step;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::limits::Limit;
+use fogfun_core::limits::{EFFECTS_BYTES_DEFAULT, Limit};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use reads::{MessageReads, TypeReads};
 
@@ -258,12 +258,13 @@ impl Offload {
         let learned = entry(&mut self.types, function.0);
         let batch = self.calls.batch(context.index);
         batch.wall_ms = wall_ms;
-        let bytes_max = config.limits.effects_bytes_max;
+        let bytes_max = config.limits.sizes.effects_bytes.min(EFFECTS_BYTES_DEFAULT);
         let usual =
             learned.response_bytes.min(account.share(Share::Call).min(bytes_max) / 4).max(RESPONSE_BYTES_MIN);
         let now_ms = context.now.as_millis();
         let room = usual.max(batch.response_bytes);
         let mut request = Request::new(address, now_ms, wall_ms, room);
+        request.sizes = config.limits.sizes;
         let mut bytes = 0;
         for waiting in mailbox.batch().take(if batch.ends > 0 { 1 } else { learned.cost.batch() }) {
             request.add_message(&waiting.envelope);
@@ -274,7 +275,7 @@ impl Offload {
             }
         }
         batch.is_outdated = false;
-        let mut view = context.storage.view(address, states, now_ms);
+        let mut view = context.storage.view(address, states, now_ms, config.limits.sizes);
         learned.reads.copy(&mut view, &mut request)?;
         if !batch.reads.copy(&mut view, &mut request, bytes_max / 2)? {
             return Ok(None);

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fogfun_core::function::{OperationOutcome, OperationResult};
-use fogfun_core::limits::{OPERATIONS_RUNNING_MAX, VALUE_BYTES_MAX};
+use fogfun_core::limits::{OPERATIONS_RUNNING_MAX, SizeLimits};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
@@ -135,15 +135,13 @@ impl Operation {
     }
 
     /// The message that tells the operation's address its outcome.
-    pub(crate) fn into_message(self, outcome: OperationOutcome) -> Message {
+    pub(crate) fn into_message(self, outcome: OperationOutcome, sizes: &SizeLimits) -> Message {
         let Self { address, operation, request } = self;
 
         let mut result = OperationResult { operation, request, outcome };
         let mut argument = TypedValue::of(&result);
-        if argument.typename.len() + argument.bytes().len() > VALUE_BYTES_MAX {
-            let bytes = argument.bytes().len();
-            let text = format!("its result has {bytes} bytes, {VALUE_BYTES_MAX} are possible");
-            result.outcome = OperationOutcome::Failure(text);
+        if let Err(size) = sizes.check_value(argument.typename.len() + argument.bytes().len()) {
+            result.outcome = OperationOutcome::Failure(format!("its result has {size}"));
             argument = TypedValue::of(&result);
         }
         Message { target: address.clone(), caller: Some(address), argument, headers: None }

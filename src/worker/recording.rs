@@ -9,7 +9,7 @@ use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, S
 use fogfun_core::journal::{
     Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, Sent,
 };
-use fogfun_core::limits::Limit;
+use fogfun_core::limits::{EFFECTS_BYTES_DEFAULT, Limit, SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
@@ -27,11 +27,14 @@ const BASELINE_BYTES_MAX: Limit<usize> = Limit { real: 128 * 1024, tiny: 4 * 102
 const LOOKS_PER_BYTE: usize = 4;
 
 impl<B: BaseRead> CallContext<'_, B> {
-    /// Records a call with the address's first messages, before its effects are applied.
+    /// Records a call with the address's first messages, before its effects of `bytes` are applied.
     #[inline(never)]
-    pub(super) fn record_call(&mut self, messages: usize, effects: &Effects) {
+    pub(super) fn record_call(&mut self, messages: usize, effects: &Effects, bytes: usize) {
         let mut next = std::mem::take(self.journal.next_call());
-        if !self.prepare_entry() {
+        if bytes > EFFECTS_BYTES_DEFAULT || effects.value_bytes_max() > VALUE_BYTES_DEFAULT {
+            self.journal.leave_out(self.now);
+        }
+        if !self.prepare_entry(messages) {
             return;
         }
         if next.each_message.is_empty() {
@@ -50,20 +53,26 @@ impl<B: BaseRead> CallContext<'_, B> {
     pub(super) fn record_failure(&mut self, reason: &str) {
         let next = std::mem::take(self.journal.next_call());
         // A replay needs no failed attempt, so it is no gap if one is left out.
-        if self.journal.is_recording(self.now) && !self.journal.is_full() && self.prepare_entry() {
+        if self.journal.is_recording(self.now) && !self.journal.is_full() && self.prepare_entry(1) {
             self.write_call(0..1, &next, Outcome::Failed(reason.to_owned()));
         }
     }
 
     /// Records that the address's first message is about to become a dead letter.
     pub(super) fn record_dead_letter(&mut self, reason: &str) {
-        if self.journal.needs_entry(self.now) && self.prepare_entry() {
+        if self.journal.needs_entry(self.now) && self.prepare_entry(1) {
             self.write_call(0..1, &NextCall::default(), Outcome::GivenUp(reason.to_owned()));
         }
     }
 
-    /// Writes the gap or the baseline that is due. Returns whether the call may be recorded.
-    fn prepare_entry(&mut self) -> bool {
+    /// Writes the gap or the baseline that is due. Returns whether a call with this many messages may be
+    /// recorded. The journal has only calls within the default limits, so that any board can read and replay it.
+    fn prepare_entry(&mut self, messages: usize) -> bool {
+        let waiting = self.instances.at(self.index).mailbox.in_memory().take(messages);
+        let largest_bytes = waiting.map(|waiting| waiting.envelope.value.bytes().len()).max();
+        if SizeLimits::DEFAULT.check_argument(largest_bytes.unwrap_or(0)).is_err() {
+            self.journal.leave_out(self.now);
+        }
         if !self.journal.is_recording(self.now) {
             self.journal.begin_gap(self.now, self.unix_ms());
             return false;
@@ -121,7 +130,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     /// `earlier` has the effects of the messages before this one in its batch, which are not applied yet.
     fn effects_of(&mut self, effects: &Effects, earlier: &[Effects]) -> Vec<Effect> {
         let Instance { address, states, .. } = self.instances.at(self.index);
-        let mut view = self.storage.view(address, states, self.now.as_millis());
+        let mut view = self.storage.view(address, states, self.now.as_millis(), SizeLimits::HIGHEST);
         let mut all = Vec::new();
         for Mutation { name, change } in &effects.mutations {
             let (subkey, after) = match change {
@@ -133,7 +142,8 @@ impl<B: BaseRead> CallContext<'_, B> {
             let before = match written.rfind(|written| written.name == *name) {
                 Some(Mutation { change: Change::Put { value, .. }, .. }) => Some(value.clone()),
                 None if all.len() < EARLIER_VALUES_MAX => {
-                    view.entry(name, subkey.unwrap_or_default()).ok().flatten().cloned()
+                    let stored = view.entry(name, subkey.unwrap_or_default()).ok().flatten();
+                    stored.filter(|stored| stored.value.len() <= VALUE_BYTES_DEFAULT).cloned()
                 }
                 _ => None,
             };

@@ -10,7 +10,7 @@
 //!   down            backoff, then the identical request if memory allows
 //!   timed out       as down, with half of the messages
 //!   broken, hung    a probe shows whether the endpoint is down or the message is bad
-//!   too long        smaller batches
+//!   too long        more room for the reply, then smaller batches, then a dead letter
 //!   failed          one message at a time, then retries, then a dead letter
 //! ```
 //! Invariants:
@@ -21,8 +21,8 @@
 //! - A *probe* is a request without messages. An SDK answers it without running the function.
 //! - A reply is scheduled like an invocation, so a full epoch delays it.
 //! - If the operator changes a state during a call, the reply is discarded and the call is repeated.
-//! - The request body and the largest possible reply count against the memory account during the call, up to
-//!   `call_bytes_max`.
+//! - The request body and the [room for the reply](sizes) count against the memory account during the call,
+//!   up to [`Share::Call`].
 //!
 //! Source: StateFun's `RequestReplyFunction`.
 
@@ -33,42 +33,47 @@ use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use failures::Failure;
 use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::function::effects::StateAccess;
 use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::{Extension, Stop};
 use fogfun_core::remote::health::Health;
 use fogfun_core::remote::outcome::{AttemptResult, judge};
-use fogfun_core::remote::request::{Recipient, encode_request, encode_request_for, invocation_bytes};
+use fogfun_core::remote::request::Recipient;
 use fogfun_core::remote::size::{BatchSize, Split};
 use fogfun_core::remote::specs::Specs;
 use fogfun_core::remote::url::Url;
-use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::Wiring;
 use methods::{Methods, SkippedRecord};
 
 use self::breaker::{CircuitBreaker, Ended};
+use self::budget::CallBudget;
+use self::requests::NoRequest;
+use self::sizes::{CallSizes, ReplyBounds};
 use super::call_context::{CallContext, Next};
 use super::call_table::CallTable;
 use super::functions::RemoteIndex;
-use super::instances::{Instance, InstanceIndex, Instances, Status};
+use super::instances::{InstanceIndex, Instances, Status};
 use super::io::ShellRequest;
 use super::memory::Share;
 use crate::permits::{Pace, Permits};
 
 mod breaker;
+mod budget;
 mod delays;
 mod failures;
 mod methods;
 mod replies;
+mod requests;
+mod sizes;
 mod status;
 mod waiting;
 
-#[derive(Default)]
 pub(crate) struct Remote {
     types: Vec<RemoteType>,
     breakers: Vec<UrlBreaker>,
+    budget: CallBudget,
     calls: CallTable<Batch>,
     delay_check: Option<Instant>,
 }
@@ -123,6 +128,7 @@ struct Batch {
     /// How many leading messages the call carries; 0 until the request is built.
     envelopes: u32,
     split: Split,
+    sizes: CallSizes,
     /// The time at which the states are read, so that a retry sends an identical request.
     asked_at: Instant,
     /// When the circuit breaker last admitted the call.
@@ -173,6 +179,17 @@ struct Batch {
 }
 
 impl Remote {
+    /// The calls to all URLs share `calls_bytes`.
+    pub(crate) fn new(calls_bytes: usize) -> Self {
+        Self {
+            types: Vec::new(),
+            breakers: Vec::new(),
+            budget: CallBudget::new(calls_bytes),
+            calls: CallTable::default(),
+            delay_check: None,
+        }
+    }
+
     /// Registers a remote type. Returns `None` if its name yields no valid URL.
     pub(crate) fn add(
         &mut self,
@@ -220,6 +237,7 @@ impl Remote {
             answered: None,
             last_error: None,
         });
+        self.budget.add_url();
         self.breakers.len() - 1
     }
 
@@ -274,6 +292,7 @@ impl Remote {
         }
         batch.timed_out_since = timed_out.then(|| batch.timed_out_since.unwrap_or(began));
         let function = &self.types[function.0];
+        self.budget.end(function.breaker, batch.sizes.budget_bytes);
         let result = judge(outcome, &function.config.retry);
         let is_down = self.breakers[function.breaker].breaker.is_down().is_some();
         let ended = match &result {
@@ -416,11 +435,14 @@ impl Remote {
                 }
             }
         }
-        // Reserves room for the largest reply. One call is always allowed, because only replies free memory.
-        let reply_bytes_max =
-            function.config.transport.payload_bytes_max.min(context.account.share(Share::Call));
-        if self.calls.in_flight() > 0 && room < reply_bytes_max {
-            return Next::WaitForMemory(reply_bytes_max);
+        let bounds = ReplyBounds {
+            usual_bytes: context.config.limits.usual_reply_bytes,
+            body_bytes_max: function.config.body_bytes_max(&context.config.limits.sizes),
+        };
+        // Reserves room for the reply. One call is always allowed, because only replies free memory.
+        let reply_bytes = batch.sizes.needed_bytes(bounds, 0).min(context.account.share(Share::Call));
+        if self.calls.in_flight() > 0 && room < reply_bytes {
+            return Next::WaitForMemory(reply_bytes);
         }
         let batch = self.calls.batch(context.index);
         let instance = context.instances.at(context.index);
@@ -439,8 +461,9 @@ impl Remote {
             batch.is_suspect = true;
             batch.envelopes = batch.envelopes.min(1);
         }
-        let may_go = batch.permit.is_some()
-            && (batch.is_granted || self.breakers[function.breaker].breaker.ask(context.now, context.index));
+        let breaker = &mut self.breakers[function.breaker].breaker;
+        breaker.afford(self.budget.window(function.breaker));
+        let may_go = batch.permit.is_some() && (batch.is_granted || breaker.ask(context.now, context.index));
         if !may_go {
             context.instances.set_status(context.index, Status::Held);
             return Next::Nothing;
@@ -460,20 +483,21 @@ impl Remote {
             batch.probe.get_or_insert(Failure::Silence);
         }
         match self.request(context) {
-            Ok(body) => self.transmit(context, body, reply_bytes_max),
-            Err(error) => {
+            Ok(body) => {
+                let spare_bytes = context.account.share(Share::CallsWithoutFold);
+                let spare_bytes = spare_bytes.saturating_sub(self.calls.memory_bytes()).min(room);
+                self.calls.batch(context.index).sizes.choose_room(bounds, body.len(), spare_bytes);
+                self.transmit(context, body)
+            }
+            Err(NoRequest::TooLarge(reason)) => Next::WaitForLimit(reason),
+            Err(NoRequest::Unread(error)) => {
                 self.leave(context);
-                self.blame(context, &Failure::Error(error))
+                self.blame(context, &Failure::Error(error.to_string()))
             }
         }
     }
 
-    fn transmit(
-        &mut self,
-        context: &mut CallContext<'_, impl BaseRead>,
-        body: Bytes,
-        reply_bytes_max: usize,
-    ) -> Next {
+    fn transmit(&mut self, context: &mut CallContext<'_, impl BaseRead>, body: Bytes) -> Next {
         let batch = self.calls.batch(context.index);
         let function = &self.types[batch.function.0];
         batch.is_in_flight = true;
@@ -482,48 +506,20 @@ impl Remote {
         let endpoint = function.endpoint;
         let url = Arc::clone(&self.breakers[function.breaker].url);
         let trial = batch.trial();
+        self.budget.begin(function.breaker, batch.sizes.budget_bytes);
+        let reply_bytes_max = Some(batch.sizes.room_bytes);
         // Capped at the share reserved for a call, so that the account stays within its bound.
-        let bytes = (body.len() + reply_bytes_max).min(context.account.share(Share::Call));
+        let bytes = (body.len() + batch.sizes.room_bytes).min(context.account.share(Share::Call));
         let number = CallNumber(self.calls.begin(context.index, bytes));
-        context.outputs.request(ShellRequest::Call(Call { number, endpoint, url, body, trial }));
+        context.outputs.request(ShellRequest::Call(Call {
+            number,
+            endpoint,
+            url,
+            body,
+            trial,
+            reply_bytes_max,
+        }));
         Next::Nothing
-    }
-
-    /// Builds a request from messages and states. The caller has already loaded the first message.
-    fn request(&mut self, context: &mut CallContext<'_, impl BaseRead>) -> Result<Bytes, String> {
-        let batch = self.calls.batch(context.index);
-        let RemoteType { config, extension, specs, size, .. } = &self.types[batch.function.0];
-        let Instance { address, mailbox, states, timed_size, .. } = context.instances.at(context.index);
-        if batch.probe.is_some() {
-            return Ok(encode_request(address, std::iter::empty(), std::iter::empty()));
-        }
-        let recipient = Recipient::of(config);
-        let text = |error: BaseError| error.to_string();
-        if batch.envelopes == 0 {
-            let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
-            let most = if batch.permit == Some(Pace::Offender) { 1 } else { most };
-            let sizes = mailbox.batch().map(|waiting| invocation_bytes(recipient, &waiting.envelope));
-            batch.envelopes = messages_that_fit(sizes, most, config.batch.bytes_max);
-            batch.asked_at = context.now;
-        }
-        // Some messages of an earlier attempt may have been spilled since.
-        batch.envelopes = batch.envelopes.min(mailbox.in_memory().count().try_into().unwrap_or(u32::MAX));
-        let mut view = context.storage.view(address, states, batch.asked_at.as_millis());
-        let mut values = Vec::with_capacity(specs.len());
-        for spec in specs.current() {
-            values.push((spec.name.as_str(), view.entry(&spec.name, &[]).map_err(text)?.cloned()));
-        }
-        batch.specs_version = specs.version();
-        batch.is_outdated = false;
-        let envelopes = mailbox.in_memory().take(batch.envelopes as usize).map(|waiting| &waiting.envelope);
-        let named = values.iter().map(|(name, value)| (*name, value.as_ref()));
-        let body = encode_request_for(recipient, extension, address, named, envelopes);
-        if body.len() > config.transport.payload_bytes_max {
-            let bytes = body.len();
-            let bound = config.transport.payload_bytes_max;
-            return Err(format!("the request has {bytes} bytes, `payload_max_bytes` is {bound}"));
-        }
-        Ok(body)
     }
 
     /// Ends a batch whose `envelopes` messages were consumed or became dead letters.
@@ -588,6 +584,7 @@ impl Batch {
             function,
             envelopes: 0,
             split: Split::default(),
+            sizes: CallSizes::default(),
             asked_at: now,
             began: now,
             waits_since: None,
@@ -644,20 +641,6 @@ impl Batch {
             self.failed_again = Some(now);
         }
     }
-}
-
-/// How many messages of these sizes fit in one request; at least one.
-fn messages_that_fit(sizes: impl Iterator<Item = usize>, most: u32, bytes_max: usize) -> u32 {
-    let mut count = 0;
-    let mut bytes = 0;
-    for size in sizes {
-        bytes += size;
-        if count > 0 && (count >= most || bytes > bytes_max) {
-            break;
-        }
-        count += 1;
-    }
-    count
 }
 
 /// How long addresses wait while another learns the states. Chosen: an SDK answers at once, and an address

@@ -5,6 +5,7 @@
 
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Mutation, StateAccess, StateValue};
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -240,6 +241,27 @@ pub(crate) struct StateView<'a> {
     pub(crate) scratch: &'a mut Vec<u8>,
     /// The size of the worker's memory account, which bounds a whole read.
     pub(crate) account_bytes: usize,
+    pub(crate) check: SizeCheck<'a>,
+}
+
+/// Refuses to read a value that was stored under a higher limit. It also tells the worker, because a function
+/// may ignore the error.
+pub(crate) struct SizeCheck<'a> {
+    pub(crate) sizes: SizeLimits,
+    pub(crate) too_large: &'a mut Option<String>,
+}
+
+impl SizeCheck<'_> {
+    #[inline]
+    fn value(&mut self, name: &str, value: &StateValue) -> Result<(), BaseError> {
+        let Err(size) = self.sizes.check_value(value.value.len()) else { return Ok(()) };
+        let text = self.too_large.insert(format!("state `{name}` has {size}"));
+        Err(BaseError::Failed(text.clone()))
+    }
+
+    fn entries(&mut self, name: &str, entries: &Option<Entries>) -> Result<(), BaseError> {
+        entries.iter().flat_map(Entries::values).try_for_each(|value| self.value(name, value))
+    }
 }
 
 impl StateView<'_> {
@@ -253,7 +275,9 @@ impl StateView<'_> {
         if table.is_known_to_exceed(bytes_max) {
             return Ok(None);
         }
-        table.entries(self.base, self.now_ms, bytes_max)
+        let entries = table.entries(self.base, self.now_ms, bytes_max)?;
+        self.check.entries(name, &entries)?;
+        Ok(entries)
     }
 }
 
@@ -271,12 +295,17 @@ impl StateAccess for StateView<'_> {
             Content::Table(table) => table.get(self.base, subkey, self.scratch)?,
             Content::Unread => unreachable!("loaded above"),
         };
-        Ok(found.filter(|value| !value.is_expired(self.now_ms)))
+        let found = found.filter(|value| !value.is_expired(self.now_ms));
+        if let Some(value) = found {
+            self.check.value(name, value)?;
+        }
+        Ok(found)
     }
 
     fn entries(&mut self, name: &str) -> Result<Entries, FunctionError> {
         let bytes = self.account_bytes;
         let entries = self.states.state(name).table(self.address).entries(self.base, self.now_ms, bytes)?;
+        self.check.entries(name, &entries)?;
         entries.ok_or_else(|| {
             FunctionError::new(format!(
                 "state `{name}` is too large to read whole in a worker's {bytes} bytes of memory: \

@@ -9,7 +9,7 @@
 //! - A key group is checked before it issues an arrival number, and never issues one twice.
 //! - A group with [damage](super::damage) stays stopped.
 
-use fogfun_core::limits::KEY_GROUPS;
+use fogfun_core::limits::{KEY_GROUPS, SizeLimits};
 use fogfun_core::state::base::Visit;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
@@ -21,7 +21,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use super::damage::Surviving;
 use super::logged::{Logged, WithLog};
 use super::overlay::Overlay;
-use super::states::{StateView, States};
+use super::states::{SizeCheck, StateView, States};
 use super::{GroupSet, WorkerConfig};
 
 pub(super) struct Storage<B> {
@@ -30,6 +30,8 @@ pub(super) struct Storage<B> {
     scratch: Vec<u8>,
     /// The size of the memory account, which bounds a whole read of a table.
     account_bytes: usize,
+    /// Describes the value above the limits that the running turn has read.
+    too_large: Option<String>,
     owned: GroupSet,
     checked: GroupSet,
     stopped: GroupSet,
@@ -50,6 +52,7 @@ impl<B: BaseRead> Storage<B> {
             overlay: Overlay::default(),
             scratch: Vec::new(),
             account_bytes,
+            too_large: None,
             owned,
             checked: GroupSet::default(),
             stopped: GroupSet::default(),
@@ -77,10 +80,18 @@ impl<B: BaseRead> Storage<B> {
         address: &'a Address,
         states: &'a mut States,
         now_ms: u64,
+        sizes: SizeLimits,
     ) -> StateView<'a> {
         let base = &self.states;
         let scratch = &mut self.scratch;
-        StateView { states, address, base, now_ms, scratch, account_bytes: self.account_bytes }
+        let check = SizeCheck { sizes, too_large: &mut self.too_large };
+        StateView { states, address, base, now_ms, scratch, account_bytes: self.account_bytes, check }
+    }
+
+    /// Describes a value that a view has refused to read since the last call, if there is one.
+    #[inline]
+    pub(super) fn take_too_large(&mut self) -> Option<String> {
+        self.too_large.take()
     }
 
     /// Reads the newest value of a key of the overlay's kinds.

@@ -24,6 +24,7 @@ mod own_timers;
 mod records_in;
 mod remembered;
 mod remote;
+mod sizes;
 mod states;
 mod tables;
 mod wall_clock;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use fogfun_core::admin::IdsTooLarge;
+
 use super::programs::{explains_outage, serves_classes};
 use super::stalls::Stall;
 use super::{
@@ -121,6 +123,27 @@ pub(super) fn of_unbound(status: &Status) -> Vec<Need> {
         Need::new(AlarmKind::MessagesUnbound, text, advice).with_command(&drop_command(function_type))
     };
     waiting.into_iter().map(need).collect()
+}
+
+/// Returns one need per function with ids that wait for a higher limit.
+pub(super) fn of_too_large(status: &Status) -> Vec<Need> {
+    let mut by_type = BTreeMap::new();
+    for waiting in status.workers.iter().flat_map(|worker| &worker.too_large) {
+        let (ids, _) = by_type.entry(&waiting.function_type).or_insert((0, waiting));
+        *ids += waiting.ids;
+    }
+    let smaller = status.node.cluster.as_ref().map_or(&[][..], |cluster| &cluster.lower_limits);
+    let need = |(ids, IdsTooLarge { function_type, id, reason, .. }): (u64, &IdsTooLarge)| {
+        let mut text = match ids {
+            1 => format!("{function_type}/{id} waits, because {reason}"),
+            _ => format!("{ids} ids wait, such as {function_type}/{id}, because {reason}"),
+        };
+        if !smaller.is_empty() {
+            text += &format!(". These boards have less memory or an older FogFun: {}", smaller.join(", "));
+        }
+        Need::new(AlarmKind::ValueTooLarge, text, "Other ids go on, and nothing is lost.")
+    };
+    by_type.into_values().map(need).collect()
 }
 
 /// An HTTP client chooses the name of the function that it sends to, so the name is quoted.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use fogfun_core::compute::Mode;
 use fogfun_core::journal::{Entry, Refusal};
+use fogfun_core::limits::{SizeLimits, WorkerLimits};
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
@@ -42,11 +43,12 @@ pub(crate) fn replay(
     // With the node's types of base and notes, the binary needs the worker only once.
     let (_base, reader) = LmdbBase::open(&scratch.join("base"), EMPTY_BASE_BYTES)?;
     let notes = NotesFile::at_rest();
+    let limits = BoardProfile { memory_bytes: MEMORY_BYTES, ..BoardProfile::default() }.worker_limits(0);
     let config = WorkerConfig {
         index: WorkerIndex(0),
         placement: Placement::new(1),
         application: Arc::clone(application) as _,
-        limits: BoardProfile { memory_bytes: MEMORY_BYTES, ..BoardProfile::default() }.worker_limits(0),
+        limits: WorkerLimits { sizes: SizeLimits::DEFAULT, ..limits },
         seed: 0,
         suspects: Vec::new(),
         compute: Mode::Leader,

@@ -202,3 +202,18 @@ fn code_is_compared_by_name() {
     assert_eq!(own.other_code(&with(&[("binary for arm", 3), ("f.py", 2)])), ["binary for arm"]);
     assert_eq!(own.other_code(&PeerInfo::default()), ["version of FogFun"]);
 }
+
+#[test]
+fn the_least_memory_is_none_beside_an_older_release_and_assumed_for_an_unheard_member() {
+    let table = |board, worker_memory_bytes| {
+        Table::new(Instant::MIN, BoardId(board), 1, PeerInfo { worker_memory_bytes, ..PeerInfo::default() })
+    };
+    let mut own = table(1, Some(900));
+    for mut other in [table(2, Some(500)), table(3, None)] {
+        other.handle_opened(BoardId(1));
+        own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
+    }
+    let least =
+        |boards: &[u64]| own.least_memory_bytes(&Members::of(boards.iter().copied().map(BoardId)), 700);
+    assert_eq!([least(&[1]), least(&[1, 2]), least(&[1, 2, 3]), least(&[1, 4])], [900, 500, 0, 700]);
+}

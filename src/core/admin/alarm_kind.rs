@@ -72,6 +72,7 @@ catalogue! {
         DeadLettersDropped = "dead-letters-dropped",
         DeadLettersFull = "dead-letters-full",
         ClientLettersDropped = "client-letters-dropped",
+        ValueTooLarge = "value-too-large",
         MessagesUnbound = "messages_unbound",
         StatesUnused = "states-unused",
         MigrationUnfinished = "migration-unfinished",

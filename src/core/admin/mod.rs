@@ -326,6 +326,17 @@ pub struct NodeStatus {
     pub committing_since_ms: Option<u64>,
 }
 
+/// The ids of one function type that wait, because they have a state or a message above the limits.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct IdsTooLarge {
+    pub function_type: String,
+    pub ids: u64,
+    /// One of the ids, to which `reason` belongs.
+    pub id: String,
+    pub reason: String,
+}
+
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct WorkerStatus {
@@ -350,6 +361,8 @@ pub struct WorkerStatus {
     pub timers_held: bool,
     /// Messages for function types that the module no longer binds, by type.
     pub messages_unbound: Vec<(String, u64)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub too_large: Vec<IdsTooLarge>,
     /// Records for a broker whose egress has no session: the node is stopped, or the module omits the egress.
     #[serde(skip_serializing_if = "is_zero")]
     pub records_without_session: u64,

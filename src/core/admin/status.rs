@@ -423,6 +423,9 @@ pub struct ClusterStatus {
     pub refused: Vec<String>,
     /// Boards that run a different module.
     pub other_module: Vec<String>,
+    /// Members that keep the limits on sizes below this board's, with less memory or an older release.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lower_limits: Vec<String>,
     /// Connected boards whose vote is restricted, because their log has lost entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub damaged_logs: Vec<String>,

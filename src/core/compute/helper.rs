@@ -15,7 +15,7 @@ use super::request::{Fact, Read, Request};
 use super::response::{Effect, MALFORMED, Step};
 use crate::function::effects::{Change, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{CallClock, Context, Directory, FunctionError, StatefulFunction, panicked};
-use crate::limits::TABLE_KEY_BYTES_MAX;
+use crate::limits::{SizeLimits, TABLE_KEY_BYTES_MAX};
 use crate::state::base::BaseError;
 use crate::state::value::{Envelope, decode_envelope, decode_state, encode};
 use crate::value::payload::Payload;
@@ -113,10 +113,11 @@ impl Helper {
         let headers = headers.as_deref();
         let now_ms = state.now_ms;
         let wall_ms = state.wall_ms;
+        let sizes = state.sizes;
         let zone = from.zone_rules();
         let clock = CallClock { unix_ms: &|| wall_ms, zone };
-        let mut context =
-            Context::new(address, caller, headers, now_ms, &mut self.effects, state, from).with_clock(clock);
+        let context = Context::new(address, caller, headers, now_ms, &mut self.effects, state, from);
+        let mut context = context.with_clock(clock).with_sizes(sizes);
         let begun_us = clock_us();
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
         let took_us = clock_us().saturating_sub(begun_us);
@@ -131,8 +132,12 @@ impl Helper {
 fn unpack(request: Request) -> Option<(Address, Vec<Envelope>, StateCopy, usize)> {
     let address = Address::new(TypeName::parse(&request.function_type).ok()?, &request.id).ok()?;
     let envelopes = request.envelopes.iter().map(|bytes| decode_envelope(bytes)).collect::<Option<_>>()?;
-    let mut state =
-        StateCopy { is_whole: false, wall_ms: request.wall_ms, ..StateCopy::whole(request.now_ms) };
+    let mut state = StateCopy {
+        is_whole: false,
+        wall_ms: request.wall_ms,
+        sizes: request.sizes,
+        ..StateCopy::whole(request.now_ms)
+    };
     for fact in request.facts {
         match fact {
             Fact::Entry(name, subkey, value) => {
@@ -160,6 +165,7 @@ pub struct StateCopy {
     pub now_ms: u64,
     /// The wall clock of the call, in Unix milliseconds.
     pub wall_ms: u64,
+    sizes: SizeLimits,
     /// Whether the address has no other states.
     is_whole: bool,
     states: BTreeMap<SmolStr, Known>,
@@ -180,7 +186,14 @@ struct Known {
 impl StateCopy {
     /// An empty state of which nothing is missing.
     pub fn whole(now_ms: u64) -> Self {
-        Self { now_ms, wall_ms: now_ms, is_whole: true, states: BTreeMap::new(), missed: None }
+        Self {
+            now_ms,
+            wall_ms: now_ms,
+            sizes: SizeLimits::DEFAULT,
+            is_whole: true,
+            states: BTreeMap::new(),
+            missed: None,
+        }
     }
 
     pub fn get(&self, name: &str, subkey: &[u8]) -> Option<&StateValue> {

@@ -3,6 +3,7 @@
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Decoder, Encode};
 
+use crate::limits::SizeLimits;
 use crate::state::value::{Envelope, StateValue, encode_envelope, encode_state, to_cbor};
 use crate::value::Address;
 use crate::value::payload::Payload;
@@ -26,6 +27,9 @@ pub struct Request {
     /// The leader's wall clock, which all invocations see. The helper's own may not be set yet.
     #[n(6)]
     pub(super) wall_ms: u64,
+    /// The leader's limits, which the helper's board may not have.
+    #[n(7)]
+    pub sizes: SizeLimits,
 }
 
 /// A way in which a function reads the state with this name.
@@ -65,6 +69,7 @@ impl Request {
             facts: Vec::new(),
             envelopes: Vec::new(),
             wall_ms,
+            sizes: SizeLimits::DEFAULT,
         }
     }
 

@@ -20,7 +20,6 @@ use serde::de::IgnoredAny;
 use smol_str::{SmolStr, SmolStrBuilder};
 
 use crate::admin::DeadLetterKind;
-use crate::limits::VALUE_BYTES_MAX;
 use crate::value::payload::Payload;
 use crate::value::text::{utf8_or_windows_1252, without_bom};
 use crate::value::{Builtin, TypedValue, Value};
@@ -56,19 +55,11 @@ impl Format {
         }
     }
 
-    /// Checks the size of a payload that has arrived, and its syntax if it is JSON. Returns a corrected
-    /// payload if it needs one.
+    /// Checks the syntax of a payload that has arrived, if it is JSON. Returns a corrected payload if it needs
+    /// one.
     #[inline]
     pub fn check(self, payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
-        check_size("the payload", payload)?;
-        if self != Self::Json {
-            return Ok(None);
-        }
-        let corrected = check_json(payload, value_type)?;
-        if let Some(corrected) = &corrected {
-            check_size("the corrected JSON", corrected)?;
-        }
-        Ok(corrected)
+        if self == Self::Json { check_json(payload, value_type) } else { Ok(None) }
     }
 
     /// Makes the value of a payload that has passed [`check`](Self::check).
@@ -113,13 +104,6 @@ impl Format {
             },
         }
     }
-}
-
-fn check_size(what: &'static str, payload: &[u8]) -> Result<(), DecodeError> {
-    if payload.len() > VALUE_BYTES_MAX {
-        return Err(DecodeError::TooLong { what, bytes: payload.len(), bytes_max: VALUE_BYTES_MAX });
-    }
-    Ok(())
 }
 
 fn check_json(payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
@@ -281,11 +265,5 @@ mod tests {
         }
         assert_eq!(check(b"[nan,\"\xb0C\"]", None), corrected(r#"[null,"°C"]"#));
         assert_eq!(check(b"[\xb0]", None).unwrap_err().kind(), "not-json");
-    }
-
-    #[test]
-    fn json_that_a_correction_makes_too_long_is_refused() {
-        let json = [b"\"".as_slice(), &vec![0xb0; VALUE_BYTES_MAX - 2], b"\""].concat();
-        assert_eq!(Format::Json.check(&json.into(), None).unwrap_err().kind(), "too-long");
     }
 }

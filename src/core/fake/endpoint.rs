@@ -14,7 +14,7 @@ use smol_str::SmolStr;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
 use crate::function::testing::{AnyDirectory, MemoryState};
 use crate::function::{Context, StatefulFunction};
-use crate::remote::call::{CallFailure, CallOutcome};
+use crate::remote::call::{Call, CallFailure, CallOutcome};
 use crate::value::message::Message;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName, TypedValue, UnknownFields};
@@ -202,6 +202,17 @@ pub fn answered(status: u16, content_type: Option<&str>, body: Vec<u8>) -> CallO
         content_type: content_type.map(str::to_owned),
         body: body.into(),
         unix_us: None,
+    }
+}
+
+/// Refuses an answer that is longer than its call allows, as the node's client does.
+pub fn bounded(call: &Call, outcome: CallOutcome) -> CallOutcome {
+    match (&outcome, call.reply_bytes_max) {
+        (CallOutcome::Answered { body, .. }, Some(limit)) if body.len() > limit => {
+            let text = format!("it has {} bytes; the limit is {limit}", body.len());
+            CallOutcome::Failed { failure: CallFailure::TooLarge, text }
+        }
+        _ => outcome,
     }
 }
 

@@ -48,7 +48,7 @@ impl<T: Value> PersistedAppendingBuffer<T> {
     /// Appends one element.
     ///
     /// # Errors
-    /// If it is longer than 256 KiB, or the base cannot be read.
+    /// If it is longer than the board's limit, by default 256 KiB, or the base cannot be read.
     pub fn append(&self, context: &mut Context<'_>, element: T) -> Result<(), FunctionError> {
         self.append_all(context, [element])
     }

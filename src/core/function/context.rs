@@ -23,7 +23,7 @@ use crate::function::effects::{
 };
 use crate::function::kinds::{StateKind, StateKinds};
 use crate::function::{Expiration, FunctionError, StatefulFunction};
-use crate::limits::{DELAY_MS_MAX, EFFECTS_BYTES_MAX, TABLE_KEY_BYTES_MAX, TOKEN_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{DELAY_MS_MAX, SizeLimits, TABLE_KEY_BYTES_MAX, TOKEN_BYTES_MAX, TooLarge};
 use crate::value::message::{EgressRecord, Headers, Message};
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName};
@@ -75,6 +75,7 @@ pub struct Context<'a> {
     wall_time: OnceCell<Timestamp>,
     effects: &'a mut Effects,
     effects_bytes: usize,
+    sizes: SizeLimits,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
     /// Lent by the function object, because a list for each invocation would allocate.
@@ -104,6 +105,7 @@ impl<'a> Context<'a> {
             wall_time: OnceCell::new(),
             effects,
             effects_bytes: 0,
+            sizes: SizeLimits::DEFAULT,
             state,
             directory,
             kinds: None,
@@ -114,6 +116,13 @@ impl<'a> Context<'a> {
     #[doc(hidden)]
     pub fn with_clock(self, clock: CallClock<'a>) -> Self {
         Self { clock: Some(clock), ..self }
+    }
+
+    /// Replaces the default limits by those of the node.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_sizes(self, sizes: SizeLimits) -> Self {
+        Self { sizes, ..self }
     }
 
     /// Fails if the function has used this name for another kind of state.
@@ -240,7 +249,7 @@ impl<'a> Context<'a> {
     /// If there is no such egress or the value is too long.
     pub fn egress(&mut self, egress: &TypeName, value: impl Into<TypedValue>) -> Result<(), FunctionError> {
         let value = value.into();
-        check_size(&value)?;
+        check_size(&value, &self.sizes)?;
         if !self.directory.has_egress(egress) {
             let nearest = self.directory.nearest_egress(egress);
             return Err(unknown("egress", egress, nearest));
@@ -262,7 +271,7 @@ impl<'a> Context<'a> {
     ) -> Result<(), FunctionError> {
         let request = request.into();
         // The result embeds the request.
-        check_size(&request)?;
+        check_size(&request, &self.sizes)?;
         if !self.directory.has_operation(operation) {
             return Err(unknown("operation", operation, None));
         }
@@ -334,7 +343,7 @@ impl<'a> Context<'a> {
     }
 
     fn message(&mut self, target: Address, value: TypedValue) -> Result<Message, FunctionError> {
-        check_size(&value)?;
+        check_size(&value, &self.sizes)?;
         check_target(self.directory, &target)?;
         self.account(size_of::<Message>() + value.heap_bytes())?;
         Ok(Message { target, caller: Some(self.self_address.clone()), argument: value, headers: None })
@@ -344,9 +353,7 @@ impl<'a> Context<'a> {
     #[inline]
     fn account(&mut self, bytes: usize) -> Result<(), FunctionError> {
         let effects_bytes = self.effects_bytes + bytes;
-        if effects_bytes > EFFECTS_BYTES_MAX {
-            return Err(too_many_effects());
-        }
+        self.sizes.check_effects(effects_bytes).map_err(too_many_effects)?;
         self.effects_bytes = effects_bytes;
         Ok(())
     }
@@ -460,10 +467,8 @@ impl Context<'_> {
         value: StateValue,
     ) -> Result<(), FunctionError> {
         let bytes = value.typename.len() + value.value.len() + value.unknown_fields.bytes().len();
-        if bytes > VALUE_BYTES_MAX {
-            return Err(FunctionError::new(format!(
-                "a value of state `{name}` has {bytes} bytes; the limit is {VALUE_BYTES_MAX}"
-            )));
+        if let Err(size) = self.sizes.check_value(bytes) {
+            return Err(FunctionError::terminal(format!("a value of state `{name}` has {size}")));
         }
         self.stage(name, Change::Put { subkey, value })
     }
@@ -486,9 +491,7 @@ impl Context<'_> {
         if let Some(mutation) = recent {
             let freed = change_bytes(&mutation.change);
             let effects_bytes = self.effects_bytes + change_bytes(&change) - freed;
-            if effects_bytes > EFFECTS_BYTES_MAX {
-                return Err(too_many_effects());
-            }
+            self.sizes.check_effects(effects_bytes).map_err(too_many_effects)?;
             self.effects_bytes = effects_bytes;
             mutation.change = change;
             return Ok(());
@@ -566,16 +569,16 @@ pub(crate) fn check_target(directory: &dyn Directory, target: &Address) -> Resul
 
 /// Checks the value, including its type name, against the size limit.
 #[doc(hidden)]
-pub fn check_size(value: &TypedValue) -> Result<(), FunctionError> {
+pub fn check_size(value: &TypedValue, sizes: &SizeLimits) -> Result<(), FunctionError> {
     let bytes = value.typename.len() + value.bytes().len() + value.unknown_fields.bytes().len();
-    if bytes > VALUE_BYTES_MAX {
-        return Err(FunctionError::new(format!("a value has {bytes} bytes; the limit is {VALUE_BYTES_MAX}")));
-    }
-    Ok(())
+    sizes.check_value(bytes).map_err(|size| FunctionError::terminal(format!("a value has {size}")))
 }
 
-fn too_many_effects() -> FunctionError {
-    FunctionError::new(format!("the effects of one invocation are more than {EFFECTS_BYTES_MAX} bytes"))
+/// The error of an invocation whose effects have exceeded their limit.
+#[doc(hidden)]
+#[cold]
+pub fn too_many_effects(size: TooLarge) -> FunctionError {
+    FunctionError::terminal(format!("the effects of one invocation have at least {size}"))
 }
 
 fn checked_token(token: &str) -> Result<SmolStr, FunctionError> {

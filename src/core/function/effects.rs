@@ -43,6 +43,23 @@ impl Effects {
         }
     }
 
+    /// The bytes of the largest value among the effects.
+    #[doc(hidden)]
+    pub fn value_bytes_max(&self) -> usize {
+        let timers = self.delayed.iter().filter_map(|effect| match effect {
+            DelayedEffect::Send { message, .. } => Some(message),
+            DelayedEffect::Cancel { .. } => None,
+        });
+        let sent = self.messages.iter().chain(timers).map(|message| &message.argument);
+        let sent = sent.chain(self.egress.iter().map(|record| &record.value));
+        let sent = sent.chain(self.operations.iter().map(|operation| &operation.request));
+        let stored = self.mutations.iter().filter_map(|mutation| match &mutation.change {
+            Change::Put { value, .. } => Some(value.value.len()),
+            Change::Delete { .. } | Change::Clear => None,
+        });
+        sent.map(|value| value.bytes().len()).chain(stored).max().unwrap_or(0)
+    }
+
     /// Whether there are no effects.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -35,7 +35,7 @@ mod windows;
 pub use buffer::PersistedAppendingBuffer;
 pub use context::Context;
 #[doc(hidden)]
-pub use context::{CallClock, Directory, check_size};
+pub use context::{CallClock, Directory, check_size, too_many_effects};
 pub use error::{ErrorContext, FunctionError};
 #[doc(hidden)]
 pub use error::{panic_text, panicked};

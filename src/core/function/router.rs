@@ -7,6 +7,7 @@ use smol_str::SmolStr;
 
 use crate::function::context::{check_size, check_target};
 use crate::function::{Directory, FunctionError};
+use crate::limits::SizeLimits;
 use crate::value::TypedValue;
 use crate::value::message::{IngressRecord, Message};
 use crate::value::{Address, TypeName};
@@ -48,6 +49,7 @@ pub trait Router {
 pub struct Downstream<'a> {
     record: &'a IngressRecord,
     directory: &'a dyn Directory,
+    sizes: SizeLimits,
     messages: &'a mut Vec<Message>,
 }
 
@@ -61,10 +63,11 @@ impl<'a> Downstream<'a> {
         router: &mut R,
         record: &'a IngressRecord,
         directory: &'a dyn Directory,
+        sizes: SizeLimits,
         messages: &'a mut Vec<Message>,
     ) -> Result<(), FunctionError> {
         let before = messages.len();
-        let mut downstream = Downstream { record, directory, messages };
+        let mut downstream = Downstream { record, directory, sizes, messages };
         let result = router.route(record, &mut downstream);
         if result.is_err() {
             downstream.messages.truncate(before);
@@ -78,7 +81,7 @@ impl<'a> Downstream<'a> {
     /// If no function is bound to the target's type or the value is too long.
     pub fn forward(&mut self, target: Address, value: impl Into<TypedValue>) -> Result<(), FunctionError> {
         let argument = value.into();
-        check_size(&argument)?;
+        check_size(&argument, &self.sizes)?;
         check_target(self.directory, &target)?;
         self.messages.push(Message {
             target,
@@ -159,8 +162,13 @@ mod tests {
 
     fn route(targets: &[TypeName], id: Option<&str>) -> (Vec<Message>, Result<(), FunctionError>) {
         let mut messages = Vec::new();
-        let result =
-            Downstream::route(&mut AutoRouter::new(targets.to_vec()), &record(id), &Two, &mut messages);
+        let result = Downstream::route(
+            &mut AutoRouter::new(targets.to_vec()),
+            &record(id),
+            &Two,
+            SizeLimits::DEFAULT,
+            &mut messages,
+        );
         (messages, result)
     }
 

@@ -67,7 +67,8 @@ impl<K: TableKey, V: Value> PersistedTable<K, V> {
     /// Sets the value of `key`.
     ///
     /// # Errors
-    /// If the key's encoding is longer than 128 bytes or the value's longer than 256 KiB.
+    /// If the key's encoding is longer than 128 bytes or the value's exceeds the board's limit, by default
+    /// 256 KiB.
     pub fn set<Q>(&self, context: &mut Context<'_>, key: &Q, value: V) -> Result<(), FunctionError>
     where
         K: Borrow<Q>,

@@ -11,7 +11,7 @@ use crate::function::{
     Context, Directory, Expiration, FunctionError, Handlers, PersistedAppendingBuffer, PersistedTable,
     PersistedValue, WithKinds,
 };
-use crate::limits::{EFFECTS_BYTES_MAX, TOKEN_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{EFFECTS_BYTES_DEFAULT, TOKEN_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use crate::value::TypedValue;
 use crate::value::message::Message;
 use crate::value::{Address, TypeName};
@@ -162,11 +162,11 @@ fn what_does_not_exist_cannot_be_sent_to() {
 fn what_is_too_large_is_refused() {
     let big = |bytes: usize| TypedValue::new("t", vec![0; bytes - 1]);
     let target = || address(OTHER, "y");
-    assert!(once(|context, _| context.send(target(), big(VALUE_BYTES_MAX))).is_ok());
-    assert!(once(|context, _| context.send(target(), big(VALUE_BYTES_MAX + 1))).is_err());
-    assert!(once(|context, _| context.egress(&OUT, big(VALUE_BYTES_MAX + 1))).is_err());
+    assert!(once(|context, _| context.send(target(), big(VALUE_BYTES_DEFAULT))).is_ok());
+    assert!(once(|context, _| context.send(target(), big(VALUE_BYTES_DEFAULT + 1))).is_err());
+    assert!(once(|context, _| context.egress(&OUT, big(VALUE_BYTES_DEFAULT + 1))).is_err());
     let text = PersistedValue::<String>::new("text");
-    assert!(once(|context, _| text.set(context, "x".repeat(VALUE_BYTES_MAX))).is_err());
+    assert!(once(|context, _| text.set(context, "x".repeat(VALUE_BYTES_DEFAULT))).is_err());
     let table = PersistedTable::<String, bool>::new("table");
     assert!(once(|context, _| table.set(context, &"x".repeat(128), true)).is_ok());
     assert!(once(|context, _| table.set(context, &"x".repeat(129), true)).is_err());
@@ -184,14 +184,14 @@ fn what_is_too_large_is_refused() {
 fn a_function_that_sends_without_end_is_stopped() {
     let mut sent = 0;
     let result = once(|context, _| {
-        for _ in 0..EFFECTS_BYTES_MAX / size_of::<Message>() + 1 {
+        for _ in 0..EFFECTS_BYTES_DEFAULT / size_of::<Message>() + 1 {
             context.send(address(OTHER, "y"), 1_i64)?;
             sent += 1;
         }
         Ok(())
     });
     assert!(result.unwrap_err().to_string().contains("effects"));
-    assert!(sent > 0 && sent * size_of::<Message>() <= EFFECTS_BYTES_MAX);
+    assert!(sent > 0 && sent * size_of::<Message>() <= EFFECTS_BYTES_DEFAULT);
 }
 
 #[test]
@@ -488,14 +488,14 @@ fn a_refused_effect_is_none_even_if_its_error_is_caught() {
     let text = PersistedValue::<String>::new("text");
     let effects = once(|context, _| {
         for key in 0.. {
-            let value = vec![0; VALUE_BYTES_MAX / 2];
+            let value = vec![0; VALUE_BYTES_DEFAULT / 2];
             if context.send(address(OTHER, "y"), TypedValue::new("t", value)).is_err() {
                 break;
             }
-            assert!(key < EFFECTS_BYTES_MAX, "never refused");
+            assert!(key < EFFECTS_BYTES_DEFAULT, "never refused");
         }
         text.set(context, "small".into())?;
-        assert!(text.set(context, "x".repeat(VALUE_BYTES_MAX / 2)).is_err());
+        assert!(text.set(context, "x".repeat(VALUE_BYTES_DEFAULT / 2)).is_err());
         assert_eq!(text.get(context)?.as_deref(), Some("small"));
         Ok(())
     })

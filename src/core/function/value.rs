@@ -74,7 +74,8 @@ impl<T: Value> PersistedValue<T> {
     /// Sets the value.
     ///
     /// # Errors
-    /// If it is longer than 256 KiB, or could not be read back, like JSON with a number that is NaN.
+    /// If it is longer than the board's limit, by default 256 KiB. If it could not be read back, like JSON
+    /// with a number that is NaN.
     pub fn set(&self, context: &mut Context<'_>, value: T) -> Result<(), FunctionError> {
         self.put(context, &value)
     }

@@ -1,12 +1,13 @@
 //! The bounds that several modules share, each with its unit and reason. Most others stand beside their code.
 //!
-//! A bound that differs between boards is a field of `BoardProfile`; the
-//! constants here hold on every board.
-//! Their relations are assertions at compile time, so a bad edit does not build.
+//! A bound that differs between boards is a field of `BoardProfile`, or of [`SizeLimits`]. The constants here
+//! hold on every board. Their relations are assertions at compile time, so a bad edit does not build.
 
+mod sizes;
 mod tiny;
 mod worker;
 
+pub use sizes::{EFFECTS_BYTES_DEFAULT, MEMORY_SETTING, SizeLimits, TooLarge, VALUE_BYTES_DEFAULT};
 pub use tiny::{Limit, choose_tiny};
 pub use worker::{CHANNELS_PERCENT, WorkerLimits, channel_bytes_max};
 
@@ -26,9 +27,8 @@ pub const TOKEN_BYTES_MAX: usize = 128;
 /// LMDB's bound on a key (`mdb_env_get_maxkeysize`), in bytes.
 pub const BASE_KEY_BYTES_MAX: usize = 511;
 
-/// Longest value of a state, argument of a message or payload of a record, in bytes (256 KiB: a 64 MiB budget
-/// holds many of them, and no sensor sends more).
-pub const VALUE_BYTES_MAX: usize = 256 * 1024;
+/// Longest payload of an MQTT record, in bytes. It fits the largest packet of a session on every board.
+pub const MQTT_PAYLOAD_BYTES_MAX: usize = VALUE_BYTES_DEFAULT;
 
 /// Bytes that an MQTT ingress reserves for each PUBLISH of its Receive Maximum, if `packetBytesMax` is not
 /// less (chosen: far above a usual record). Larger ones use the reserve up sooner, and then wait in the
@@ -83,13 +83,9 @@ pub const INGRESS_TOPICS_MAX: usize = 256;
 
 // group + kind + length byte + session name + scope.
 const _: () = assert!(2 + 1 + 1 + FUNCTION_TYPE_BYTES_MAX + SCOPE_BYTES_MAX <= BASE_KEY_BYTES_MAX);
-/// Bytes of memory for the effects of one invocation (4 MiB: 16 of the largest values). More is the
-/// function's error, so a function that sends in an endless loop fails before the board runs out of memory.
-pub const EFFECTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Longest delay of a delayed message, in milliseconds (100 years). With it no due time can overflow.
 pub const DELAY_MS_MAX: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
 
-const _: () = assert!(2 * VALUE_BYTES_MAX <= EFFECTS_BYTES_MAX);
 /// Concurrent operations of one worker, each on a thread. Further ones wait, and `status` shows them.
 pub const OPERATIONS_RUNNING_MAX: Limit<usize> = Limit { real: 16, tiny: 2 };
 /// How far the log fills a new segment with zeros ahead of its entries, in bytes. An append into written
@@ -121,13 +117,14 @@ pub const PLAYGROUND_TOPICS_MAX: usize = 256;
 /// this, the first [`DEAD_LETTERS_FIRST`] and the newest stay. It is more than an operator reads, and costs
 /// about 100 KB of memory, and 500 KB of storage at 500 bytes each.
 pub const DEAD_LETTERS_MAX: usize = 1_000;
-/// Stored bytes of the dead letters that one worker keeps per group. Enforced like [`DEAD_LETTERS_MAX`].
+/// Stored bytes of the dead letters that one worker keeps per group. Enforced like [`DEAD_LETTERS_MAX`]. A
+/// letter counts with at most [`VALUE_BYTES_DEFAULT`], so that the bound does not depend on the board.
 pub const DEAD_LETTER_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The oldest dead letters of a group, which newer ones never displace: they show how the problem began.
 pub const DEAD_LETTERS_FIRST: usize = 10;
 
 // The first ones, the newest, and room for one more.
-const _: () = assert!((DEAD_LETTERS_FIRST + 2) * VALUE_BYTES_MAX <= DEAD_LETTER_BYTES_MAX);
+const _: () = assert!((DEAD_LETTERS_FIRST + 2) * VALUE_BYTES_DEFAULT <= DEAD_LETTER_BYTES_MAX);
 
 /// A board that lacks at most this many entries counts as up to date.
 pub const ENTRIES_UNDER_WAY: u64 = 100;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::SizeLimits;
+
 /// A worker's bounds. A node divides the bounds of its board profile among its workers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkerLimits {
@@ -11,8 +13,12 @@ pub struct WorkerLimits {
     /// Bytes that an epoch may write. At this bound the epoch is cut. If another epoch is still in flight,
     /// invocations pause until it is committed. The intake pauses until the cut.
     pub epoch_bytes: usize,
-    /// Bytes of one invocation's effects. An invocation that exceeds them fails.
-    pub effects_bytes_max: usize,
+    /// In a cluster, these are the limits of its smallest member.
+    pub sizes: SizeLimits,
+    /// Bytes that the calls of remote functions share.
+    pub calls_bytes: usize,
+    /// Bytes by which any reply may be longer than its request, without a second call.
+    pub usual_reply_bytes: usize,
     /// Capacity of a channel between two workers. All channels into one worker together hold at most 12 % of
     /// `memory_bytes`.
     pub channel_bytes: u32,

@@ -24,6 +24,8 @@ pub struct Call {
     /// A `ToFunction` message.
     pub body: Bytes,
     pub trial: Trial,
+    /// The longest response body, if it is not the transport's `payload_bytes_max`.
+    pub reply_bytes_max: Option<usize>,
 }
 
 /// What a call can reveal about a program that hangs. Calls to a URL ignore it.
@@ -45,7 +47,7 @@ pub enum CallOutcome {
         status: u16,
         /// The `content-type` header, if it is present and valid text.
         content_type: Option<String>,
-        /// The body, decompressed; never longer than the transport's `payload_bytes_max`.
+        /// The body, decompressed; never longer than the call allows.
         body: Bytes,
         /// The wall clock that the function was told, if the transport tells it.
         unix_us: Option<u64>,
@@ -68,7 +70,7 @@ pub enum CallFailure {
     Hung,
     /// The connection broke before the response was complete.
     Broken,
-    /// The response exceeds `payload_bytes_max`, before or after decompression.
+    /// The response is longer than the call allows, before or after decompression.
     TooLarge,
     /// The response is not valid HTTP, or does not match its content encoding.
     Malformed,

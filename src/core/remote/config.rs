@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::program::Program;
 use super::url::{Server, Url, UrlError};
+use crate::limits::{MEMORY_SETTING, SizeLimits};
 use crate::value::TypeName;
 use crate::value::credentials::{Secret, TlsFiles};
 
@@ -15,6 +16,8 @@ pub struct EndpointConfig {
     pub url: UrlTemplate,
     pub batch: BatchLimits,
     pub transport: Transport,
+    /// Whether the module sets `payload_max_bytes`, which otherwise follows the [`SizeLimits`].
+    pub sets_payload: bool,
     pub retry: RetryPolicy,
     pub on_failure: OnFailure,
 }
@@ -22,6 +25,20 @@ pub struct EndpointConfig {
 impl EndpointConfig {
     pub fn is_program(&self) -> bool {
         matches!(self.url, UrlTemplate::Program(_))
+    }
+
+    /// The limit of a reply, and of all states of an id, in bytes.
+    pub fn body_bytes_max(&self, sizes: &SizeLimits) -> usize {
+        let own = self.transport.payload_bytes_max;
+        if self.sets_payload { own } else { own.max(sizes.body_bytes) }
+    }
+
+    /// The sentence that says how to raise [`body_bytes_max`](Self::body_bytes_max).
+    pub fn body_remedy(&self, sizes: &SizeLimits) -> String {
+        if self.sets_payload || sizes.body_bytes >= SizeLimits::HIGHEST.body_bytes {
+            return "Raise the endpoint's `payload_max_bytes`".to_owned();
+        }
+        format!("Set the endpoint's `payload_max_bytes`, or raise {MEMORY_SETTING}")
     }
 }
 
@@ -92,7 +109,7 @@ pub struct Transport {
     pub pool_size: u16,
     /// How long an idle connection is kept; zero closes it after its request.
     pub pool_ttl: Duration,
-    /// The largest request or response body in bytes, before and after decompression.
+    /// The largest response body in bytes, before and after decompression, unless a call has its own.
     pub payload_bytes_max: usize,
     /// The most redirects to follow. StateFun's `okhttp` transport follows them; `async` does not.
     pub redirects_max: u8,

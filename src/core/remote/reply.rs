@@ -307,6 +307,17 @@ pub enum ReplyError {
 }
 
 impl ReplyError {
+    /// Whether a value or the effects exceed a limit, so that no retry can help.
+    pub fn is_too_large(&self) -> bool {
+        match self {
+            Self::Message { source, .. }
+            | Self::Cancellation { source }
+            | Self::Egress { source, .. }
+            | Self::State { source, .. } => source.is_terminal(),
+            _ => false,
+        }
+    }
+
     fn malformed(within: &'static str, source: WireError) -> Self {
         Self::Malformed { within, source }
     }

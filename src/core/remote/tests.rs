@@ -13,7 +13,7 @@ use super::value::ValueToWrite;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation};
 use crate::function::testing::MemoryState;
 use crate::function::{Context, Directory, Expiration};
-use crate::limits::{EFFECTS_BYTES_MAX, STATES_PER_FUNCTION_TYPE_MAX, VALUE_BYTES_MAX};
+use crate::limits::{EFFECTS_BYTES_DEFAULT, STATES_PER_FUNCTION_TYPE_MAX, VALUE_BYTES_DEFAULT};
 use crate::state::value::{Envelope, StateValue};
 use crate::value::message::{EgressRecord, Message};
 use crate::value::payload::Payload;
@@ -386,8 +386,8 @@ fn a_state_takes_bytes_that_say_they_are_none() {
 fn a_reply_with_anything_wrong_has_no_effect_and_says_what() {
     let specs = registered(greeter_specs());
     let minus_one = [0x08, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01].to_vec();
-    let large = TypedValue::new("a/b", vec![0; VALUE_BYTES_MAX]);
-    let many = UnknownFields::copy_from(&[0x20, 1].repeat(VALUE_BYTES_MAX / 2 + 1));
+    let large = TypedValue::new("a/b", vec![0; VALUE_BYTES_DEFAULT]);
+    let many = UnknownFields::copy_from(&[0x20, 1].repeat(VALUE_BYTES_DEFAULT / 2 + 1));
     let nowhere = TypeName::from_static("no/where");
     for (wrong, says) in [
         (
@@ -446,7 +446,7 @@ fn a_reply_cannot_declare_without_end() {
 
 /// The memory bound for applying a reply, in bytes. It allows for the copy made when a list grows.
 fn memory_max(body: &[u8]) -> u64 {
-    u64::try_from(64 * body.len() + EFFECTS_BYTES_MAX).unwrap()
+    u64::try_from(64 * body.len() + EFFECTS_BYTES_DEFAULT).unwrap()
 }
 
 fn memory(body: &[u8], specs: &Specs) -> u64 {
@@ -473,7 +473,7 @@ fn many_small_effects_end_at_the_effects_bound() {
         let (reply, _) = applied(&body, &specs);
         assert!(reply.unwrap_err().to_string().contains("effects"));
         // A list's capacity may be twice the bound, plus half of that during reallocation.
-        let bound = u64::try_from(EFFECTS_BYTES_MAX).unwrap();
+        let bound = u64::try_from(EFFECTS_BYTES_DEFAULT).unwrap();
         assert!((bound / 2..3 * bound).contains(&memory(&body, &specs)));
     }
     let deletes = nested(1, &[text(2, "seen")]).repeat(200_000);

@@ -143,6 +143,7 @@ fn name(output: &CoordinatorOutput) -> String {
             | Broadcast::Serving(_)
             | Broadcast::Reloaded
             | Broadcast::NameChecked(..)
+            | Broadcast::Sizes(_)
             | Broadcast::SameModule,
         ) => {
             panic!("the coordinator never says that")

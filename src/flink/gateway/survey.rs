@@ -5,6 +5,7 @@
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
+use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::StateValue;
 use fogfun_core::value::payload::Payload;
@@ -37,6 +38,13 @@ impl Survey {
                 findings.push(format!(
                     "{function_type}/{id} has more than {ADDRESS_BYTES_MAX} bytes of state, and on Flink all of it \
                      travels with each call: spread `{name}` over several ids"
+                ));
+            }
+            if value.value.len() > VALUE_BYTES_DEFAULT {
+                findings.push(format!(
+                    "`{name}` of {function_type}/{id} has {} bytes, and on Flink a value may have \
+                     {VALUE_BYTES_DEFAULT}: spread it over several states",
+                    value.value.len()
                 ));
             }
             let kind = kind_of(function_type, name, subkey, &value);

@@ -8,7 +8,7 @@ use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use fogfun_core::connector::moving::{FAILED, OPERATION};
 use fogfun_core::function::effects::{DelayedEffect, Effects};
-use fogfun_core::limits::VALUE_BYTES_MAX;
+use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::remote::server::Response;
 use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::state::value::{DeadLetter, Envelope, encode_dead_letter, encode_operation};
@@ -129,7 +129,7 @@ impl Answer {
             self.dead_letters.push(EventText::at(subject, target, why));
         }
         // Kafka would refuse the record, and Flink would fail at that.
-        letter.value.value.take_if(|value| value.len() > VALUE_BYTES_MAX);
+        letter.value.value.take_if(|value| value.len() > VALUE_BYTES_DEFAULT);
         if let Edge::Kafka(_) = self.deployment.edge {
             let json = serde_json::json!({
                 "function_type": target.function_type().as_str(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fogfun_core::backoff::Backoff;
 use fogfun_core::function::check_size;
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::remote::call::Call;
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::remote::server::Request;
@@ -81,7 +82,7 @@ impl<'a> Batch<'a> {
             Ok(Item::Sweep)
         } else if typename == Parcel::TYPENAME && caller.is_some_and(|door| *door.function_type() == DOOR) {
             open_parcel(envelope.value.bytes())
-        } else if let Err(error) = check_size(&envelope.value) {
+        } else if let Err(error) = check_size(&envelope.value, &SizeLimits::DEFAULT) {
             Err(error.to_string())
         } else if let (None, Some(topic)) = (caller, typename.strip_prefix(RECORD_OF)) {
             self.decode_record(topic, &envelope).map(Item::Message)

@@ -200,9 +200,14 @@ impl Remote {
             _ => Trial::Ordinary,
         };
         match self.config.url.url(batch.address.function_type()) {
-            Some(url) => {
-                Next::Call(Call { number: CallNumber(0), endpoint: self.endpoint, url, body, trial })
-            }
+            Some(url) => Next::Call(Call {
+                number: CallNumber(0),
+                endpoint: self.endpoint,
+                url,
+                body,
+                trial,
+                reply_bytes_max: None,
+            }),
             None => batch.refuse_all("its name is not valid in its endpoint's URL"),
         }
     }
@@ -220,6 +225,7 @@ impl Remote {
             url,
             body,
             trial: Trial::Probe,
+            reply_bytes_max: None,
         }))
     }
 

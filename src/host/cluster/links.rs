@@ -44,9 +44,10 @@ use super::key::ClusterKey;
 use super::peers::{Peer, Resolved};
 use crate::sensors;
 
-/// The largest frame, which must hold a whole epoch. Memory is allocated only as the bytes arrive.
-pub const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The size of a link's send queue. An empty queue takes any frame; a full one drops frames and counts them.
+/// The largest frame, which must hold a whole epoch with the largest effects of each worker. Memory is
+/// allocated only as the bytes arrive.
+pub const FRAME_BYTES_MAX: usize = 1024 * 1024 * 1024;
+/// The size of a link's send queue, or twice its largest frame. A full queue drops frames and counts them.
 pub const QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Incoming connections that have not completed the handshake. One more evicts the oldest.
 pub const HANDSHAKES_MAX: Limit<usize> = Limit { real: 16, tiny: 4 };
@@ -158,6 +159,8 @@ struct Link {
     /// When bytes last arrived.
     heard: Instant,
     frames_dropped: u64,
+    /// The largest frame since the send queue was last empty.
+    largest_bytes: usize,
 }
 
 impl Links {
@@ -280,7 +283,8 @@ impl Links {
         let Some(link) = self.links.get_mut(&board) else { return };
         let Some(contact) = self.connections.get_mut(&link.connection) else { return };
         let waiting = contact.connection.outgoing_bytes();
-        if waiting > 0 && waiting + frame.len() > QUEUE_BYTES_MAX {
+        let largest_bytes = link.largest_bytes.min(waiting).max(frame.len());
+        if waiting + frame.len() > QUEUE_BYTES_MAX.max(2 * largest_bytes) {
             link.frames_dropped += 1;
             if link.frames_dropped == 1 {
                 let text =
@@ -289,6 +293,7 @@ impl Links {
             }
             return;
         }
+        link.largest_bytes = largest_bytes;
         contact.connection.push(frame);
     }
 
@@ -586,6 +591,7 @@ impl Links {
             address,
             heard: Instant::now(),
             frames_dropped: 0,
+            largest_bytes: 0,
         };
         if let Some(before) = self.links.insert(board, link) {
             self.connections.remove(&before.connection);

@@ -24,10 +24,12 @@ use fogfun_cluster::{
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind};
 use fogfun_core::compute::message::Message as ComputeMessage;
+use fogfun_core::limits::SizeLimits;
 use fogfun_process::clock::{monotonic_micros, now, wall_ms};
 use fogfun_process::inbox::Inbox;
 use fogfun_store::StoreStatus;
 pub use names::Names;
+pub use sizes::LeastMemory;
 use view::View;
 
 use super::copy::{CopyJob, CopyOutput};
@@ -39,6 +41,7 @@ mod admission;
 mod boards;
 mod names;
 pub mod rescue;
+mod sizes;
 mod view;
 
 /// An input from another thread.
@@ -92,6 +95,8 @@ pub enum Report {
     Summary(String),
     /// Sent whenever the routes change, if the module has the listener or an HTTP port.
     Routes(Routes),
+    /// The limits of the smallest member. Sent when they change, and before this board leads.
+    Sizes(SizeLimits),
 }
 
 /// The thread's connections to the rest of the process.
@@ -105,6 +110,7 @@ pub struct Wiring {
     /// Directories with data that was set aside.
     pub set_aside: Vec<PathBuf>,
     pub names: Names,
+    pub least_memory: LeastMemory,
 }
 
 pub struct MemberThread {
@@ -165,6 +171,9 @@ impl MemberThread {
             }
             if self.summary_due.take_if(|due| *due <= now()).is_some() {
                 self.remember_names();
+                if self.update_sizes() {
+                    self.emit(Report::Sizes(self.wiring.least_memory.sizes()));
+                }
                 let text = self.view().summary();
                 if text != self.summary {
                     self.summary.clone_from(&text);
@@ -188,6 +197,13 @@ impl MemberThread {
             self.routes = routes.clone();
             self.emit(Report::Routes(routes));
         }
+    }
+
+    /// Returns whether the limits on sizes have changed.
+    fn update_sizes(&mut self) -> bool {
+        let Some(status) = self.member.membership().status() else { return false };
+        let least = &mut self.wiring.least_memory;
+        least.replace(self.member.table().least_memory_bytes(&status.members, least.bytes()))
     }
 
     fn remember_names(&mut self) {
@@ -295,6 +311,8 @@ impl MemberThread {
                 }
                 MemberOutput::Leads { ref handoff, .. } => {
                     self.summarise_soon();
+                    self.update_sizes();
+                    self.emit(Report::Sizes(self.wiring.least_memory.sizes()));
                     self.emit(Report::Compute(ComputeInput::Lead { term: handoff.term }));
                     self.emit(Report::Member(output));
                 }

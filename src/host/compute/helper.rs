@@ -13,7 +13,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 
 use fogfun_core::compute::helper::Helper;
-use fogfun_core::limits::EFFECTS_BYTES_MAX;
+use fogfun_core::limits::EFFECTS_BYTES_DEFAULT;
 use fogfun_module::{Application, Module, Specification};
 use fogfun_process::clock::monotonic_micros;
 use fogfun_storage::files::read_small;
@@ -21,8 +21,8 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 
 /// The hidden command that runs this program as a helper.
 pub const HELPER_COMMAND: &str = "compute-helper";
-/// A call carries at most [`EFFECTS_BYTES_MAX`], and a response may add the text of an error.
-pub(super) const FRAME_BYTES_MAX: usize = 2 * EFFECTS_BYTES_MAX;
+/// A call carries at most [`EFFECTS_BYTES_DEFAULT`], and a response may add the text of an error.
+pub(super) const FRAME_BYTES_MAX: usize = 2 * EFFECTS_BYTES_DEFAULT;
 /// Makes the OOM killer end a helper before it ends the node.
 const OOM_SCORE: &str = "500";
 

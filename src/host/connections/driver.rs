@@ -12,6 +12,7 @@ use std::task::Context;
 
 use fogfun_core::admin::status::HostStatus;
 use fogfun_core::connector::io::Parcel;
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::value::TypedValue;
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
@@ -24,6 +25,8 @@ use crate::event::Event;
 /// What a driver is created with.
 pub struct DriverStart<'a> {
     pub application: &'a Arc<Application>,
+    /// This board's limits. The worker enforces those of a smaller board in the cluster.
+    pub sizes: SizeLimits,
     /// A random number that identifies this start.
     pub boot: u64,
     /// Runs the driver's tasks.

@@ -31,7 +31,7 @@ pub(crate) fn declaration_call(
 ) -> Option<Call> {
     let url = application.endpoints[endpoint.0].url.url(&function_type)?;
     let body = Declaration::request(&Address::new(function_type, "check").ok()?);
-    Some(Call { number: CallNumber(0), endpoint, url, body, trial: Trial::Probe })
+    Some(Call { number: CallNumber(0), endpoint, url, body, trial: Trial::Probe, reply_bytes_max: None })
 }
 
 fn judge_name(rename: &Rename, result: &AttemptResult) -> NameCheck {

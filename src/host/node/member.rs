@@ -23,6 +23,7 @@ use fogfun_cluster::{
     BoardId, Handoff, Member, MemberInput, MemberSettings, RaftInput, ReplicatedInput, membership,
 };
 use fogfun_core::backoff::ticks;
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::Application;
 use fogfun_process::clock::{Clock, now, wall_ms};
@@ -48,7 +49,7 @@ use super::threads::{self, StoreJob, StorePath};
 use super::{closing, readiness};
 use crate::cluster::copy::{self, Copier};
 use crate::cluster::key::ClusterKey;
-use crate::cluster::member::{MemberInbox, MemberThread, Names, Order, Wiring};
+use crate::cluster::member::{LeastMemory, MemberInbox, MemberThread, Names, Order, Wiring};
 use crate::cluster::{outside, replace};
 use crate::connections::listener::Ports;
 use crate::connections::listener::relay::Relay;
@@ -140,6 +141,7 @@ struct Board {
     data: PathBuf,
     placement: Placement,
     map_bytes: usize,
+    worker_memory_bytes: u64,
 }
 
 /// What a newly elected board needs to build its node.
@@ -147,6 +149,7 @@ struct Lead {
     up_to: u64,
     handoff: Handoff,
     suspects: Vec<Suspect>,
+    sizes: SizeLimits,
     is_takeover: bool,
 }
 
@@ -162,6 +165,7 @@ impl Board {
         let data = start.data.clone();
         let placement = Placement::new(usize::from(start.board.workers));
         let map_bytes = start::map_bytes(&start.board);
+        let worker_memory_bytes = start.board.worker_memory_bytes();
         let services = Services::new(start, true, supervisor.clone())?;
         replace::reap_children();
 
@@ -184,6 +188,7 @@ impl Board {
             data,
             placement,
             map_bytes,
+            worker_memory_bytes,
         };
         Ok((services, board))
     }
@@ -255,6 +260,7 @@ impl Board {
             store: Arc::clone(&self.store.summary),
             set_aside: outside::set_aside(&self.data),
             names: Names::read(&self.data),
+            least_memory: LeastMemory::read(&self.data),
         };
         let member = MemberThread::new(Member::new(now(), standing.found, settings), standing.links, wiring);
         let body = move || {
@@ -299,6 +305,7 @@ impl Board {
                 repaired_ms: Some(repairs.at_ms),
                 has_migrations: Some(true),
                 renames_windows: Some(true),
+                worker_memory_bytes: Some(self.worker_memory_bytes),
                 twin_of: standing.is_twin.then_some(BoardId(recovered.identity)),
                 listener_port: Some(listener.map_or(0, |listener| listener.port)),
                 listener_address: listener.and_then(|it| it.address).filter(|it| !it.is_unspecified()),
@@ -360,6 +367,7 @@ impl Board {
             orders: Arc::clone(&self.orders),
             clock: lead.handoff.runtime.read(now()).map(Clock::start),
             suspects: lead.suspects,
+            sizes: lead.sizes,
             is_takeover: lead.is_takeover,
         };
 

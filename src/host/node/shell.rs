@@ -20,6 +20,7 @@ use fogfun_core::connector::io::{
     ClockSource, ConnectionNumber, ConnectorInput, Notice, Parcel, SocketRequest,
 };
 use fogfun_core::connector::moving::FunctionsLeft;
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_engine::coordinator::CoordinatorInput;
@@ -74,6 +75,8 @@ pub struct ShellConfig {
     /// The worker that owns each session.
     pub connector_workers: Vec<WorkerIndex>,
     pub application: Arc<Application>,
+    /// This board's limits.
+    pub sizes: SizeLimits,
     /// A random number that identifies this start.
     pub boot: u64,
     /// Whether the kernel has reported its clock as synchronised.
@@ -112,6 +115,8 @@ pub struct FollowerHandover {
     pub orders: Arc<Inbox<Order>>,
     /// The invocations during which other boards crashed.
     pub suspects: Vec<Suspect>,
+    /// The limits of the smallest member.
+    pub sizes: SizeLimits,
     /// Whether another board was active a moment ago.
     pub is_takeover: bool,
     /// The cluster's runtime time; `None` after a start of all boards.
@@ -211,7 +216,14 @@ impl Shell {
         let http = http.with_module(application, programs.clone());
         let http_ports = config.member.as_mut().map(|member| std::mem::take(&mut member.http_ports));
         let http_ports = &http_ports.unwrap_or_default();
-        let node = DriverStart { application, boot: config.boot, executor: &executor, inbox, http_ports };
+        let node = DriverStart {
+            application,
+            sizes: config.sizes,
+            boot: config.boot,
+            executor: &executor,
+            inbox,
+            http_ports,
+        };
         let relay = config.member.as_ref().map(|member| Arc::clone(&member.relay));
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
         let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener).collect();

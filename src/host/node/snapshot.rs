@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_cluster::Members;
 use fogfun_core::admin::AdminReply;
-use fogfun_core::limits::{EFFECTS_BYTES_MAX, KEY_GROUPS};
+use fogfun_core::limits::{KEY_GROUPS, SizeLimits};
 use fogfun_core::state::base::BaseError;
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::group_number;
@@ -290,7 +290,7 @@ pub const WAIT_MAX: Duration = Duration::from_secs(300);
 const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
 const REFUSAL_BYTES_MAX: u64 = 4096;
 /// The longest block that a reader accepts: a full part, and a last record far larger than any stored value.
-const BLOCK_BYTES_MAX: u64 = (PART_BYTES + 2 * EFFECTS_BYTES_MAX) as u64;
+const BLOCK_BYTES_MAX: u64 = (PART_BYTES + 2 * SizeLimits::HIGHEST.value_bytes) as u64;
 
 /// Why a snapshot is not read to its end.
 #[derive(Debug, thiserror::Error)]

@@ -346,8 +346,10 @@ impl Services {
             application.connectors().iter().map(|config| placement.owner_of(config.home_id())).collect();
         let mut suspects = notes.suspects();
         suspects.extend(member.iter().flat_map(|joined| &joined.suspects));
+        let sizes = member.as_ref().map_or(board.sizes(), |joined| joined.sizes);
         let config = ShellConfig {
             connector_workers,
+            sizes: board.sizes(),
             application: Arc::clone(&application),
             boot: entropy()?,
             is_clock_synchronised: wall_ms.is_some(),
@@ -365,10 +367,12 @@ impl Services {
             member,
         };
         let of_listener = application.listener.as_ref().map_or(0, |listener| listener.memory_bytes);
+        let mut limits = board.worker_limits(of_listener);
+        limits.sizes = sizes.within(limits.memory_bytes);
         let blueprint = Blueprint {
             application,
             placement,
-            limits: board.worker_limits(of_listener),
+            limits,
             pause: embassy_time::Duration::from_millis(board.epoch_pause_ms),
             late: embassy_time::Duration::from_millis(board.late_cut_ms()),
             epoch_age: embassy_time::Duration::from_micros(board.epoch_age_us),
@@ -423,12 +427,14 @@ pub fn open_shared(
     drop(locked);
     open_to_write(board, data, LOCK_WAIT_MAX, |disk, base, limits, entropy| {
         // A standby must replay the log before it can take over.
-        let log_bytes_max = limits.log_bytes_max.min(SHARED_LOG_BYTES_MAX);
+        let shared_bytes_max = SHARED_LOG_BYTES_MAX.max(board.sizes().body_bytes as u64);
+        let log_bytes_max = limits.log_bytes_max.min(shared_bytes_max);
         Store::open_shared(disk, base, StoreLimits { log_bytes_max, ..limits }, entropy)
     })
 }
 
-/// The bound on the unfolded part of a replicated log. More slows a failover; less causes more folds.
+/// The bound on the unfolded part of a replicated log, unless one reply may be larger. More slows a failover;
+/// less causes more folds.
 const SHARED_LOG_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 fn open_store(

@@ -71,7 +71,7 @@ impl Programs {
             let attempt = async {
                 // A request without messages may ask for a declaration, which frames do not carry.
                 Some(if trial != Trial::Probe && running.link.is_open() {
-                    running.link.call(&call.body, transport).await
+                    running.link.call(call, transport).await
                 } else {
                     // Boxed, so that a call in a frame does not carry this future too.
                     smol::future::or(Box::pin(over_http()), running.break_at_end()).await

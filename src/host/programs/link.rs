@@ -23,7 +23,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use fogfun_core::remote::call::{CallFailure, CallOutcome};
+use fogfun_core::remote::call::{Call, CallFailure, CallOutcome};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::frames::{FrameWriter, ReplyReader};
 use fogfun_http::client::Failure;
@@ -104,8 +104,8 @@ impl Link {
     }
 
     /// Makes one attempt at a request, within the transport's timeout. The link must be open.
-    pub(super) async fn call(&self, request: &Bytes, transport: &Transport) -> Result<CallOutcome, Failure> {
-        let number = self.calls.borrow_mut().begin(request.clone(), transport);
+    pub(super) async fn call(&self, call: &Call, transport: &Transport) -> Result<CallOutcome, Failure> {
+        let number = self.calls.borrow_mut().begin(call, transport);
         let _registration = Registration { calls: &self.calls, number };
         match poll_fn(|context| self.calls.borrow_mut().poll_outcome(context, number)).await {
             CallOutcome::Failed { failure, text } => Err(Failure::new(failure, text)),
@@ -204,14 +204,14 @@ impl Connection {
 }
 
 impl Calls {
-    fn begin(&mut self, request: Bytes, transport: &Transport) -> u64 {
+    fn begin(&mut self, call: &Call, transport: &Transport) -> u64 {
         let number = self.next_number;
         self.next_number += 1;
         let time_max = transport.work_time_max();
         let deadline = Instant::now() + time_max;
-        let reply_bytes_max = transport.payload_bytes_max;
+        let reply_bytes_max = call.reply_bytes_max.unwrap_or(transport.payload_bytes_max);
         let call = Pending {
-            request,
+            request: call.body.clone(),
             reply_bytes_max,
             deadline,
             time_max,

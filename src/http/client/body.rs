@@ -33,7 +33,7 @@ impl Partial {
         let announced = usize::try_from(announced).unwrap_or(usize::MAX);
         let sink = Sink::new(headers, bytes_max, announced.min(BODY_BYTES_FIRST))?;
         if announced > bytes_max {
-            return Err(Failure::too_large(bytes_max));
+            return Err(Failure::announced_too_large(announced, bytes_max));
         }
         Ok(Self { sink, whole: None, received: 0, bytes_max })
     }

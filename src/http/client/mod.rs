@@ -34,6 +34,10 @@ impl Failure {
     }
 
     pub(crate) fn too_large(bytes_max: usize) -> Self {
-        Self::new(CallFailure::TooLarge, format!("the response is longer than {bytes_max} bytes"))
+        Self::new(CallFailure::TooLarge, format!("it has more than the limit of {bytes_max} bytes"))
+    }
+
+    pub(crate) fn announced_too_large(bytes: usize, bytes_max: usize) -> Self {
+        Self::new(CallFailure::TooLarge, format!("it has {bytes} bytes; the limit is {bytes_max}"))
     }
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use fogfun_core::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, VALUE_BYTES_MAX};
+use fogfun_core::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, SizeLimits};
 use fogfun_core::remote::config::Served;
 use fogfun_core::value::TypeName;
 use fogfun_document::declared::Declared;
@@ -25,7 +25,7 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<
     let function_methods = fields.optional("methods").map(|node| function_methods(node, report));
     let origins = fields.optional("origins").map(|node| origins(node, report));
     let allows_get = fields.optional("allowGet").and_then(|node| fields::boolean(node, report));
-    let payload_bytes_max = fields.number("payloadBytesMax", 1, VALUE_BYTES_MAX, report);
+    let payload_bytes_max = fields.number("payloadBytesMax", 1, SizeLimits::HIGHEST.value_bytes, report);
     let idempotency_keys = fields.number("idempotencyKeys", 0, MESSAGE_IDS_REMEMBERED_MAX, report);
     let wait_max = fields.duration("waitMax", Duration::ZERO, WAIT_MAX_MAX, report);
     fields.finish(report);
@@ -37,7 +37,7 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<
         function_methods: function_methods.unwrap_or_default(),
         origins: origins.unwrap_or_default(),
         allows_get: allows_get.unwrap_or(false),
-        payload_bytes_max: payload_bytes_max.unwrap_or(VALUE_BYTES_MAX),
+        payload_bytes_max,
         idempotency_keys: idempotency_keys.unwrap_or(IDEMPOTENCY_KEYS),
         wait_max: wait_max.unwrap_or(WAIT_MAX),
     };
@@ -56,7 +56,7 @@ pub(super) fn read_playground_ingress(spec: &Yaml, report: &mut Report) -> Optio
         function_methods: Vec::new(),
         origins: Vec::new(),
         allows_get: true,
-        payload_bytes_max: VALUE_BYTES_MAX,
+        payload_bytes_max: None,
         idempotency_keys: 0,
         wait_max: Duration::ZERO,
     });

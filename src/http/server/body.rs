@@ -33,7 +33,7 @@ impl Partial {
             budget: BODY_BYTES_MAX.get(),
         };
         let fits = usize::try_from(announced).is_ok_and(|announced| announced <= bytes_max);
-        if fits { Ok(body) } else { Err(body.too_large()) }
+        if fits { Ok(body) } else { Err(body.too_large(announced)) }
     }
 
     pub fn take(&mut self, data: &[u8]) -> Result<(), Refusal> {
@@ -54,7 +54,7 @@ impl Partial {
 
     fn hold(&mut self, bytes: usize) -> Result<(), Refusal> {
         if bytes > self.bytes_max - self.held {
-            return Err(self.too_large());
+            return Err(self.too_large((self.held + bytes) as u64));
         }
         let under_way = self.under_way.get() + bytes;
         if under_way > self.budget {
@@ -70,8 +70,8 @@ impl Partial {
         std::mem::take(&mut self.bytes).into()
     }
 
-    fn too_large(&self) -> Refusal {
-        let text = format!("the body is longer than {} bytes", self.bytes_max);
+    fn too_large(&self, bytes: u64) -> Refusal {
+        let text = format!("the body has at least {bytes} bytes; the limit is {} bytes", self.bytes_max);
         Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::format::DecodeError;
 use fogfun_core::connector::{Decoded, Reason, UNDECODED_TYPENAME, Undecodable, WorkerApi};
-use fogfun_core::limits::{ID_BYTES_MAX, VALUE_BYTES_MAX};
+use fogfun_core::limits::ID_BYTES_MAX;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::Headers;
@@ -32,14 +32,17 @@ pub(super) fn accept(topic: &Topic, origin: Origin, record: &Record, worker: &mu
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let metadata_bytes = length(&record.key) + record.headers.len();
     let bytes = length(&record.value) + metadata_bytes;
-    if length(&record.value) > VALUE_BYTES_MAX
-        || metadata_bytes > METADATA_BYTES_MAX
-        || record.headers().nth(HEADERS_MAX).is_some()
-    {
-        let text = format!(
-            "the record has {bytes} bytes, and was not kept. A value may have {VALUE_BYTES_MAX}, and key and \
-             headers {METADATA_BYTES_MAX} in at most {HEADERS_MAX} headers"
-        );
+    let refusal = if let Err(size) = worker.sizes().check_value(length(&record.value)) {
+        Some(format!("the record was not kept: its value has {size}"))
+    } else if metadata_bytes > METADATA_BYTES_MAX || record.headers().nth(HEADERS_MAX).is_some() {
+        Some(format!(
+            "the record was not kept: its key and headers have {metadata_bytes} bytes; the limit is \
+             {METADATA_BYTES_MAX}, in at most {HEADERS_MAX} headers"
+        ))
+    } else {
+        None
+    };
+    if let Some(text) = refusal {
         worker.accept(Err(invalid(DeadLetterKind::TooLarge, &text)), &|| undecoded(&headers, None, None));
         return bytes;
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use fogfun_core::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord, MQTT_RECORD, NOTHING_AT};
 use fogfun_core::connector::format::UnfitValue;
 use fogfun_core::connector::{MessageId, Outgoing};
-use fogfun_core::limits::VALUE_BYTES_MAX;
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::Headers;
@@ -80,9 +79,6 @@ impl Record {
             "" => config.topic.clone().ok_or(RecordError::NoTopic)?,
             named => check_topic(named).map(|()| named.into())?,
         };
-        if let Some(value) = value.as_ref().filter(|value| value.len() > VALUE_BYTES_MAX) {
-            return Err(RecordError::TooLarge(value.len()));
-        }
         let key = (!key.is_empty()).then(|| Payload::copy_from(key));
         Ok((topic, Self { number, key, value, message_id: outgoing.message_id }))
     }
@@ -181,8 +177,6 @@ pub enum RecordError {
     NoTopic,
     #[error(transparent)]
     Topic(#[from] InvalidTopic),
-    #[error("the value has {0} bytes; the limit is {VALUE_BYTES_MAX}")]
-    TooLarge(usize),
     #[error("Flink's egress cannot write a record without a value")]
     TombstoneOnFlink,
     #[error("Flink's egress takes only keys that are UTF-8")]

@@ -75,7 +75,7 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
         report.warn(file.place, message, "did you mean `https://`?".to_owned());
     }
     let on_failure = on_failure.unwrap_or_default();
-    let config = EndpointConfig { functions, url, batch, transport, retry, on_failure };
+    let config = EndpointConfig { functions, url, batch, transport, sets_payload: false, retry, on_failure };
     Some(Declared::new(config, &without_ignored(spec, version), files))
 }
 

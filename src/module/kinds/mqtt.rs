@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fogfun_core::limits::VALUE_BYTES_MAX;
+use fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::suggest::nearest;
 use fogfun_mqtt::config::{Broker, IDENTITY, LISTENER, Protocol, Qos, Role, SessionConfig, TopicTemplate};
@@ -169,5 +169,5 @@ const CLIENT_ID_BYTES_MAX: usize = 256;
 const PACKET_BYTES_MIN: u32 = 256;
 /// The largest value, and 64 KiB for topic and properties.
 #[expect(clippy::cast_possible_truncation, reason = "asserted below")]
-const PACKET_BYTES_MAX: u32 = VALUE_BYTES_MAX as u32 + 65_536;
-const _: () = assert!(VALUE_BYTES_MAX < 1 << 28);
+const PACKET_BYTES_MAX: u32 = MQTT_PAYLOAD_BYTES_MAX as u32 + 65_536;
+const _: () = assert!(MQTT_PAYLOAD_BYTES_MAX < 1 << 28);

@@ -107,7 +107,7 @@ fn every_board_takes_the_largest_payload_by_default() {
         let board = BoardProfile::named(name).unwrap();
         let specification = parse(SHARED_BROKER).unwrap().with_board(&board).unwrap();
         let packet_bytes_max = usize::try_from(specification.at_brokers[0].packet_bytes_max).unwrap();
-        assert!(packet_bytes_max > fogfun_core::limits::VALUE_BYTES_MAX, "{name}");
+        assert!(packet_bytes_max > fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX, "{name}");
     }
 }
 

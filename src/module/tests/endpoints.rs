@@ -56,6 +56,7 @@ fn every_field_of_an_endpoint_means_what_it_says() {
         .and_then(|specification| specification.with_files(&read))
         .unwrap_or_else(|errors| panic!("{errors}"));
     let expected = EndpointConfig {
+        sets_payload: true,
         functions: Served::Namespace("example".into()),
         url: UrlTemplate::parse("https://functions:8000/{function.name}").unwrap(),
         batch: BatchLimits { invocations_max: 7, bytes_max: 8000 },
@@ -187,14 +188,13 @@ fn what_a_board_cannot_afford_is_capped_with_a_warning() {
     };
     // A quarter of 64 MiB is 32 bodies of 512 KiB.
     assert_eq!(fitted(""), ((32, 524_288, 262_144), 0));
-    // Defaults are lowered first.
-    assert_eq!(fitted("  transport: {payload_max_bytes: 8388608}\n"), ((2, 8_388_608, 4_194_304), 0));
+    // Only a call with a large reply takes more than the usual room.
+    assert_eq!(fitted("  transport: {payload_max_bytes: 8388608}\n"), ((32, 8_388_608, 4_194_304), 0));
     assert_eq!(fitted("  transport: {pool_size: 4}\n"), ((4, 4_194_304, 2_097_152), 0));
-    // Then explicit settings: the body size down to its floor, then the pool size.
-    assert_eq!(fitted("  transport: {payload_max_bytes: 33554432}\n"), ((1, 16_777_216, 8_388_608), 1));
+    assert_eq!(fitted("  transport: {payload_max_bytes: 33554432}\n"), ((32, 16_777_216, 8_388_608), 1));
     assert_eq!(fitted("  transport: {pool_size: 64}\n"), ((32, 524_288, 262_144), 1));
     let both = "  transport: {pool_size: 16, payload_max_bytes: 2000000}\n";
-    assert_eq!(fitted(both), ((16, 1_048_576, 524_288), 1));
+    assert_eq!(fitted(both), ((16, 2_000_000, 1_000_000), 0));
     assert_eq!(
         fitted("  transport: {pool_size: 64, payload_max_bytes: 100000}\n"),
         ((64, 100_000, 50_000), 0)
@@ -203,19 +203,19 @@ fn what_a_board_cannot_afford_is_capped_with_a_warning() {
     assert_eq!(fitted("  batch: {bytes: 262145}\n"), ((32, 524_288, 262_144), 1));
     let shared = format!("{LEAST}---\n{}", LEAST.replace("a/b", "a/c"));
     let specification = parse(&shared).unwrap().with_board(&board).unwrap();
-    assert!(specification.endpoints.iter().all(|endpoint| endpoint.transport.pool_size == 16));
+    assert!(specification.endpoints.iter().all(|endpoint| endpoint.transport.pool_size == 32));
     let yaml = format!("{LEAST}  transport: {{pool_size: 1024, payload_max_bytes: 33554432}}\n");
     assert_eq!(
         told(&parse(&yaml).unwrap().with_board(&board).unwrap()),
         "module.yaml:5:26: warning: `pool_size` 1024 is too large for this board's memory; using 32
   5 |   transport: {pool_size: 1024, payload_max_bytes: 33554432}
     |                          ^^^^
-  help: `pool_size` × `payload_max_bytes` is limited to 16777216 bytes, this endpoint's share of a quarter of the board's `memory_bytes`
+  help: all calls share 16777216 bytes, a quarter of the board's `memory_bytes`
 
-module.yaml:5:51: warning: `payload_max_bytes` 33554432 is too large for this board's memory; using 524288
+module.yaml:5:51: warning: `payload_max_bytes` 33554432 is too large for this board's memory; using 16777216
   5 |   transport: {pool_size: 1024, payload_max_bytes: 33554432}
     |                                                   ^^^^^^^^
-  help: `pool_size` × `payload_max_bytes` is limited to 16777216 bytes, this endpoint's share of a quarter of the board's `memory_bytes`"
+  help: all calls share 16777216 bytes, a quarter of the board's `memory_bytes`"
     );
 }
 
@@ -311,7 +311,7 @@ spec: {id: example/all, port: 8091}
             function_methods: Vec::new(),
             origins: vec!["https://panel.example".into(), "http://panel.local:3000".into()],
             allows_get: true,
-            payload_bytes_max: 1000,
+            payload_bytes_max: Some(1000),
             idempotency_keys: 0,
             wait_max: Duration::from_secs(5),
         }),

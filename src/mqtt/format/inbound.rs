@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fogfun_core::connector::Decoded;
 use fogfun_core::connector::format::{DecodeError, RECORD_TYPENAME};
 use fogfun_core::connector::id::{Fields, IdReader};
-use fogfun_core::limits::VALUE_BYTES_MAX;
+use fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, METHOD};
 use smol_str::{SmolStr, SmolStrBuilder};
@@ -19,7 +19,11 @@ pub fn record_of<'a>(
     subscription: &'a Subscription,
     publish: &ReceivedPublish,
 ) -> Result<Decoded<'a>, DecodeError> {
+    check_size("the payload", &publish.payload)?;
     let corrected = subscription.format.check(&publish.payload, subscription.value_type.as_deref())?;
+    if let Some(corrected) = &corrected {
+        check_size("the corrected JSON", corrected)?;
+    }
     let corrected = corrected.map(|payload| ReceivedPublish { payload, ..publish.clone() });
     let matched = Matched { subscription, publish: corrected.as_ref().unwrap_or(publish) };
     let mut ids = IdReader::new(&matched);
@@ -39,6 +43,13 @@ pub(crate) fn id_of(subscription: &Subscription, publish: &ReceivedPublish) -> O
     IdReader::new(&Matched { subscription, publish }).id(&subscription.id).ok()?
 }
 
+fn check_size(what: &'static str, payload: &[u8]) -> Result<(), DecodeError> {
+    if payload.len() > MQTT_PAYLOAD_BYTES_MAX {
+        return Err(DecodeError::TooLong { what, bytes: payload.len(), bytes_max: MQTT_PAYLOAD_BYTES_MAX });
+    }
+    Ok(())
+}
+
 /// A PUBLISH and the subscription that it matched.
 struct Matched<'a> {
     subscription: &'a Subscription,
@@ -53,11 +64,7 @@ impl<'a> Matched<'a> {
         }
         let payload = format.decode(&self.publish.payload, None)?;
         let record = described(self.publish, self.captures()?, *format, &payload);
-        let what = "the record with its topic and properties";
-        let bytes = record.bytes().len();
-        if bytes > VALUE_BYTES_MAX {
-            return Err(DecodeError::TooLong { what, bytes, bytes_max: VALUE_BYTES_MAX });
-        }
+        check_size("the record with its topic and properties", record.bytes())?;
         Ok(record)
     }
 

@@ -3,7 +3,7 @@
 use fogfun_core::connector::MessageId;
 use fogfun_core::connector::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord, NOTHING_AT};
 use fogfun_core::connector::format::UnfitValue;
-use fogfun_core::limits::{TOPIC_BYTES_MAX, VALUE_BYTES_MAX};
+use fogfun_core::limits::{MQTT_PAYLOAD_BYTES_MAX, TOPIC_BYTES_MAX};
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::protobuf::Reader;
 use fogfun_core::value::{Address, TypedValue};
@@ -70,7 +70,7 @@ pub fn outbox_of(
     if record.text_bytes_max() > TOPIC_BYTES_MAX {
         return Err(EncodeError::PropertyTooLong { bytes: record.text_bytes_max() });
     }
-    if record.payload.len() > VALUE_BYTES_MAX {
+    if record.payload.len() > MQTT_PAYLOAD_BYTES_MAX {
         return Err(EncodeError::TooLong { bytes: record.payload.len() });
     }
     record.message_id = message_id;
@@ -119,7 +119,7 @@ pub enum EncodeError {
     Character { name: String, code: u32 },
     #[error("the name or value of a property has {bytes} bytes; MQTT allows {TOPIC_BYTES_MAX}")]
     PropertyTooLong { bytes: usize },
-    #[error("the payload has {bytes} bytes; the limit is {VALUE_BYTES_MAX}")]
+    #[error("the payload has {bytes} bytes; the limit for MQTT is {MQTT_PAYLOAD_BYTES_MAX} on every board")]
     TooLong { bytes: usize },
 }
 

@@ -2,7 +2,7 @@ use bytes::Bytes;
 use fogfun_core::connector::Decoded;
 use fogfun_core::connector::MessageId;
 use fogfun_core::connector::format::*;
-use fogfun_core::limits::{ID_BYTES_MAX, VALUE_BYTES_MAX};
+use fogfun_core::limits::{ID_BYTES_MAX, MQTT_PAYLOAD_BYTES_MAX};
 use fogfun_core::value::protobuf::put_bytes;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::value::{TypedValue, Value};
@@ -131,9 +131,15 @@ fn a_payload_that_is_not_its_format_is_reported() {
     }
     assert_eq!(value(Format::Text, None, b"\xff").unwrap_err(), "the payload is not UTF-8");
     assert_eq!(
-        value(Format::Raw, Some("a/b"), &vec![0; VALUE_BYTES_MAX + 1]).unwrap_err(),
+        value(Format::Raw, Some("a/b"), &vec![0; MQTT_PAYLOAD_BYTES_MAX + 1]).unwrap_err(),
         "the payload has 262145 bytes; the limit is 262144"
     );
+}
+
+#[test]
+fn json_that_a_correction_makes_too_long_is_refused() {
+    let json = [b"\"".as_slice(), &vec![0xb0; MQTT_PAYLOAD_BYTES_MAX - 2], b"\""].concat();
+    assert!(value(Format::Json, Some("a/b"), &json).unwrap_err().starts_with("the corrected JSON has"));
 }
 
 #[test]
@@ -253,8 +259,8 @@ fn own_types_go_out_as_they_are_if_the_format_allows() {
         assert_eq!(sent(&egress(Some("a"), format), value).unwrap_err(), error);
     }
     assert_eq!(
-        sent(&egress(Some("a"), Format::Raw), own(&vec![0; VALUE_BYTES_MAX + 1])).unwrap_err(),
-        "the payload has 262145 bytes; the limit is 262144"
+        sent(&egress(Some("a"), Format::Raw), own(&vec![0; MQTT_PAYLOAD_BYTES_MAX + 1])).unwrap_err(),
+        "the payload has 262145 bytes; the limit for MQTT is 262144 on every board"
     );
 }
 
@@ -457,7 +463,7 @@ fn a_record_that_is_asked_for_says_where_it_came_from() {
     assert_eq!(described(Format::Number, b" 5 ")["payload"], serde_json::json!(5.0));
     assert_eq!(described(Format::Text, "a\"ä".as_bytes())["payload"], "a\"ä");
     assert_eq!(described(Format::Raw, b"\xff")["payload"], "/w==");
-    let full = vec![b'x'; VALUE_BYTES_MAX];
+    let full = vec![b'x'; MQTT_PAYLOAD_BYTES_MAX];
     assert!(value(Format::Text, Some(RECORD_TYPENAME), &full).unwrap_err().contains("with its topic"));
 }
 

@@ -1,6 +1,6 @@
 """What the node refuses, for a `Harness`. Each check raises `ValueError`.
 
-The node's rules are in src/core/limits/mod.rs, src/core/remote/reply.rs, src/core/function/context.rs,
+The node's rules are in src/core/limits, src/core/remote/reply.rs, src/core/function/context.rs,
 src/mqtt/format/outbound.rs, src/kafka/producer/record.rs and src/http/egress/record.rs.
 tests/functions/programs/agreement.py holds both to the same cases.
 """
@@ -92,6 +92,17 @@ def check_result(result: Any, module: Module | None) -> None:
         _check_count(what, size, _VALUE_BYTES_MAX)
         total += size
     _check_count("the sum of a call's effects", total, _EFFECTS_BYTES_MAX)
+
+
+def check_total(states: dict[str, Any], mutations: Any, bytes_max: int) -> None:
+    """Checks that the states of an id do not grow beyond the endpoint's `payload_max_bytes`."""
+    after = {**states, **{mutation.state_name: mutation.state_value for mutation in mutations}}
+    if _total_bytes(after) > _total_bytes(states):
+        _check_count("for `payload_max_bytes`, the total of the states", _total_bytes(after), bytes_max)
+
+
+def _total_bytes(states: dict[str, Any]) -> int:
+    return sum(len(typed.typename.encode()) + len(typed.value) for typed in states.values())
 
 
 def check_published(sender: tuple[str, str], sent: Any, module: Module | None) -> None:

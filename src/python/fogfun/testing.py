@@ -434,6 +434,7 @@ class Harness:
         states = self._live_states(address)
         result = self._exchange(address[0], _request(message, caller, headers, specs, states, self._zone))
         _rules.check_result(result, self._module)
+        _rules.check_total(states, result.state_mutations, self._body_bytes_max(address[0]))
         messages = [_message_of(sent) for sent in result.outgoing_messages]
         for target in {message.target_typename for message in messages}:
             if self._module and self._is_here(target, address[0]):
@@ -450,16 +451,19 @@ class Harness:
         self._skipped.clear()
         return effects
 
-    def _exchange(self, function: str, request: bytes) -> Any:
+    def _body_bytes_max(self, function: str) -> int:
         endpoint = self._module.endpoint(function) if self._module else {"bodyBytesMax": _rules.BODY_BYTES_MAX}
         if not endpoint:
             raise ValueError(f"unknown function type `{function}`: no endpoint in module.yaml serves it")
-        _rules.check_size("for `payload_max_bytes`, the request", request, endpoint["bodyBytesMax"])
+        return int(endpoint["bodyBytesMax"])
+
+    def _exchange(self, function: str, request: bytes) -> Any:
+        reply_bytes_max = max(self._body_bytes_max(function), len(request))
         if self._handler.is_async():
             reply = asyncio.run(self._handler.handle(request, lambda: False))
         else:
             reply = self._handler.handle_sync(request, lambda: False)
-        _rules.check_size("for `payload_max_bytes`, the reply", reply, endpoint["bodyBytesMax"])
+        _rules.check_size("for `payload_max_bytes`, the reply", reply, reply_bytes_max)
         return FromFunction.FromString(reply).invocation_result
 
 

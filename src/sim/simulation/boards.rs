@@ -9,6 +9,7 @@ use fogfun_cluster::repair::Repairs;
 use fogfun_cluster::scheduler::io::ComputeInput;
 use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::journal::{Entry, GapCause};
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::limits::channel_bytes_max;
 use fogfun_core::value::key_group::Placement;
 use fogfun_engine::coordinator::CoordinatorInput;
@@ -19,7 +20,7 @@ use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::{Crash, SimDisk};
 use fogfun_store::{Recovered, Store};
 use fogfun_worker::Worker;
-use fogfun_worker::io::{ShellRequest, WorkerIndex};
+use fogfun_worker::io::{Broadcast, ShellRequest, WorkerIndex, WorkerInput};
 
 use super::copies::Copy;
 use super::event::{BoardEvent, BoardIndex};
@@ -211,6 +212,17 @@ impl Simulation {
             Some(board) if self.random.bool() => self.crash(board),
             Some(board) => self.stop_board(board),
             None => {}
+        }
+    }
+
+    /// Changes the limits on sizes, as a change of the cluster's smallest member does.
+    pub(crate) fn change_sizes(&mut self, sizes: SizeLimits) {
+        self.plan.limits.sizes = sizes;
+        for board in self.all_boards() {
+            for worker in (0..self.boards[board.0].workers()).map(WorkerIndex) {
+                let input = WorkerInput::Broadcast(Broadcast::Sizes(sizes));
+                self.schedule_for(board, self.now, BoardEvent::Worker { worker, input });
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_cluster::ReplicatedInput;
-use fogfun_core::fake::endpoint::{answered, messages_in};
+use fogfun_core::fake::endpoint::{answered, bounded, messages_in};
 use fogfun_core::remote::call::{Call, CallFailure, CallOutcome};
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerSettings};
@@ -243,7 +243,7 @@ impl Simulation {
                 failed(CallFailure::Unreachable, "too slow")
             }
             _ if is_late => failed(CallFailure::TimedOut, "too slow"),
-            _ => endpoint.answer(&call.body),
+            _ => bounded(call, endpoint.answer(&call.body)),
         };
         let times_out = is_late || kind == 1 || kind == 7;
         let after_ms = if times_out { CALL_TIME_MS } else { work_ms + self.random.u64(0..20) };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use embassy_time::Instant;
 use fogfun_core::admin::{AdminReply, AdminRequest, WorkerStatus};
 use fogfun_core::connector::io::SessionStart;
-use fogfun_core::limits::WorkerLimits;
+use fogfun_core::limits::{SizeLimits, WorkerLimits};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, encode_envelope};
@@ -31,7 +31,9 @@ fn worker(base: &SimBase) -> Worker<SimBase, NoNotes> {
         limits: WorkerLimits {
             memory_bytes: 1024 * 1024,
             epoch_bytes: 1024 * 1024,
-            effects_bytes_max: 16 * 1024,
+            sizes: SizeLimits { effects_bytes: 16 * 1024, ..SizeLimits::DEFAULT },
+            calls_bytes: 16 * 1024 * 1024,
+            usual_reply_bytes: 512 * 1024,
             channel_bytes: 4096,
             messages_max: 1000,
             dead_letters_max: 10_000,

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::{AdminValue, StateEntry};
 use fogfun_core::function::effects::StateValue;
-use fogfun_core::limits::VALUE_BYTES_MAX;
+use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::value::{Builtin, UnknownFields};
 use serde::de::IgnoredAny;
 
@@ -33,8 +33,8 @@ pub(super) fn check(before: &[StateEntry], name: &str, value: &StateValue) -> Re
 
 pub(super) fn decode_value(value: &AdminValue) -> Result<StateValue, String> {
     let bytes = BASE64_STANDARD.decode(&value.bytes).map_err(|error| format!("not base64: {error}"))?;
-    if bytes.len() > VALUE_BYTES_MAX {
-        return Err(format!("a value has at most {VALUE_BYTES_MAX} bytes"));
+    if bytes.len() > VALUE_BYTES_DEFAULT {
+        return Err(format!("a value that you set or send has at most {VALUE_BYTES_DEFAULT} bytes"));
     }
     Ok(StateValue {
         typename: value.typename.as_str().into(),

@@ -106,7 +106,8 @@ pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Opti
         _ if instance.failures > 0 => Some("fails"),
         Status::Unbound => Some("has no function"),
         Status::WaitingForMemory => Some("waits for memory"),
-        Status::Idle | Status::Queued | Status::Retrying { .. } | Status::Held | Status::Calling => None,
+        Status::Retrying { .. } => Some("waits for a limit to be raised"),
+        Status::Idle | Status::Queued | Status::Held | Status::Calling => None,
     });
     match (status, letters) {
         (Some(status), _) => Some(status.to_owned()),

@@ -21,6 +21,7 @@ use fogfun_core::connector::{
 use fogfun_core::function::router::Downstream;
 use fogfun_core::function::{Directory, FunctionError, panic_text};
 use fogfun_core::journal::Refusal;
+use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::base::Visit;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
@@ -175,6 +176,10 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         self.worker.outputs.request(ShellRequest::Parcel { connector: ConnectorIndex(self.index), parcel });
     }
 
+    fn sizes(&self) -> SizeLimits {
+        self.worker.config.limits.sizes
+    }
+
     fn peer(&mut self) -> &mut dyn PeerApi {
         self
     }
@@ -313,6 +318,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         via: Via,
         mut record: Decoded<'_>,
     ) -> Result<Taken, Reason> {
+        let sizes = self.config.limits.sizes;
+        if let Err(size) = sizes.check_argument(record.value.bytes().len()) {
+            return Err(Reason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
+        }
         // What an ingress without a home stores belongs to the record's id.
         let slot = &self.connectors.slots[index];
         let id = record.id.as_deref().unwrap_or_default();
@@ -332,7 +341,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             seen = Some(entry);
         }
         let mut messages = std::mem::take(&mut self.connectors.routed);
-        self.connectors.slots[index].address(record, &*self.config.application, &mut messages)?;
+        self.connectors.slots[index].address(record, &*self.config.application, sizes, &mut messages)?;
         if let Some(entry) = seen {
             self.remember(now, entry);
         }
@@ -447,6 +456,7 @@ impl Slot {
         &mut self,
         record: Decoded<'_>,
         directory: &dyn Directory,
+        sizes: SizeLimits,
         messages: &mut Vec<Message>,
     ) -> Result<(), Reason> {
         let Decoded { targets, id, value, headers, reply_to, .. } = record;
@@ -469,7 +479,7 @@ impl Slot {
         let headers = headers.unwrap_or_default();
         let record = IngressRecord { ingress, id, value, headers };
         for router in &mut self.routers {
-            let call = || Downstream::route(&mut **router, &record, directory, messages);
+            let call = || Downstream::route(&mut **router, &record, directory, sizes, messages);
             let routed = catch_unwind(AssertUnwindSafe(call))
                 .unwrap_or_else(|panic| Err(FunctionError::new(panic_text(&*panic))));
             routed

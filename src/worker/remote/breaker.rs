@@ -29,6 +29,8 @@ use fogfun_core::backoff::Backoff;
 #[derive(Clone, Debug)]
 pub(crate) struct CircuitBreaker<T> {
     window: usize,
+    /// The part of the window that a closed breaker uses.
+    affordable: usize,
     backoff: Backoff,
     mode: Mode,
     in_flight: usize,
@@ -69,12 +71,19 @@ impl<T> CircuitBreaker<T> {
         assert!(window > 0, "the window must admit a call");
         Self {
             window,
+            affordable: window,
             backoff: Backoff::configured(backoff_first.max(BACKOFF_MIN), backoff_max.max(BACKOFF_MIN)),
             mode: Mode::Closed,
             in_flight: 0,
             waiting: VecDeque::new(),
             answered: None,
         }
+    }
+
+    /// Limits further calls to what the memory allows, which is at least one at a time.
+    pub(crate) fn afford(&mut self, calls: usize) {
+        assert!(calls > 0, "a waiting caller must be released");
+        self.affordable = calls;
     }
 
     /// Returns true if `who` may call now; the call then counts as in flight. Otherwise queues `who`.
@@ -154,7 +163,7 @@ impl<T> CircuitBreaker<T> {
 
     fn admits(&self, now: Instant) -> bool {
         let may_begin = match self.mode {
-            Mode::Closed => true,
+            Mode::Closed => self.in_flight < self.affordable,
             Mode::Open { until, probe, .. } => probe.is_none() && until <= now,
         };
         may_begin && self.in_flight < self.window

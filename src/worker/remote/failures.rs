@@ -26,6 +26,8 @@ pub(super) enum Failure {
     /// The program did not answer a single message, and was replaced.
     Hung(String),
     Error(String),
+    /// The reply or its effects exceed a limit, so that no retry can help.
+    TooLarge(String),
     /// The URL is down, and a probe checks whether it still is.
     Silence,
 }
@@ -36,7 +38,7 @@ impl Failure {
         match self {
             Self::Broken(reason) => Some((Cause::Broken, reason.as_str())),
             Self::Hung(reason) => Some((Cause::Hung, reason.as_str())),
-            Self::Error(reason) => Some((Cause::Error, reason.as_str())),
+            Self::Error(reason) | Self::TooLarge(reason) => Some((Cause::Error, reason.as_str())),
             Self::Silence => None,
         }
     }
@@ -143,15 +145,27 @@ impl Remote {
         }
     }
 
-    /// The reply was too long: reduces the batch size for all addresses of the function.
+    /// Blames the messages for a size, without a probe, because the function has answered.
+    pub(super) fn refuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: String) -> Next {
+        self.hand_on_learning(context);
+        self.blame(context, &Failure::TooLarge(reason))
+    }
+
+    /// The reply was too long. Repeats the call with more room, or else reduces the batch size for all
+    /// addresses of the function.
     pub(super) fn ask_for_less(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
         reason: &str,
     ) -> Next {
         let batch = self.calls.batch(context.index);
+        let config = &self.types[batch.function.0].config;
+        let sizes = &context.config.limits.sizes;
+        if batch.sizes.widen(config.body_bytes_max(sizes)) {
+            return context.requeue();
+        }
         if batch.envelopes == 1 {
-            return self.fail(context, Failure::Error(reason.to_owned()));
+            return self.refuse(context, format!("{reason}. {}", config.body_remedy(sizes)));
         }
         let size = &mut self.types[batch.function.0].size;
         size.too_long(batch.envelopes);
@@ -188,17 +202,18 @@ impl Remote {
         }
         batch.failed = batch.failed.saturating_add(1);
         match (failure, &batch.error) {
-            (Failure::Error(error), _) => batch.error = Some(error.clone()),
+            (Failure::Error(error) | Failure::TooLarge(error), _) => batch.error = Some(error.clone()),
             // Another address may have ended the endpoint, which says nothing about this message.
             (_, Some(error)) => failed.cause = format!("{}; an earlier attempt: {error}", failed.cause),
             (_, None) => {}
         }
-        let is_last = batch.failed >= Caller::Node.attempts_max(cause, &policy.retry);
+        let is_too_large = matches!(failure, Failure::TooLarge(_));
+        let is_last = is_too_large || batch.failed >= Caller::Node.attempts_max(cause, &policy.retry);
         if !is_last || policy.on_failure == OnFailure::Block {
             let text = event_text(context, &failed, "");
             context.outputs.event(AlarmKind::InvocationFailed, text);
             self.try_again(context, &policy)
-        } else if self.fails_for_all(context) {
+        } else if !is_too_large && self.fails_for_all(context) {
             self.calls.batch(context.index).failed = 0;
             self.wait_for_function(context, &policy, &failed)
         } else {

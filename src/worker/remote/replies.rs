@@ -11,7 +11,7 @@ use fogfun_core::remote::specs::Specs;
 use fogfun_core::state::base::BaseRead;
 
 use super::failures::Failure;
-use super::{Batch, Remote, SLOW};
+use super::{Batch, Remote, RemoteType, SLOW};
 use crate::call_context::{CallContext, Next, Unapplied};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal::NextCall;
@@ -38,12 +38,14 @@ impl Remote {
             context.instances.requeue(context.index);
             return Ok(None);
         }
-        match reply.map_err(|error| FunctionError::new(error.to_string()))? {
+        match reply.map_err(|error| failure_of(&error))? {
             Reply::Done => {
                 let stop =
                     Stop::read(body, envelopes).map_err(|error| FunctionError::new(error.to_string()))?;
                 let handled = stop.as_ref().map_or(envelopes, |stop| stop.handled);
                 let batch = self.calls.batch(context.index);
+                let RemoteType { config, specs, .. } = &self.types[function.0];
+                batch.sizes.check_states(context, config, specs, effects)?;
                 batch.stop = stop;
                 batch.skipped = skipped(body, handled);
                 let skips = if batch.skipped > 0 { skips(body, handled) } else { Vec::new() };
@@ -117,7 +119,13 @@ impl Remote {
             }
             Err(Unapplied::Failed(error)) => {
                 self.free_reply(context.index);
-                self.fail(context, Failure::Error(error.to_string()))
+                if let Some(reason) = context.storage.take_too_large() {
+                    Next::WaitForLimit(reason)
+                } else if error.is_terminal() {
+                    self.refuse(context, error.to_string())
+                } else {
+                    self.fail(context, Failure::Error(error.to_string()))
+                }
             }
             Ok(()) => {
                 self.free_reply(context.index);
@@ -192,13 +200,14 @@ impl Remote {
     /// ignored. The address keeps its position in whichever queue it waits. At its next turn it finds no
     /// message, and only then returns what it holds, so no queue needs a way to remove it.
     pub(crate) fn drop_batch(&mut self, index: InstanceIndex, instances: &mut Instances) {
-        let Some(&Batch { function, began, permit, is_granted, is_in_flight, .. }) = self.calls.get(index)
+        let Some(&Batch { function, began, sizes, permit, is_granted, is_in_flight, .. }) =
+            self.calls.get(index)
         else {
             return;
         };
         let new = Batch::new(function, began);
         *self.calls.batch(index) =
-            Batch { permit, is_granted, is_in_flight, is_dropped: is_in_flight, ..new };
+            Batch { sizes, permit, is_granted, is_in_flight, is_dropped: is_in_flight, ..new };
         if !is_in_flight {
             self.discard_reply(index, instances);
         }
@@ -214,6 +223,11 @@ impl Remote {
         self.calls.batch(index).reply = None;
         self.calls.hold(index, 0);
     }
+}
+
+fn failure_of(error: &ReplyError) -> FunctionError {
+    let failure = FunctionError::new(error.to_string());
+    if error.is_too_large() { failure.into_terminal() } else { failure }
 }
 
 /// Returns the effects of each message of a batch, if the reply keeps them apart.

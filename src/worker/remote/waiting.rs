@@ -37,6 +37,7 @@ impl Remote {
 
     /// Queues the addresses that a circuit breaker admits. Must be called whenever a call ends.
     pub(super) fn release(&mut self, now: Instant, breaker: usize, instances: &mut Instances) {
+        self.breakers[breaker].breaker.afford(self.budget.window(breaker));
         while let Some(index) = self.breakers[breaker].breaker.released(now) {
             let batch = self.calls.batch(index);
             batch.is_granted = true;

@@ -14,7 +14,7 @@ use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::io::Parcel;
 use fogfun_core::fake::endpoint::wire;
 use fogfun_core::function::{Context, FunctionError, StatefulFunction};
-use fogfun_core::limits::WorkerLimits;
+use fogfun_core::limits::{SizeLimits, WorkerLimits};
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::read_sections;
@@ -83,11 +83,17 @@ pub(super) struct Bench {
     pub(super) operations: Vec<(usize, OperationNumber)>,
 }
 
+pub(super) fn with_effects(effects_bytes: usize) -> SizeLimits {
+    SizeLimits { effects_bytes, ..SizeLimits::DEFAULT }
+}
+
 pub(super) fn limits() -> WorkerLimits {
     WorkerLimits {
         memory_bytes: 4 * 1024 * 1024,
         epoch_bytes: 1024 * 1024,
-        effects_bytes_max: 64 * 1024,
+        sizes: with_effects(64 * 1024),
+        calls_bytes: 16 * 1024 * 1024,
+        usual_reply_bytes: 512 * 1024,
         channel_bytes: 64 * 1024,
         messages_max: 100_000,
         dead_letters_max: 10_000,

@@ -17,7 +17,12 @@ fn bench(ear: &Ear, workers: usize) -> Bench {
 
 /// An account of 64 KiB.
 fn tight() -> WorkerLimits {
-    WorkerLimits { memory_bytes: 64 * 1024, effects_bytes_max: 16 * 1024, channel_bytes: 300, ..limits() }
+    WorkerLimits {
+        memory_bytes: 64 * 1024,
+        sizes: super::bench::with_effects(16 * 1024),
+        channel_bytes: 300,
+        ..limits()
+    }
 }
 
 fn bench_with(ear: &Ear, workers: usize, mut limits: WorkerLimits) -> Bench {

@@ -112,7 +112,8 @@ fn an_old_state_that_is_written_again_is_fresh() {
 #[test]
 fn timers_beyond_memory_keep_their_order_and_their_tokens() {
     let ear = Ear::default();
-    let tight = WorkerLimits { memory_bytes: 64 * 1024, effects_bytes_max: 16 * 1024, ..limits() };
+    let tight =
+        WorkerLimits { memory_bytes: 64 * 1024, sizes: super::bench::with_effects(16 * 1024), ..limits() };
     let mut bench = bench(&ear, 1, tight);
     (1..=400).for_each(|hours| tell(&mut bench, "x", &format!("set {hours}")));
     bench.fold();

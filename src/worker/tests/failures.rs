@@ -192,7 +192,7 @@ fn effects_over_the_bound_are_the_functions_error() {
     bench.send(&address("test/a", "x"), "much");
     bench.settle();
     assert_eq!(bench.status(0).dead_letters, 1);
-    assert!(bench.events_of("dead-letter")[0].contains("65536 is the bound"), "{:?}", bench.events);
+    assert!(bench.events_of("dead-letter")[0].contains("the limit is 65536"), "{:?}", bench.events);
     assert_eq!(bench.status(0).messages_waiting, 0);
 }
 

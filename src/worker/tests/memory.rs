@@ -15,7 +15,12 @@ use super::bench::*;
 use crate::io::{Broadcast, WorkerInput};
 
 fn tight() -> WorkerLimits {
-    WorkerLimits { memory_bytes: 64 * 1024, effects_bytes_max: 16 * 1024, channel_bytes: 300, ..limits() }
+    WorkerLimits {
+        memory_bytes: 64 * 1024,
+        sizes: super::bench::with_effects(16 * 1024),
+        channel_bytes: 300,
+        ..limits()
+    }
 }
 
 fn is_open(bench: &mut Bench) -> bool {

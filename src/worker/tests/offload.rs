@@ -167,7 +167,8 @@ fn the_worker_invokes_what_a_call_cannot_carry() {
 
 #[test]
 fn calls_are_bounded_in_number_and_memory_and_every_address_gets_its_turn() {
-    let limits = WorkerLimits { memory_bytes: 64 * 1024, effects_bytes_max: 16 * 1024, ..limits() };
+    let limits =
+        WorkerLimits { memory_bytes: 64 * 1024, sizes: super::bench::with_effects(16 * 1024), ..limits() };
     let mut bench = bench(&Ear::default(), limits);
     let ids: Vec<String> = (0..30).map(|id| id.to_string()).collect();
     ids.iter().for_each(|id| send(&mut bench, id, &["store 6000", "a"]));

@@ -20,6 +20,7 @@ mod listings;
 mod methods;
 mod partial;
 mod quick;
+mod sizes;
 mod slow;
 mod stuck;
 
@@ -320,7 +321,8 @@ fn an_endpoint_that_is_down_makes_its_addresses_wait_with_the_identical_request(
 
 #[test]
 fn messages_of_a_call_that_failed_leave_memory_to_others() {
-    let limits = WorkerLimits { memory_bytes: 64 * 1024, effects_bytes_max: 16 * 1024, ..limits() };
+    let limits =
+        WorkerLimits { memory_bytes: 64 * 1024, sizes: super::bench::with_effects(16 * 1024), ..limits() };
     let mut endpoint = endpoint();
     let mut bench = Bench::new(1, limits, module(|_, _| Ok(())));
     let text = format!("{:1000}", "count");
@@ -405,24 +407,14 @@ fn a_target_that_nothing_binds_is_the_functions_error_and_nothing_of_the_reply_c
 }
 
 #[test]
-fn a_request_that_is_too_long_gives_its_place_to_who_waits() {
+fn a_request_may_exceed_the_limit_of_a_body_by_one_message() {
     let mut bench = bench(&Ear::default(), 1);
-    let mut endpoint = endpoint();
-    bench.send(&address("remote/a", "first"), "count");
-    bench.settle();
-    answer_all(&mut bench, &mut endpoint);
-    // The URL takes two at a time.
-    for (id, text) in [("a", "count"), ("b", "count"), ("long", &*"x".repeat(70_000)), ("c", "count")] {
-        bench.send(&address("remote/a", id), text);
+    for text in ["count", &*"x".repeat(70_000), &*"x".repeat(70_000)] {
+        bench.send(&address("remote/a", "long"), text);
     }
     bench.settle();
-    assert_eq!((bench.calls.len(), bench.status(0).endpoints[0].waiting), (2, 2));
-    bench.end_call(|body| endpoint.answer(body));
-    bench.settle();
-    assert!(bench.events_of("invocation-failed")[0].contains("`payload_max_bytes` is 65536"));
-    assert_eq!((bench.calls.len(), bench.status(0).endpoints[0].waiting), (2, 0));
-    answer_all(&mut bench, &mut endpoint);
-    assert_eq!(count(&mut bench, "c"), long(1));
+    assert_eq!(answer_all(&mut bench, &mut endpoint()), [1, 1, 1, 1]);
+    assert_eq!(count(&mut bench, "long"), long(3));
 }
 
 #[test]

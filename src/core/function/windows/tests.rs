@@ -6,7 +6,7 @@ use jiff::civil::date;
 use super::*;
 use crate::function::testing::Harness;
 use crate::function::{Handlers, StatefulFunction};
-use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::VALUE_BYTES_DEFAULT;
 use crate::value::{Address, TypeName};
 
 const MINUTE: i64 = 60;
@@ -409,7 +409,7 @@ fn the_fullest_state_fits() {
     for time in [NOON, NOON + 300] {
         room.try_add(-1.234_567_890_123_456_7e-300, Some(time)).unwrap();
     }
-    assert!(room.state().len() < VALUE_BYTES_MAX * 3 / 4);
+    assert!(room.state().len() < VALUE_BYTES_DEFAULT * 3 / 4);
     assert!(room.try_add(1.0, Some(NOON + 301)).unwrap_err().to_string().contains("more than 300 steps"));
     room.stay_down(HOUR);
     room.add(None);

@@ -86,7 +86,7 @@ impl ReplyReader {
         self.missing = u32::from_le_bytes([a, b, c, d]) as usize;
         let Some(bound) = bytes_max(number) else { return Ok(None) };
         if self.missing > bound {
-            let text = format!("it has {} bytes, `payload_max_bytes` is {bound}", self.missing);
+            let text = format!("it has {} bytes; the limit is {bound}", self.missing);
             return Ok(Some((number, CallOutcome::Failed { failure: CallFailure::TooLarge, text })));
         }
         self.reply = Some(Reply { number, status, content_type, body: Vec::with_capacity(self.missing) });

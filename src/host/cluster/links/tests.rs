@@ -426,6 +426,16 @@ fn a_peer_that_does_not_read_blocks_nothing_and_its_queue_is_bounded() {
 }
 
 #[test]
+fn a_frame_larger_than_the_queue_displaces_no_heartbeat() {
+    let mut boards = pair();
+    for bytes in [10, QUEUE_BYTES_MAX + 1, 10] {
+        boards[0].links.send(2, vec![1; bytes].into());
+    }
+    assert_eq!(boards[0].links.status().links[0].frames_dropped, 0);
+    turn_until("all frames", &mut boards, |boards| boards[1].frames().len() == 3);
+}
+
+#[test]
 fn a_blocked_turn_is_woken() {
     let [first, mut second] = pair();
     let waker = first.links.waker().clone();

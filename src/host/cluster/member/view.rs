@@ -12,6 +12,7 @@ use fogfun_cluster::{BoardId, Member, MemberStatus, Members, Membership};
 use fogfun_core::admin::backups::BackupStatus;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
+use fogfun_core::limits::SizeLimits;
 use fogfun_process::clock::wall_ms;
 
 use super::Names;
@@ -135,6 +136,7 @@ impl<'m> View<'m> {
             joining: now.members.learners.iter().map(|board| self.name_of(*board)).collect(),
             wanted: self.membership.boards(),
             other_module: self.of_other_module(),
+            lower_limits: self.with_lower_limits(&now.members),
             majority: now.members.majority(),
             boards: now.members.voters.iter().map(|board| self.of_board(*board, now)).collect(),
             term: now.term,
@@ -391,6 +393,16 @@ impl<'m> View<'m> {
     fn of_other_module(&self) -> Vec<String> {
         let others = self.connected().filter(|(_, row)| row.module != self.member.about().module);
         others.map(|(board, _)| self.name_of(board)).collect()
+    }
+
+    /// The members that are known to have lower limits on sizes than this board.
+    fn with_lower_limits(&self, members: &Members) -> Vec<String> {
+        let value_bytes =
+            |row: &PeerInfo| SizeLimits::of_memory(row.worker_memory_bytes.unwrap_or(0)).value_bytes;
+        let own_bytes = value_bytes(self.member.about());
+        let is_lower =
+            |board: &BoardId| self.table.of(*board).is_some_and(|row| value_bytes(row) < own_bytes);
+        members.all().filter(is_lower).map(|board| self.name_of(board)).collect()
     }
 
     /// The code in which a connected board differs from this one.

@@ -113,7 +113,7 @@ impl Exchange<'_> {
             let redirects_max = self.transport().redirects_max;
             let next = if redirects_max > 0 { redirect(&url, &response) } else { None };
             let Some(next) = next else {
-                return self.answer(response, lease).await;
+                return self.answer(call, response, lease).await;
             };
             let next = next?;
             if redirects == redirects_max {
@@ -177,9 +177,14 @@ impl Exchange<'_> {
         .await
     }
 
-    async fn answer(&self, response: Response<Incoming>, lease: Lease) -> Result<CallOutcome, Failure> {
+    async fn answer(
+        &self,
+        call: &Call,
+        response: Response<Incoming>,
+        lease: Lease,
+    ) -> Result<CallOutcome, Failure> {
         let (head, mut incoming) = response.into_parts();
-        let bytes_max = self.transport().payload_bytes_max;
+        let bytes_max = call.reply_bytes_max.unwrap_or(self.transport().payload_bytes_max);
         let body = Partial::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
         let read = read(&mut incoming, body);
         let body = unless_quiet(self.transport(), &lease.connection.traffic, read).await?;

@@ -8,8 +8,8 @@
 //! Invariants:
 //! - Every call is answered by exactly one [`WorkerInput::Called`] within the transport's `call` time. A call
 //!   to a program may wait before that time starts: see [`Programs`].
-//! - Whatever a server does, a call holds at most twice `payload_bytes_max`, one read buffer and one response
-//!   head.
+//! - Whatever a server does, a call holds at most its request, the longest reply that it allows, one read
+//!   buffer and one response head.
 //! - A connection belongs either to one call or to the pool. Dropping it closes its socket at once.
 //! - A request is resent only if it used an idle connection and no byte came back, which most likely means
 //!   that the server had closed the connection. If the server did run the request, running it again is safe:

@@ -50,6 +50,7 @@ impl Client {
         let executor = Rc::new(LocalExecutor::new());
         let inbox = Arc::new(Inbox::default());
         let config = EndpointConfig {
+            sets_payload: true,
             functions: Served::Namespace("test".to_owned()),
             url: UrlTemplate::parse("http://unused/").unwrap(),
             batch: BatchLimits { invocations_max: 1, bytes_max: 1 },
@@ -73,8 +74,14 @@ impl Client {
         for body in bodies {
             let number = CallNumber(self.calls);
             let endpoint = EndpointIndex(0);
-            let call =
-                Call { number, endpoint, url: Arc::clone(&url), body: body.clone(), trial: Trial::Ordinary };
+            let call = Call {
+                number,
+                endpoint,
+                url: Arc::clone(&url),
+                body: body.clone(),
+                trial: Trial::Ordinary,
+                reply_bytes_max: None,
+            };
             self.http.call(WorkerIndex(3), call);
             self.calls += 1;
         }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::connector::Taken;
 use fogfun_core::connector::io::Parcel;
+use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::{TypedValue, suggest};
 use fogfun_http::Whole;
 use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole};
@@ -100,6 +101,25 @@ fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<Whole>
     }
 }
 
+/// Reads the request's body. A refusal for its size names the setting that decides.
+async fn read_body(
+    shared: &Shared,
+    ingress: &HttpIngress,
+    request: &mut Request<Incoming>,
+) -> Result<Partial, Refusal> {
+    let value_bytes = shared.sizes.value_bytes;
+    let (bytes_max, setting) = match ingress.payload_bytes_max {
+        Some(own) if own < value_bytes => (own, "`payloadBytesMax`"),
+        _ => (value_bytes, MEMORY_SETTING),
+    };
+    shared.server.read_body(request.body_mut(), bytes_max).await.map_err(|mut refusal| {
+        if refusal.status == StatusCode::PAYLOAD_TOO_LARGE && bytes_max < SizeLimits::HIGHEST.value_bytes {
+            refusal.text = format!("{}. Raise {setting}", refusal.text);
+        }
+        refusal
+    })
+}
+
 /// Passes the request's record to a worker, and responds with the outcome.
 async fn take(
     shared: &Rc<Shared>,
@@ -112,7 +132,7 @@ async fn take(
     let uri = request.uri();
     let headers = request.headers();
     let asked = request::read(ingress, &*shared.application, method, uri, headers)?;
-    let body = shared.server.read_body(request.body_mut(), ingress.payload_bytes_max).await?;
+    let body = read_body(shared, ingress, request).await?;
     let wait = asked.wait;
     let (waiting, answers) = hand_over(shared, port, asked, body)?;
     let outcome = outcome(shared, &answers, begin, wait).await;

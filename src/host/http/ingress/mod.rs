@@ -29,11 +29,12 @@ use fogfun_core::admin::status::{HostStatus, HttpServerStatus};
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::io::Parcel;
+use fogfun_core::limits::{SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::config::{HttpConfig, HttpRole};
 use fogfun_http::connector::Committed;
-use fogfun_http::server::CONNECTIONS_MAX;
 use fogfun_http::server::queues::Queues;
+use fogfun_http::server::{BODY_BYTES_MAX, CONNECTIONS_MAX};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::platform::platform;
@@ -46,8 +47,13 @@ use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::event::Event;
 
 pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
-    let ports =
-        HttpPorts::new(Arc::clone(node.application), node.boot, node.executor, Arc::clone(node.inbox));
+    let ports = HttpPorts::new(
+        Arc::clone(node.application),
+        node.sizes,
+        node.boot,
+        node.executor,
+        Arc::clone(node.inbox),
+    );
     let bound =
         node.http_ports.iter().filter_map(|(listen, socket)| Some((*listen, socket.try_clone().ok()?)));
     Box::new(HttpPorts { bound: bound.collect(), ..ports })
@@ -65,6 +71,7 @@ impl HttpPorts {
     /// ones.
     pub fn new(
         application: Arc<Application>,
+        sizes: SizeLimits,
         boot: u64,
         executor: &Rc<LocalExecutor<'static>>,
         inbox: Arc<Inbox<Event>>,
@@ -75,13 +82,17 @@ impl HttpPorts {
             HttpRole::Ingress(_) => None,
         });
         let queues = Queues::new(topics.unwrap_or_default());
-        let server = HttpServer::new(CONNECTIONS_MAX.get(), RequestsPerConnection::ManyUncancelled, &inbox);
+        // A higher limit on values leaves room for four of the largest bodies.
+        let bodies_bytes_max = BODY_BYTES_MAX.get() + 4 * (sizes.value_bytes - VALUE_BYTES_DEFAULT);
+        let requests = RequestsPerConnection::ManyUncancelled;
+        let server = HttpServer::with_bodies(CONNECTIONS_MAX.get(), requests, bodies_bytes_max, &inbox);
         let refusals = Rc::new(Refusals::new(Arc::clone(&inbox)));
         let reporter = Rc::clone(&refusals);
         server.report_refusals_to(Box::new(move |port, why| reporter.report(port, why)));
         let shared = Shared {
             ports,
             application,
+            sizes,
             boot,
             server,
             refusals,
@@ -180,6 +191,7 @@ struct Shared {
     /// Each port with the index of its connector.
     ports: Vec<(ConnectorIndex, Arc<HttpConfig>)>,
     application: Arc<Application>,
+    sizes: SizeLimits,
     boot: u64,
     server: Rc<HttpServer>,
     refusals: Rc<Refusals>,

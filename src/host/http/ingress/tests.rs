@@ -51,7 +51,8 @@ impl Rig {
         let application = Arc::new(linked.unwrap_or_else(|errors| panic!("{errors}")));
         let executor = Rc::new(LocalExecutor::new());
         let inbox = Arc::new(Inbox::default());
-        let mut server = HttpPorts::new(Arc::clone(&application), 7, &executor, Arc::clone(&inbox));
+        let mut server =
+            HttpPorts::new(Arc::clone(&application), SizeLimits::DEFAULT, 7, &executor, Arc::clone(&inbox));
         let shared = Rc::get_mut(&mut server.shared).unwrap();
         Rc::get_mut(&mut shared.server).unwrap().times = times;
         let mut ports = Vec::new();
@@ -176,7 +177,7 @@ fn a_webhook_arrives_as_json_and_counts_at_that_size() {
         rig.hears(&mut client, "202 Accepted");
     }
     let mut client = rig.client(2, post(PATH, FORM, &format!("a={}", "%01".repeat(1000))));
-    rig.hears(&mut client, "longer than 4000 bytes");
+    rig.hears(&mut client, "the limit is 4000 bytes");
     let mut client = rig.client(2, format!("PUT {PATH} HTTP/1.0\r\n\r\n"));
     rig.hears(&mut client, "allow: GET, POST\r\n");
 }
@@ -292,7 +293,7 @@ fn a_body_beyond_the_bound_is_refused() {
     let announced = format!("POST {PATH} HTTP/1.1\r\nhost: x\r\ncontent-length: 4001\r\n{TEXT}\r\n");
     let mut client = rig.client(0, announced);
     rig.hears(&mut client, "413 Payload Too Large");
-    rig.hears(&mut client, "longer than 4000 bytes");
+    rig.hears(&mut client, "the limit is 4000 bytes");
     let chunk = format!("800\r\n{}\r\n", "x".repeat(0x800));
     let chunked =
         format!("POST {PATH} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n{TEXT}\r\n{chunk}{chunk}");

@@ -144,7 +144,8 @@ fn fetch_copy(
     let begins = begins.map_err(RunError::Log)?.unwrap_or(1);
     let map_bytes = start::map_bytes(&start.board);
     let folded = begins.max(copy::folded(&start.data.join("base"), map_bytes));
-    let about = PeerInfo { folded, module: others.module, ..PeerInfo::default() };
+    let worker_memory_bytes = Some(start.board.worker_memory_bytes());
+    let about = PeerInfo { folded, module: others.module, worker_memory_bytes, ..PeerInfo::default() };
     supervisor.extend();
     fetch_base(links, own, about, &start.data, map_bytes, || supervisor.extend()).map_err(RunError::Part)?;
     log::warn!("this board has copied another board's state");

@@ -5,8 +5,10 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 
 use fogfun_cluster::{MemberInput, MemberOutput, RaftEvent, ReplicatedOutput, Restart};
+use fogfun_engine::Delivery;
 use fogfun_process::inbox::Inbox;
 use fogfun_process::notify::Supervisor;
+use fogfun_worker::io::Broadcast;
 
 use super::Board;
 use crate::clock_file;
@@ -77,6 +79,9 @@ impl ReportRouter {
             Report::Routes(routes) => {
                 (self.set_http_routes)(routes.http);
                 self.relay.set_routes(routes.listener);
+            }
+            Report::Sizes(sizes) => {
+                self.main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Sizes(sizes))))
             }
             Report::Summary(text) => {
                 log::info!("{text}");

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use fogfun_advice::value::shown;
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, CallQuery, Lacks, StateFilter};
-use fogfun_core::limits::VALUE_BYTES_MAX;
+use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::Refusal;
 use fogfun_web::asked::{ENTRIES_MAX, Route, StateChange, StatePlace};
@@ -27,7 +27,7 @@ use super::{Shared, unexpected};
 use crate::http::server::ResponseBody;
 
 /// The longest body in bytes: twice the largest value as JSON.
-const BODY_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
+const BODY_BYTES_MAX: usize = 4 * VALUE_BYTES_DEFAULT;
 /// How long a search without a match continues. The response then names the key at which to resume.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
 

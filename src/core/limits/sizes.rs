@@ -1,0 +1,146 @@
+//! The limits on sizes, which follow from the memory of a worker.
+//!
+//! | memory of a worker | a value | a body, and the states of a remote id | the effects of a call |
+//! |---|---|---|---|
+//! | below 128 MiB | 256 KiB | 512 KiB | 4 MiB |
+//! | 128 MiB to 1 GiB | a 128th of it | a 32nd of it | a 16th of it |
+//! | above 1 GiB | 8 MiB | 32 MiB | 64 MiB |
+//!
+//! A limit is checked when data is written. Data that was stored under a higher limit stays whole, and its
+//! address waits.
+
+use std::fmt;
+
+use minicbor::{Decode, Encode};
+
+/// The limits that are in force, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct SizeLimits {
+    /// The value of a state, the argument of a message, or the payload of a record.
+    #[n(0)]
+    pub value_bytes: usize,
+    /// The reply of a remote function, and all states of one of its ids, unless the endpoint sets its own.
+    #[n(1)]
+    pub body_bytes: usize,
+    /// The memory for the effects of one invocation. So a function that sends in an endless loop fails before
+    /// the board runs out of memory.
+    #[n(2)]
+    pub effects_bytes: usize,
+}
+
+impl SizeLimits {
+    /// The limits of the smallest boards, and of a release that does not gossip its memory.
+    pub const DEFAULT: Self = Self {
+        value_bytes: VALUE_BYTES_DEFAULT,
+        body_bytes: 2 * VALUE_BYTES_DEFAULT,
+        effects_bytes: EFFECTS_BYTES_DEFAULT,
+    };
+    /// The limits of the board `server`. Formats and links must carry what these allow.
+    pub const HIGHEST: Self = Self::of_memory(MEMORY_BYTES_HIGHEST as u64);
+
+    /// The limits of a worker with this share of `memory_bytes`.
+    pub const fn of_memory(worker_bytes: u64) -> Self {
+        if worker_bytes < MEMORY_BYTES_RAISING {
+            return Self::DEFAULT;
+        }
+        #[expect(clippy::cast_possible_truncation, reason = "the number is below 1 GiB")]
+        let bytes = if worker_bytes < MEMORY_BYTES_HIGHEST as u64 {
+            worker_bytes as usize
+        } else {
+            MEMORY_BYTES_HIGHEST
+        };
+        Self { value_bytes: bytes / 128, body_bytes: bytes / 32, effects_bytes: bytes / 16 }
+    }
+
+    /// Lowers the limit on effects to what a memory account of this size can always make room for.
+    #[must_use]
+    pub fn within(self, account_bytes: usize) -> Self {
+        Self { effects_bytes: self.effects_bytes.min(account_bytes / 2), ..self }
+    }
+
+    #[inline]
+    pub fn check_value(&self, bytes: usize) -> Result<(), TooLarge> {
+        TooLarge::check(bytes, self.value_bytes, Self::HIGHEST.value_bytes)
+    }
+
+    /// Checks the argument of a message, which the node may have wrapped around a value that was allowed.
+    #[inline]
+    pub fn check_argument(&self, bytes: usize) -> Result<(), TooLarge> {
+        if bytes <= self.value_bytes + WRAPPING_BYTES { Ok(()) } else { self.check_value(bytes) }
+    }
+
+    #[inline]
+    pub fn check_effects(&self, bytes: usize) -> Result<(), TooLarge> {
+        TooLarge::check(bytes, self.effects_bytes, Self::HIGHEST.effects_bytes)
+    }
+}
+
+/// A size above its limit. Its text continues a sentence such as "the value has", and names the remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooLarge {
+    bytes: usize,
+    limit: usize,
+    highest: usize,
+}
+
+impl TooLarge {
+    #[inline]
+    fn check(bytes: usize, limit: usize, highest: usize) -> Result<(), Self> {
+        if bytes <= limit { Ok(()) } else { Err(Self { bytes, limit, highest }) }
+    }
+}
+
+impl fmt::Display for TooLarge {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { bytes, limit, highest } = self;
+        write!(formatter, "{bytes} bytes; the limit is {limit}. ")?;
+        if bytes <= highest {
+            write!(formatter, "Raise {MEMORY_SETTING}")
+        } else {
+            write!(formatter, "No `memory_bytes` allows more than {highest}")
+        }
+    }
+}
+
+/// What an operator must raise for higher limits.
+pub const MEMORY_SETTING: &str = "`memory_bytes` on every board, as `--board server` does";
+
+/// 256 KiB: a memory account of 64 MiB holds many such values, and no sensor sends more.
+pub const VALUE_BYTES_DEFAULT: usize = 256 * 1024;
+/// 4 MiB: 16 of the largest values.
+pub const EFFECTS_BYTES_DEFAULT: usize = 16 * VALUE_BYTES_DEFAULT;
+/// Twice the default of `memory_bytes`, so that small changes to a board file change no limit.
+const MEMORY_BYTES_RAISING: u64 = 128 * 1024 * 1024;
+/// With this memory, a body may have StateFun's default of 32 MiB.
+const MEMORY_BYTES_HIGHEST: usize = 1024 * 1024 * 1024;
+/// More than the encoding of a text, or the result of an operation, adds to a value.
+const WRAPPING_BYTES: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limits_follow_the_memory_between_the_default_and_statefuns() {
+        let in_kib = |memory_mib: u64| {
+            let limits = SizeLimits::of_memory(memory_mib << 20);
+            [limits.value_bytes, limits.body_bytes, limits.effects_bytes].map(|bytes| bytes >> 10)
+        };
+        assert_eq!([0, 64, 127].map(in_kib), [[256, 512, 4_096]; 3]);
+        assert_eq!(in_kib(128), [1_024, 4_096, 8_192]);
+        assert_eq!([1_024, 16_384].map(in_kib), [[8_192, 32_768, 65_536]; 2]);
+    }
+
+    #[test]
+    fn a_refusal_advises_more_memory_only_if_that_helps() {
+        let refusal = |bytes| SizeLimits::DEFAULT.check_value(bytes).unwrap_err().to_string();
+        assert_eq!(
+            refusal(262_145),
+            "262145 bytes; the limit is 262144. Raise `memory_bytes` on every board, as `--board server` does"
+        );
+        assert_eq!(
+            refusal(8_388_609),
+            "8388609 bytes; the limit is 262144. No `memory_bytes` allows more than 8388608"
+        );
+    }
+}

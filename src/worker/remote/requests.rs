@@ -1,0 +1,102 @@
+//! Builds the request of a call from an address's states and its first messages.
+
+use bytes::Bytes;
+use embassy_time::Instant;
+use fogfun_core::function::effects::{StateAccess, StateValue};
+use fogfun_core::remote::request::{Recipient, encode_request, encode_request_for, invocation_bytes};
+use fogfun_core::remote::specs::Specs;
+use fogfun_core::state::base::{BaseError, BaseRead};
+
+use super::sizes::state_bytes;
+use super::{Remote, RemoteType};
+use crate::call_context::CallContext;
+use crate::instances::Instance;
+use crate::permits::Pace;
+
+/// Why a request cannot be built.
+pub(super) enum NoRequest {
+    /// The states were stored under higher limits, as this text says.
+    TooLarge(String),
+    Unread(BaseError),
+}
+
+impl Remote {
+    /// The caller has already loaded the first message, which a request has even if its states leave no room.
+    pub(super) fn request(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+    ) -> Result<Bytes, NoRequest> {
+        let batch = self.calls.batch(context.index);
+        let RemoteType { config, extension, specs, size, .. } = &self.types[batch.function.0];
+        if batch.probe.is_some() {
+            return Ok(encode_request(&context.instance().address, std::iter::empty(), std::iter::empty()));
+        }
+        if batch.envelopes == 0 {
+            batch.asked_at = context.now;
+        }
+        let values = read_states(context, specs, batch.asked_at)?;
+        let states_bytes = values.iter().flatten().map(state_bytes).sum();
+        let limit = config.body_bytes_max(&context.config.limits.sizes);
+        if states_bytes > limit.saturating_mul(STATES_EXCESS) {
+            let remedy = config.body_remedy(&context.config.limits.sizes);
+            let reason = format!("its states total {states_bytes} bytes; the limit is {limit}. {remedy}");
+            return Err(NoRequest::TooLarge(reason));
+        }
+        let Instance { address, mailbox, timed_size, .. } = context.instances.at(context.index);
+        let recipient = Recipient::of(config);
+        if batch.envelopes == 0 {
+            let most = size.now().min(timed_size.now()).min(batch.split.now().unwrap_or(u32::MAX));
+            let most = if batch.permit == Some(Pace::Offender) { 1 } else { most };
+            let sizes = mailbox.batch().map(|waiting| invocation_bytes(recipient, &waiting.envelope));
+            let bytes_max = config.batch.bytes_max.min(limit.saturating_sub(states_bytes));
+            batch.envelopes = messages_that_fit(sizes, most, bytes_max);
+        }
+        // Some messages of an earlier attempt may have been spilled since.
+        batch.envelopes = batch.envelopes.min(mailbox.in_memory().count().try_into().unwrap_or(u32::MAX));
+        batch.sizes.states_bytes = states_bytes;
+        batch.specs_version = specs.version();
+        batch.is_outdated = false;
+        let envelopes = mailbox.in_memory().take(batch.envelopes as usize).map(|waiting| &waiting.envelope);
+        let named = specs.current().zip(&values).map(|(spec, value)| (spec.name.as_str(), value.as_ref()));
+        Ok(encode_request_for(recipient, extension, address, named, envelopes))
+    }
+}
+
+/// Returns the value that each declared state had at the time `at`.
+fn read_states(
+    context: &mut CallContext<'_, impl BaseRead>,
+    specs: &Specs,
+    at: Instant,
+) -> Result<Vec<Option<StateValue>>, NoRequest> {
+    let Instance { address, states, .. } = context.instances.at(context.index);
+    let mut view = context.storage.view(address, states, at.as_millis(), context.config.limits.sizes);
+    let mut values = Vec::with_capacity(specs.len());
+    for spec in specs.current() {
+        match view.entry(&spec.name, &[]) {
+            Ok(value) => values.push(value.cloned()),
+            Err(error) => {
+                let too_large = context.storage.take_too_large();
+                return Err(too_large.map_or(NoRequest::Unread(error), NoRequest::TooLarge));
+            }
+        }
+    }
+    Ok(values)
+}
+
+/// How many messages of these sizes fit in one request; at least one.
+fn messages_that_fit(sizes: impl Iterator<Item = usize>, most: u32, bytes_max: usize) -> u32 {
+    let mut count = 0;
+    let mut bytes = 0;
+    for size in sizes {
+        bytes += size;
+        if count > 0 && (count >= most || bytes > bytes_max) {
+            break;
+        }
+        count += 1;
+    }
+    count
+}
+
+/// A request carries states of up to this multiple of their limit, so that their function can shrink them.
+/// Releases that did not check the total have stored up to one request and one reply.
+const STATES_EXCESS: usize = 2;

@@ -1,0 +1,108 @@
+//! The sizes of a call: the room for its reply, and the total of an address's states.
+//!
+//! A reply may be far larger than most are, and room for the largest one in every call would allow only a few
+//! calls. So a call has room for a usual reply, and for more while memory is to spare. If its reply is longer,
+//! the call is repeated with all the room that the endpoint allows.
+
+use fogfun_core::function::FunctionError;
+use fogfun_core::function::effects::{Change, Effects, StateAccess, StateValue};
+use fogfun_core::remote::config::EndpointConfig;
+use fogfun_core::remote::specs::Specs;
+use fogfun_core::state::base::BaseRead;
+
+use crate::call_context::CallContext;
+use crate::instances::Instance;
+
+/// What an address's call knows about its sizes.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct CallSizes {
+    /// The total of the states in the request.
+    pub(super) states_bytes: usize,
+    /// What the call in flight takes from the [budget](super::budget).
+    pub(super) budget_bytes: usize,
+    /// The longest reply that the latest call accepts.
+    pub(super) room_bytes: usize,
+    /// Whether a reply has exceeded a smaller room.
+    needs_all_room: bool,
+}
+
+/// What bounds the room for a reply.
+#[derive(Clone, Copy)]
+pub(super) struct ReplyBounds {
+    /// The room beyond the size of the request that every call has.
+    pub(super) usual_bytes: usize,
+    /// The endpoint's limit.
+    pub(super) body_bytes_max: usize,
+}
+
+impl CallSizes {
+    /// The room without which the call cannot be made. A reply may rewrite the states of its request.
+    pub(super) fn needed_bytes(&self, bounds: ReplyBounds, request_bytes: usize) -> usize {
+        if self.needs_all_room {
+            return bounds.body_bytes_max;
+        }
+        (bounds.usual_bytes + request_bytes).min(bounds.body_bytes_max)
+    }
+
+    /// Chooses the room for the reply to a request. `spare_bytes` is the memory that calls may still take.
+    pub(super) fn choose_room(&mut self, bounds: ReplyBounds, request_bytes: usize, spare_bytes: usize) {
+        self.budget_bytes = self.needed_bytes(bounds, request_bytes);
+        let generous_bytes = (spare_bytes / SPARE_PARTS).min(bounds.body_bytes_max);
+        // States above the limit can shrink only if the reply may be as long as they are.
+        self.room_bytes = self.budget_bytes.max(generous_bytes).max(request_bytes);
+    }
+
+    /// Notes that a reply was too long. Returns whether a repeated call has more room.
+    pub(super) fn widen(&mut self, body_bytes_max: usize) -> bool {
+        let is_narrow = self.room_bytes < body_bytes_max;
+        self.needs_all_room |= is_narrow;
+        is_narrow
+    }
+
+    /// Refuses effects that make the address's states grow beyond the endpoint's limit.
+    pub(super) fn check_states(
+        &self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        config: &EndpointConfig,
+        specs: &Specs,
+        effects: &Effects,
+    ) -> Result<(), FunctionError> {
+        let sizes = context.config.limits.sizes;
+        let limit = config.body_bytes_max(&sizes);
+        let written = effects.mutations.iter().map(|mutation| written_bytes(&mutation.change));
+        if self.states_bytes + written.sum::<usize>() <= limit {
+            return Ok(());
+        }
+        let Instance { address, states, .. } = context.instances.at(context.index);
+        let mut view = context.storage.view(address, states, context.now.as_millis(), sizes);
+        let mut bytes = 0;
+        for spec in specs.current() {
+            bytes += match effects.mutations.iter().rfind(|mutation| mutation.name == spec.name) {
+                Some(mutation) => written_bytes(&mutation.change),
+                None => view.entry(&spec.name, &[])?.map_or(0, state_bytes),
+            };
+        }
+        if bytes <= limit.max(self.states_bytes) {
+            return Ok(());
+        }
+        let remedy = config.body_remedy(&sizes);
+        Err(FunctionError::terminal(format!(
+            "the states of the id would total {bytes} bytes; the limit is {limit}. {remedy}"
+        )))
+    }
+}
+
+/// What a state counts towards the total of its address.
+pub(super) fn state_bytes(value: &StateValue) -> usize {
+    value.typename.len() + value.value.len()
+}
+
+fn written_bytes(change: &Change) -> usize {
+    match change {
+        Change::Put { value, .. } => state_bytes(value),
+        Change::Delete { .. } | Change::Clear => 0,
+    }
+}
+
+/// A call takes one of this many parts of the spare memory (chosen: the first 15 calls get more than usual).
+const SPARE_PARTS: usize = 4;
