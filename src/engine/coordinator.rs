@@ -56,6 +56,8 @@ pub struct CoordinatorConfig {
     /// The last frame's stamp. It has a proven pair only while the downtime [is unknown](super::time).
     pub time: TimeStamp,
     pub log: LogFill,
+    /// The store cannot fold. After a pretended fold, the workers would drop what only the log has.
+    pub is_read_only: bool,
 }
 
 /// The epoch coordinator. Drain [`poll_output`](Self::poll_output) after each input and timeout.
@@ -366,7 +368,7 @@ impl EpochCoordinator {
     /// When to start or continue a fold, if no write is pending.
     fn fold_due(&self) -> Option<Instant> {
         // The next start finishes a fold that a stop interrupts.
-        let is_due = self.is_fold_wanted && !self.have_workers_stopped();
+        let is_due = self.is_fold_wanted && !self.config.is_read_only && !self.have_workers_stopped();
         is_due.then(|| self.fold_retry.map_or(Instant::MIN, |(at, _)| at))
     }
 

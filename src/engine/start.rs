@@ -91,6 +91,7 @@ impl Blueprint {
             time: recovered.time,
             // A command on a stopped node must not trigger a fold.
             log: if self.is_served { recovered.log } else { LogFill::Room },
+            is_read_only: recovered.is_read_only,
         };
         let mut coordinator = EpochCoordinator::new(config, now);
         if let Some(text) = recovered.disk_full.clone() {

@@ -40,6 +40,7 @@ impl Bench {
             view,
             time,
             log,
+            is_read_only: false,
         };
         Self { coordinator: EpochCoordinator::new(config, START), now: START }
     }
@@ -457,6 +458,15 @@ fn a_start_that_finds_the_log_at_its_bound_folds_at_once() {
         START,
     );
     assert_eq!(timed(&bench.pass_until(START)), [(0, "fold".to_owned())]);
+}
+
+#[test]
+fn a_store_that_only_reads_is_never_asked_to_fold() {
+    let mut bench = Bench::new(1);
+    let config = CoordinatorConfig { is_read_only: true, ..bench.coordinator.config.clone() };
+    bench.coordinator = EpochCoordinator::new(config, START);
+    bench.coordinator.handle_input(START, CoordinatorInput::FoldWanted { worker: WorkerIndex(0) });
+    assert_eq!(timed(&bench.pass_until(START)), []);
 }
 
 #[test]

@@ -45,6 +45,8 @@ pub struct Recovered {
     /// The number of damaged log entries that caused no loss, because the base holds their changes.
     pub damaged_entries: u64,
     pub log: LogFill,
+    /// The store writes nothing, so the base never gets what the log has.
+    pub is_read_only: bool,
     /// The error by which a single board's start has found its disk full. Appends fail until a
     /// [`StoreCommand::Rewrite`] has succeeded.
     pub disk_full: Option<String>,
@@ -243,6 +245,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             degraded: self.manifest.degraded.clone(),
             damaged_entries,
             log: self.limits.fill(self.unfolded_bytes),
+            is_read_only: self.is_read_only,
             disk_full: None,
             is_shared: matches!(self.unfolded, Unfolded::Shared(_)),
             is_alone: false,
