@@ -578,6 +578,8 @@ impl Raft {
 pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(600);
 /// The heartbeat interval.
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(150);
+/// A follower that gets bytes from its leader, but no whole message for this long, repeats its last answer.
+const ANSWER_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// The length of a board's turn for heavy disk work: about one fold of a few MiB.
 pub const TURN: Duration = Duration::from_secs(3);
 /// A timeout that is handled this late means that the process was suspended.

@@ -3,7 +3,7 @@
 use embassy_time::Instant;
 use fogfun_store::Entry;
 
-use super::{BallotKind, Raft, RaftEvent, RaftOutput, Role};
+use super::{ANSWER_AGAIN_AFTER, BallotKind, Raft, RaftEvent, RaftOutput, Role};
 use crate::log::{Folded, Log, Position};
 use crate::members::BoardId;
 use crate::message::Rpc;
@@ -13,6 +13,8 @@ pub(super) struct Follower {
     pub(super) leader: Option<BoardId>,
     /// The last contact with the leader.
     pub(super) heard: Instant,
+    /// When the leader last had reason to hear from this follower.
+    answered: Instant,
     /// The log matches that of this term's leader up to this index.
     matched: u64,
     /// The highest heartbeat round received.
@@ -31,6 +33,7 @@ impl Follower {
         Self {
             leader,
             heard: now,
+            answered: now,
             matched: committed,
             round: 0,
             owes_vote: None,
@@ -62,12 +65,22 @@ impl Raft {
             }
             Role::Leader(_) => unreachable!("Election Safety: another leader in term {}", self.ballot.term),
         }
+        if let Role::Follower(follower) = &mut self.role {
+            follower.answered = now;
+        }
     }
 
     pub(super) fn on_heard(&mut self, now: Instant, board: BoardId) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(board) => {
                 follower.heard = now;
+                // Heartbeats wait behind a large entry. Without answers, the leader would step down, and each
+                // of its successors would send the same entry.
+                let is_overdue = now >= follower.answered + ANSWER_AGAIN_AFTER;
+                if is_overdue && !follower.copies && !follower.is_contradicted {
+                    follower.answered = now;
+                    self.acknowledge();
+                }
                 self.reset_election_timeout(now, board);
             }
             Role::Leader(lead) => lead.note_contact(now, board),

@@ -119,3 +119,40 @@ fn a_vote_that_leaves_before_the_disk_has_it_elects_two_leaders_in_some_order() 
     let wrong = search(budget, usize::MAX).unwrap_err();
     assert!(wrong.contains("Election Safety: two leaders in term 2"), "{wrong}");
 }
+
+#[test]
+fn a_follower_keeps_answering_while_a_large_entry_arrives() {
+    let leader = BoardId(2);
+    let start = RaftStart {
+        id: BoardId(1),
+        ballot: Ballot::default(),
+        folded: Folded::default(),
+        entries: Vec::new(),
+        lost_end: None,
+        seed: 0,
+    };
+    let mut raft = Raft::new(Instant::from_millis(0), start);
+    let rpc = Rpc::AppendEntries {
+        previous: Position::default(),
+        is_oldest: true,
+        committed: 0,
+        round: 1,
+        runtime_ms: 0,
+        had: None,
+        entries: Vec::new(),
+    };
+    raft.handle_input(
+        Instant::from_millis(0),
+        RaftInput::Message { from: leader, message: Message { term: 1, rpc } },
+    );
+    let mut answered = Instant::from_millis(0);
+    for now in (0..3_000).step_by(50).map(Instant::from_millis) {
+        raft.handle_input(now, RaftInput::Heard { board: leader });
+        while let Some(output) = raft.poll_output() {
+            if matches!(output, RaftOutput::Event(RaftEvent::Send { .. })) {
+                answered = now;
+            }
+        }
+        assert!(now < answered + ELECTION_TIMEOUT, "the leader steps down at {now}");
+    }
+}

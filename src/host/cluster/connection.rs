@@ -25,6 +25,8 @@ pub(super) struct Connection {
     incoming: Vec<u8>,
     outgoing: VecDeque<Bytes>,
     outgoing_bytes: usize,
+    /// Whether the length of the first outgoing frame is encrypted, and only its rest is queued.
+    is_amid_frame: bool,
 }
 
 impl Connection {
@@ -55,9 +57,16 @@ impl Connection {
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE_INTERVAL)?;
         sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
         sockopt::set_tcp_user_timeout(&socket, SILENCE_MS_MAX)?;
-        // `encrypt_some` bounds the buffer instead, in whole frames.
+        // `encrypt_some` bounds the buffer instead.
         tls.set_buffer_limit(None);
-        Ok(Self { socket, tls, incoming: Vec::new(), outgoing: VecDeque::new(), outgoing_bytes: 0 })
+        Ok(Self {
+            socket,
+            tls,
+            incoming: Vec::new(),
+            outgoing: VecDeque::new(),
+            outgoing_bytes: 0,
+            is_amid_frame: false,
+        })
     }
 
     /// Whether the peer has proven that it has the cluster key. It may not have accepted ours yet.
@@ -105,14 +114,19 @@ impl Connection {
     fn encrypt_some(&mut self) -> io::Result<()> {
         let mut taken = 0;
         while taken < ENCRYPTED_BYTES
-            && let Some(frame) = self.outgoing.pop_front()
+            && let Some(frame) = self.outgoing.front_mut()
         {
             let length = u32::try_from(frame.len()).map_err(io::Error::other)?.to_le_bytes();
-            let both = [IoSlice::new(&length), IoSlice::new(&frame)];
-            let written = self.tls.writer().write_vectored(&both)?;
-            assert_eq!(written, length.len() + frame.len(), "TLS takes all without a limit");
-            self.outgoing_bytes -= frame.len();
-            taken += frame.len();
+            let length = if self.is_amid_frame { &[][..] } else { &length };
+            let piece = frame.split_to(frame.len().min(ENCRYPTED_BYTES));
+            let written = self.tls.writer().write_vectored(&[IoSlice::new(length), IoSlice::new(&piece)])?;
+            assert_eq!(written, length.len() + piece.len(), "TLS takes all without a limit");
+            self.is_amid_frame = !frame.is_empty();
+            if !self.is_amid_frame {
+                self.outgoing.pop_front();
+            }
+            self.outgoing_bytes -= piece.len();
+            taken += piece.len();
         }
         Ok(())
     }
