@@ -185,8 +185,8 @@ explain! {
     "Raise the setting that the text names, and restart the node. In a cluster, do that on every board. Or \
      delete the state, or drop the message. [Sizes](../../boards/README.md#limits-on-sizes) has the limits." {
         ValueTooLarge =>
-            "An id has a state or a message that was stored under a higher limit. Only such ids wait, and \
-             nothing is lost.";
+            "An id has a state or a message that was stored under a higher limit, or its call exceeds a \
+             limit under `onFailure: block`. Only such ids wait, and nothing is lost.";
     }
 
     "Retry or drop dead letters":
@@ -473,7 +473,7 @@ explain! {
         Id => "The id or the message id is missing or invalid.";
         TooLong => "The payload, the id or the message id is longer than allowed.";
         TooLarge =>
-            "The record exceeds `packetBytesMax`, or from Kafka the limit of a value. Its payload is not kept.";
+            "The record exceeds `packetBytesMax`, or 8 MiB from Kafka. Its payload is not kept.";
         Topic => "The record's topic matches none of the ingress's topics.";
         NoValue => "The Kafka record is a tombstone. `ignoreTombstones` passes over those.";
         NotParcel => "Another program has written to the topic of Flink's results.";

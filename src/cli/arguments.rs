@@ -90,6 +90,9 @@ pub(super) struct Dev {
     /// serve the live page on PORT, ADDRESS or ADDRESS:PORT, or `off` (default: 127.0.0.1:8094)
     #[argh(option, default = "String::from(\"8094\")")]
     pub(super) page: String,
+    /// a board profile: server for larger values, or a TOML file (default: auto)
+    #[argh(option, default = "String::from(\"auto\")")]
+    pub(super) board: String,
     /// listen to the real broker, but only print the results; uses temporary data instead of --data
     #[argh(switch)]
     pub(super) dry_run: bool,

@@ -1,6 +1,7 @@
 //! The command `state list|get|set|delete|rename`.
 
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter};
+use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use serde_json::json;
 
 use super::arguments::{StateCommand, StateDelete, StateSet};
@@ -8,6 +9,8 @@ use super::{Exit, Failure, ask, decode, migrate, print};
 
 /// The most entries that `get` shows for one address.
 const ENTRIES_OF_ADDRESS_MAX: u32 = 10_000;
+/// What a list shows of a very long value.
+const SHORTENED_BYTES: usize = 60;
 const BUILTIN_NAMESPACE: &str = "io.statefun.types/";
 const BUILTIN_NAMES: [&str; 6] = ["bool", "int", "long", "float", "double", "string"];
 
@@ -120,7 +123,10 @@ fn show(reply: AdminReply, json: bool, must_exist: bool) -> Result<Exit, Failure
     if found == Exit::NotFound {
         return Err(Failure(found, "not found".to_owned()));
     }
-    let rows: Vec<Vec<String>> = entries.iter().map(row).collect();
+    let mut rows: Vec<Vec<String>> = entries.iter().map(row).collect();
+    if !must_exist {
+        rows.iter_mut().flatten().for_each(shorten);
+    }
     print(&ask::table(&["FUNCTION TYPE", "ID", "NAME", "ENTRY", "VALUE", "TYPE", "EXPIRES IN"], &rows));
     if let Some(next) = next {
         print(&format!("there may be more: --after {next}"));
@@ -151,6 +157,14 @@ fn as_json(entries: &[StateEntry], next: Option<&str>) -> String {
 fn subkey_text(entry: &StateEntry) -> Option<String> {
     let shown = fogfun_advice::value::key(&entry.subkey);
     shown["text"].as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+/// Keeps a list readable. `state get` shows a value whole.
+fn shorten(cell: &mut String) {
+    if cell.len() > VALUE_BYTES_DEFAULT {
+        let left_out = cell.split_off(cell.floor_char_boundary(SHORTENED_BYTES));
+        *cell += &format!("… and {} more characters", left_out.chars().count());
+    }
 }
 
 fn row(entry: &StateEntry) -> Vec<String> {

@@ -203,7 +203,7 @@ pub enum GapCause {
 impl GapCause {
     pub fn text(self) -> &'static str {
         match self {
-            Self::Overload => "the node was too busy to record all calls",
+            Self::Overload => "the node was too busy to record all calls, or one was too large",
             Self::Interrupted => "the node crashed, was a standby, or could not store its calls",
             Self::Lost => "this part of the journal could not be stored, or is damaged",
         }

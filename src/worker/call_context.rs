@@ -38,6 +38,8 @@ pub(super) enum Next {
     /// The protocol has queued or suspended the address.
     Nothing,
     Retry(Duration),
+    /// Retry a message that exceeds a limit, as this text says.
+    RetryTooLarge(Duration, String),
     WaitForMemory(usize),
     WaitForRepair,
     /// The address has states above the limits, as this text says.

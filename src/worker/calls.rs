@@ -149,6 +149,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match next {
             Next::Nothing => {}
             Next::Retry(wait) => self.retry_after(now, index, wait),
+            Next::RetryTooLarge(wait, reason) => {
+                self.too_large.insert(index, reason);
+                self.retry_after(now, index, wait);
+            }
             Next::WaitForMemory(bytes) => self.wait_for_memory(index, bytes),
             Next::WaitForRepair => _ = self.waits_for_repair(now, index),
             Next::WaitForLimit(reason) => self.wait_for_limit(now, index, reason),

@@ -50,7 +50,7 @@ use methods::{Methods, SkippedRecord};
 use self::breaker::{CircuitBreaker, Ended};
 use self::budget::CallBudget;
 use self::requests::NoRequest;
-use self::sizes::{CallSizes, ReplyBounds};
+use self::sizes::{CallSizes, ReplyBounds, ReplyGrowth};
 use super::call_context::{CallContext, Next};
 use super::call_table::CallTable;
 use super::functions::RemoteIndex;
@@ -91,6 +91,7 @@ struct RemoteType {
     /// Limits the concurrent calls of this type.
     permits: Permits<InstanceIndex>,
     size: BatchSize,
+    reply_growth: ReplyGrowth,
     /// The time per message in the last two calls. One slow call may only be a start.
     per_message_us: [u64; 2],
     health: Health,
@@ -212,6 +213,7 @@ impl Remote {
             specs: Specs::default(),
             learning: Learning::Unknown,
             held: VecDeque::new(),
+            reply_growth: ReplyGrowth::default(),
             per_message_us: [0; 2],
             health: Health::default(),
             methods: Methods::default(),
@@ -292,7 +294,7 @@ impl Remote {
         }
         batch.timed_out_since = timed_out.then(|| batch.timed_out_since.unwrap_or(began));
         let function = &self.types[function.0];
-        self.budget.end(function.breaker, batch.sizes.budget_bytes);
+        self.budget.end(function.breaker, batch.sizes.budget_bytes());
         let result = judge(outcome, &function.config.retry);
         let is_down = self.breakers[function.breaker].breaker.is_down().is_some();
         let ended = match &result {
@@ -345,7 +347,9 @@ impl Remote {
         match result {
             AttemptResult::Reply(body) => {
                 self.calls.hold(context.index, body.len());
-                self.calls.batch(context.index).reply = Some(body);
+                let batch = self.calls.batch(context.index);
+                self.types[batch.function.0].reply_growth.note(&batch.sizes, body.len());
+                batch.reply = Some(body);
                 context.requeue()
             }
             AttemptResult::Down(text) if timed_out => self.halve(context, &text),
@@ -436,7 +440,7 @@ impl Remote {
             }
         }
         let bounds = ReplyBounds {
-            usual_bytes: context.config.limits.usual_reply_bytes,
+            usual_bytes: function.reply_growth.room_bytes().max(context.config.limits.usual_reply_bytes),
             body_bytes_max: function.config.body_bytes_max(&context.config.limits.sizes),
         };
         // Reserves room for the reply. One call is always allowed, because only replies free memory.
@@ -506,7 +510,7 @@ impl Remote {
         let endpoint = function.endpoint;
         let url = Arc::clone(&self.breakers[function.breaker].url);
         let trial = batch.trial();
-        self.budget.begin(function.breaker, batch.sizes.budget_bytes);
+        self.budget.begin(function.breaker, batch.sizes.budget_bytes());
         let reply_bytes_max = Some(batch.sizes.room_bytes);
         // Capped at the share reserved for a call, so that the account stays within its bound.
         let bytes = (body.len() + batch.sizes.room_bytes).min(context.account.share(Share::Call));

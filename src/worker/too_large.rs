@@ -3,6 +3,8 @@
 //! Its function could not write such a value back or send it on, so each of its messages would become a dead
 //! letter. The address goes on when the limits change, or when the operator changes its states or drops its
 //! messages.
+//!
+//! The status also has the addresses that retry a refused size, because their endpoint blocks at a failure.
 
 use std::collections::BTreeMap;
 

@@ -141,7 +141,9 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Need> {
         if !smaller.is_empty() {
             text += &format!(". These boards have less memory or an older FogFun: {}", smaller.join(", "));
         }
-        Need::new(AlarmKind::ValueTooLarge, text, "Other ids go on, and nothing is lost.")
+        let advice =
+            "Other ids go on, and nothing is lost. `state delete` or `messages drop` also frees an id.";
+        Need::new(AlarmKind::ValueTooLarge, text, advice)
     };
     by_type.into_values().map(need).collect()
 }

@@ -34,7 +34,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use fogfun_core::admin::wording::with_data;
-use fogfun_module::{BoardProfile, Module, Specification, without_origins};
+use fogfun_module::{Module, Specification, without_origins};
 use fogfun_storage::dev_mark;
 
 use self::edits::Edits;
@@ -52,11 +52,12 @@ use crate::loading::module_file::ModuleFile;
 pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let mode = Mode::of(arguments)?;
     load::page_address(&arguments.page)?;
+    let board = loading::board::load(&arguments.board)?;
     let read = || -> Result<(String, Specification, Review), Failure> {
         let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
         let review = file.review(&arguments.data)?;
         let (name, text) = file.with(&review.wiring);
-        let specification = loading::specification(&name, &text, &BoardProfile::default())?;
+        let specification = loading::specification(&name, &text, &board)?;
         Ok((without_origins(&text), specification, review))
     };
     let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());

@@ -75,9 +75,9 @@ impl<'a> NodeProcess<'a> {
             }
             None => Command::new(std::env::current_exe().map_err(failed)?),
         };
-        let Dev { module, page, .. } = self.arguments;
+        let Dev { module, page, board, .. } = self.arguments;
         let data = self.data();
-        command.arg("run").args(module).arg("--data").arg(data).args(["--page", page]);
+        command.arg("run").args(module).arg("--data").arg(data).args(["--page", page, "--board", board]);
         if self.dry_data.is_some() {
             // A program with an older FogFun refuses an option. It would ignore a variable, and run live.
             command.arg("--for-dry-run");

@@ -326,7 +326,7 @@ pub struct NodeStatus {
     pub committing_since_ms: Option<u64>,
 }
 
-/// The ids of one function type that wait, because they have a state or a message above the limits.
+/// The ids of one function type that wait, because a state, a message or a reply is above the limits.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct IdsTooLarge {

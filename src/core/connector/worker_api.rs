@@ -11,7 +11,6 @@ use super::id::RepeatKey;
 use super::io::{ConnectorIndex, IdQuery, Notice, Parcel, SocketRequest};
 use super::moving::Query;
 use crate::admin::{AlarmKind, Counter, DeadLetterKind};
-use crate::limits::SizeLimits;
 use crate::state::base::BaseError;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;
@@ -21,7 +20,7 @@ use crate::value::{Address, TypeName, TypedValue};
 
 /// A worker, as one of its connectors sees it. All changes belong to the working epoch.
 ///
-/// A simple connector needs only the first eight methods. Each of the last five returns the interface for one
+/// A simple connector needs only the first eight methods. Each of the others returns the interface for one
 /// role.
 pub trait WorkerApi {
     /// Routes a record that its sender will not send again. If that fails, `undecoded` becomes a dead letter.
@@ -55,11 +54,6 @@ pub trait WorkerApi {
 
     /// Passes a parcel to the kind's driver in the shell at once.
     fn send_now(&mut self, parcel: Parcel);
-
-    /// The limits in force. The worker itself refuses a record whose value exceeds them.
-    fn sizes(&self) -> SizeLimits {
-        SizeLimits::DEFAULT
-    }
 
     fn peer(&mut self) -> &mut dyn PeerApi;
 

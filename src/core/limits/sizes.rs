@@ -97,13 +97,14 @@ impl fmt::Display for TooLarge {
         if bytes <= highest {
             write!(formatter, "Raise {MEMORY_SETTING}")
         } else {
-            write!(formatter, "No `memory_bytes` allows more than {highest}")
+            write!(formatter, "No board allows more than {highest} bytes")
         }
     }
 }
 
 /// What an operator must raise for higher limits.
-pub const MEMORY_SETTING: &str = "`memory_bytes` on every board, as `--board server` does";
+pub const MEMORY_SETTING: &str =
+    "`memory_bytes` per worker in each board's profile, as `--board server` does";
 
 /// 256 KiB: a memory account of 64 MiB holds many such values, and no sensor sends more.
 pub const VALUE_BYTES_DEFAULT: usize = 256 * 1024;
@@ -136,11 +137,11 @@ mod tests {
         let refusal = |bytes| SizeLimits::DEFAULT.check_value(bytes).unwrap_err().to_string();
         assert_eq!(
             refusal(262_145),
-            "262145 bytes; the limit is 262144. Raise `memory_bytes` on every board, as `--board server` does"
+            "262145 bytes; the limit is 262144. Raise `memory_bytes` per worker in each board's profile, as `--board server` does"
         );
         assert_eq!(
             refusal(8_388_609),
-            "8388609 bytes; the limit is 262144. No `memory_bytes` allows more than 8388608"
+            "8388609 bytes; the limit is 262144. No board allows more than 8388608 bytes"
         );
     }
 }

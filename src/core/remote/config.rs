@@ -36,9 +36,9 @@ impl EndpointConfig {
     /// The sentence that says how to raise [`body_bytes_max`](Self::body_bytes_max).
     pub fn body_remedy(&self, sizes: &SizeLimits) -> String {
         if self.sets_payload || sizes.body_bytes >= SizeLimits::HIGHEST.body_bytes {
-            return "Raise the endpoint's `payload_max_bytes`".to_owned();
+            return "Raise the endpoint's `payload_max_bytes`, up to a quarter of `memory_bytes`".to_owned();
         }
-        format!("Set the endpoint's `payload_max_bytes`, or raise {MEMORY_SETTING}")
+        format!("Raise {MEMORY_SETTING}, or set the endpoint's `payload_max_bytes`")
     }
 }
 

@@ -19,6 +19,7 @@ use std::task::Context;
 
 use bytes::Bytes;
 use fogfun_core::connector::io::Peer;
+use fogfun_core::limits::SizeLimits;
 use fogfun_mqtt::client::session::ConnectionNumber;
 use fogfun_mqtt::config::Broker;
 use fogfun_process::inbox::Inbox;
@@ -31,7 +32,8 @@ use super::reactor::Reactor;
 use crate::event::Event;
 
 /// The most bytes that may wait for a broker to read them. Beyond that, the connection is closed and counted.
-pub const OUTGOING_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// It holds the largest record of any board.
+pub const OUTGOING_BYTES_MAX: usize = SizeLimits::HIGHEST.value_bytes + 1024 * 1024;
 
 pub struct Network {
     /// Each MQTT session's broker and password file. The file is read again for every connection.

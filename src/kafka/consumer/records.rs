@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::format::DecodeError;
 use fogfun_core::connector::{Decoded, Reason, UNDECODED_TYPENAME, Undecodable, WorkerApi};
-use fogfun_core::limits::ID_BYTES_MAX;
+use fogfun_core::limits::{ID_BYTES_MAX, SizeLimits};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::Headers;
@@ -32,7 +32,8 @@ pub(super) fn accept(topic: &Topic, origin: Origin, record: &Record, worker: &mu
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let metadata_bytes = length(&record.key) + record.headers.len();
     let bytes = length(&record.value) + metadata_bytes;
-    let refusal = if let Err(size) = worker.sizes().check_value(length(&record.value)) {
+    // A value that some board allows stays whole in its dead letter, so that a higher limit lets it be retried.
+    let refusal = if let Err(size) = SizeLimits::HIGHEST.check_value(length(&record.value)) {
         Some(format!("the record was not kept: its value has {size}"))
     } else if metadata_bytes > METADATA_BYTES_MAX || record.headers().nth(HEADERS_MAX).is_some() {
         Some(format!(

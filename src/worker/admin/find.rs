@@ -34,6 +34,8 @@ const WORK_MAX: Limit<usize> = Limit { real: 5_000, tiny: 50 };
 /// The cost of matching an entry against a text, in entries read, per started [`TEXT_BYTES`] of its value.
 const TEXT_WORK: Limit<usize> = Limit { real: 10, tiny: 0 };
 const TEXT_BYTES: usize = 256;
+/// Copying this many bytes of a value costs as much as one entry read. So a page has about 40 MB at most.
+const BYTES_PER_WORK: usize = 8 * 1024;
 /// Finding a key group's instances costs as much as one entry read for this many instances in memory.
 const INSTANCES_PER_WORK: usize = 128;
 /// A small entry of a table takes up to this multiple of its stored bytes in memory.
@@ -100,7 +102,8 @@ impl Wanted {
 
     /// The cost of examining a value, in entries read.
     fn work(&self, value: &[u8]) -> usize {
-        1 + self.text.as_ref().map_or(0, |_| TEXT_WORK.get() * (1 + value.len() / TEXT_BYTES))
+        let matching = self.text.as_ref().map_or(0, |_| TEXT_WORK.get() * (1 + value.len() / TEXT_BYTES));
+        1 + value.len() / BYTES_PER_WORK + matching
     }
 
     fn has_text(&self, id: &str, value: Option<&StateValue>) -> bool {

@@ -176,10 +176,6 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         self.worker.outputs.request(ShellRequest::Parcel { connector: ConnectorIndex(self.index), parcel });
     }
 
-    fn sizes(&self) -> SizeLimits {
-        self.worker.config.limits.sizes
-    }
-
     fn peer(&mut self) -> &mut dyn PeerApi {
         self
     }

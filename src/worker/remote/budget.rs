@@ -1,9 +1,10 @@
 //! Shares the memory for calls among the URLs of a worker, as they need it.
 //!
-//! Each URL may always use an even share of the budget, and make at least one call. Beyond its share it takes
-//! what the others leave. So a URL that is busy alone has the whole budget, and one that is stuck leaves every
-//! other its share. A call is never taken back, so the budget is exceeded while a stuck URL holds more than
-//! its share. The memory account bounds that excess.
+//! A URL takes what the others leave of the budget, so one that is busy alone has all of it. A call is never
+//! taken back, so a URL that is stuck keeps what it has. The others then draw on a reserve of half the budget,
+//! up to an even share of that each. Beyond the reserve, each URL can still make one call at a time.
+//!
+//! Budget and reserve together keep the memory account below the level that closes the intake.
 
 /// Invariant: `used_bytes` is the sum of what the URLs use.
 pub(super) struct CallBudget {
@@ -34,8 +35,10 @@ impl CallBudget {
     /// How many calls a URL may have in flight now, including those that it has.
     pub(super) fn window(&self, url: usize) -> usize {
         let usage = &self.urls[url];
-        let of_share = (self.bytes / self.urls.len()).saturating_sub(usage.bytes);
-        let free_bytes = of_share.max(self.bytes.saturating_sub(self.used_bytes));
+        let reserve_bytes = self.bytes / 2;
+        let of_share = (reserve_bytes / self.urls.len()).saturating_sub(usage.bytes);
+        let of_reserve = (self.bytes + reserve_bytes).saturating_sub(self.used_bytes).min(of_share);
+        let free_bytes = self.bytes.saturating_sub(self.used_bytes).max(of_reserve);
         usage.calls.saturating_add(free_bytes.div_ceil(usage.latest_bytes.max(1))).max(1)
     }
 
@@ -81,9 +84,19 @@ mod tests {
     #[test]
     fn a_stuck_url_leaves_the_others_their_shares_and_loses_its_excess() {
         let mut budget = budget(4);
-        assert_eq!([0, 1, 2].map(|url| fill(&mut budget, url, 100)), [32, 8, 8]);
+        assert_eq!([0, 1, 2].map(|url| fill(&mut budget, url, 100)), [32, 4, 4]);
         (0..32).for_each(|_| budget.end(0, 100));
-        assert_eq!(fill(&mut budget, 0, 100), 16);
+        assert_eq!(fill(&mut budget, 0, 100), 24);
+    }
+
+    #[test]
+    fn urls_that_get_stuck_one_after_the_other_exceed_the_reserve_by_one_call_each() {
+        let mut budget = budget(0);
+        let add_and_fill = |url| {
+            budget.add_url();
+            fill(&mut budget, url, 100)
+        };
+        assert_eq!([0, 1, 2, 3, 4].map(add_and_fill), [32, 8, 6, 2, 1]);
     }
 
     #[test]

@@ -212,7 +212,10 @@ impl Remote {
         if !is_last || policy.on_failure == OnFailure::Block {
             let text = event_text(context, &failed, "");
             context.outputs.event(AlarmKind::InvocationFailed, text);
-            self.try_again(context, &policy)
+            match self.try_again(context, &policy) {
+                Next::Retry(wait) if is_too_large => Next::RetryTooLarge(wait, reason.to_owned()),
+                next => next,
+            }
         } else if !is_too_large && self.fails_for_all(context) {
             self.calls.batch(context.index).failed = 0;
             self.wait_for_function(context, &policy, &failed)

@@ -1,8 +1,8 @@
 //! The sizes of a call: the room for its reply, and the total of an address's states.
 //!
 //! A reply may be far larger than most are, and room for the largest one in every call would allow only a few
-//! calls. So a call has room for a usual reply, and for more while memory is to spare. If its reply is longer,
-//! the call is repeated with all the room that the endpoint allows.
+//! calls. So a call has room for a reply like its function's recent ones, and for more while memory is to spare.
+//! If its reply is longer, the call is repeated with all the room that the endpoint allows.
 
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Effects, StateAccess, StateValue};
@@ -18,8 +18,7 @@ use crate::instances::Instance;
 pub(super) struct CallSizes {
     /// The total of the states in the request.
     pub(super) states_bytes: usize,
-    /// What the call in flight takes from the [budget](super::budget).
-    pub(super) budget_bytes: usize,
+    request_bytes: usize,
     /// The longest reply that the latest call accepts.
     pub(super) room_bytes: usize,
     /// Whether a reply has exceeded a smaller room.
@@ -35,6 +34,22 @@ pub(super) struct ReplyBounds {
     pub(super) body_bytes_max: usize,
 }
 
+/// By how much a function's recent replies were longer than their requests, at most.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct ReplyGrowth(usize);
+
+impl ReplyGrowth {
+    pub(super) fn note(&mut self, call: &CallSizes, reply_bytes: usize) {
+        let faded_bytes = self.0 - self.0 / FADING_REPLIES;
+        self.0 = reply_bytes.saturating_sub(call.request_bytes).max(faded_bytes);
+    }
+
+    /// The room beyond its request that the next reply should have.
+    pub(super) fn room_bytes(self) -> usize {
+        2 * self.0
+    }
+}
+
 impl CallSizes {
     /// The room without which the call cannot be made. A reply may rewrite the states of its request.
     pub(super) fn needed_bytes(&self, bounds: ReplyBounds, request_bytes: usize) -> usize {
@@ -46,10 +61,17 @@ impl CallSizes {
 
     /// Chooses the room for the reply to a request. `spare_bytes` is the memory that calls may still take.
     pub(super) fn choose_room(&mut self, bounds: ReplyBounds, request_bytes: usize, spare_bytes: usize) {
-        self.budget_bytes = self.needed_bytes(bounds, request_bytes);
+        self.request_bytes = request_bytes;
+        let needed_bytes = self.needed_bytes(bounds, request_bytes);
         let generous_bytes = (spare_bytes / SPARE_PARTS).min(bounds.body_bytes_max);
         // States above the limit can shrink only if the reply may be as long as they are.
-        self.room_bytes = self.budget_bytes.max(generous_bytes).max(request_bytes);
+        self.room_bytes = needed_bytes.max(generous_bytes).max(request_bytes);
+    }
+
+    /// What the call takes from the [budget](super::budget). The states and messages of its request are in
+    /// memory twice.
+    pub(super) fn budget_bytes(&self) -> usize {
+        2 * self.request_bytes + self.room_bytes
     }
 
     /// Notes that a reply was too long. Returns whether a repeated call has more room.
@@ -104,5 +126,7 @@ fn written_bytes(change: &Change) -> usize {
     }
 }
 
+/// A long reply is mostly forgotten after this many short ones (chosen).
+const FADING_REPLIES: usize = 16;
 /// A call takes one of this many parts of the spare memory (chosen: the first 15 calls get more than usual).
 const SPARE_PARTS: usize = 4;

@@ -103,7 +103,7 @@ fn states_far_above_the_total_wait_without_a_connection_until_one_is_deleted() {
     rig.send("y", "b 0");
     let status = rig.bench.status(0);
     assert_eq!((status.messages_waiting, status.dead_letters, status.endpoints[0].in_flight), (1, 0, 0));
-    assert!(status.too_large[0].reason.ends_with("`payload_max_bytes`"), "{:?}", status.too_large);
+    assert!(status.too_large[0].reason.contains("`payload_max_bytes`"), "{:?}", status.too_large);
     let [function_type, id, name] = ["remote/a", "x", "a"].map(str::to_owned);
     rig.bench.ask("x", AdminRequest::StateDelete { function_type, id, name });
     rig.answer();
@@ -116,7 +116,7 @@ fn a_reply_above_the_limit_is_a_dead_letter_at_once_that_names_the_setting() {
     let mut rig = Rig::new(roomy());
     rig.send("x", "send 70");
     let [letter] = rig.bench.events_of("dead-letter")[..] else { panic!() };
-    assert!(letter.ends_with("the limit is 65536. Raise the endpoint's `payload_max_bytes`"), "{letter}");
+    assert!(letter.contains("the limit is 65536. Raise the endpoint's `payload_max_bytes`"), "{letter}");
 }
 
 #[test]
@@ -125,7 +125,8 @@ fn where_failures_block_a_value_above_the_limit_is_no_dead_letter() {
         Rig::new(WorkerLimits { sizes: SizeLimits { value_bytes: 100, ..roomy().sizes }, ..roomy() });
     rig.bench.send(&address("remote/blocking", "x"), "a 200");
     rig.answer();
-    assert!(rig.bench.events_of("invocation-failed")[0].contains("the limit is 100. Raise `memory_bytes`"));
+    assert!(rig.bench.events_of("invocation-failed")[0].contains("the limit is 100. Raise"));
+    assert!(rig.bench.status(0).too_large[0].reason.contains("`memory_bytes`"));
     rig.send("x", "a 200");
     let status = rig.bench.status(0);
     assert_eq!((status.messages_waiting, status.dead_letters), (1, 1));
@@ -140,6 +141,8 @@ fn a_reply_that_outgrows_its_room_is_asked_for_again_with_all_room() {
     assert_eq!(rig.endpoint.answered - before, 1, "memory was to spare");
     rig.send("y", "a 40000");
     assert_eq!(rig.endpoint.answered - before, 3);
+    rig.send("z", "a 40000");
+    assert_eq!(rig.endpoint.answered - before, 4, "the function's next call has that room at once");
     assert_eq!((rig.bench.events.len(), rig.bench.status(0).messages_waiting), (0, 0));
 }
 
