@@ -4,8 +4,12 @@
 //! module, and says what can replace the plug-in.
 
 use super::error::{Report, Span};
-use super::kinds::is_fogfuns;
 use super::suggest;
+
+/// Whether `kind` is in FogFun's namespace, whether or not it exists.
+pub(super) fn is_fogfuns(kind: &str) -> bool {
+    kind.split(['.', '/']).next() == Some("fogfun")
+}
 
 /// Whether `name` is neither FogFun's nor a near miss of one of the `known` names.
 pub(super) fn defines(name: &str, known: &[&str]) -> bool {

@@ -20,8 +20,8 @@ use super::declared::{FileUse, NamedFile};
 use super::error::{LoadErrors, Report, Source, Span};
 use super::fields::{self, Fields};
 use super::kinds::{
-    KINDS, Specification, TIME_KIND, TimeSettings, is_fogfuns, kind_names, merge_wiring, read_zone_file,
-    share_broker, twice,
+    KINDS, Specification, TIME_KIND, TimeSettings, kind_names, merge_wiring, read_zone_file, share_broker,
+    twice,
 };
 use super::protocols::PROTOCOLS;
 use super::yaml::{self, Value, Yaml};
@@ -196,7 +196,7 @@ impl Specification {
         }
         let kind = fields.required("kind", "fogfun.mqtt.v1/ingress");
         let spec = fields.required("spec", "{…}");
-        if kind.and_then(Yaml::text).is_some_and(is_fogfuns) {
+        if kind.and_then(Yaml::text).is_some_and(plug_in::is_fogfuns) {
             fields.finish(report);
         } else {
             fields.finish_leniently(document_hint, report);

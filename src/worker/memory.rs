@@ -277,7 +277,8 @@ const FOLD_STEP_PERCENT: usize = 5;
 /// The pause after a fold that freed little, while the intake is closed. A shorter one wears the disk; a
 /// longer one keeps the intake closed needlessly.
 const FRUITLESS_WAIT: Duration = Duration::from_secs(10);
-/// The deletes of a clear share one frame, which a link to a board of an older release (64 MiB) must be able to carry.
+/// The deletes of a clear share one frame, which a link to a board of an older release (64 MiB) must be
+/// able to carry.
 const CLEAR_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The most bytes that are read back from the base at a time.
 const PAGE_BYTES_MAX: usize = 64 * 1024;

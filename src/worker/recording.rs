@@ -66,7 +66,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     }
 
     /// Writes the gap or the baseline that is due. Returns whether a call with this many messages may be
-    /// recorded. The journal has only calls within the default limits, so that any board can read and replay it.
+    /// recorded. The journal has only calls within the default limits, so that any board can replay it.
     fn prepare_entry(&mut self, messages: usize) -> bool {
         let waiting = self.instances.at(self.index).mailbox.in_memory().take(messages);
         let largest_bytes = waiting.map(|waiting| waiting.envelope.value.bytes().len()).max();

@@ -153,10 +153,11 @@ def try_one(bed, program, caps):
 
     node = application.serving()
     application.order()
-    bed.run(program, "snapshot", "shop.snapshot", "--data", node.name).check_returncode()
+    created = bed.run(program, "snapshot", "create", "--data", node.name)
+    created.check_returncode()
     application.kill(node)
     (bed.directory / node.name).rename(bed.directory / "former")
-    bed.run(program, "restore", "shop.snapshot", "--data", node.name).check_returncode()
+    bed.run(program, "snapshot", "restore", created.stdout.strip(), "--data", node.name).check_returncode()
     node.start()
     application.check_books()
     claim("a snapshot under load has the large values whole")

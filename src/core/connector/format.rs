@@ -55,8 +55,8 @@ impl Format {
         }
     }
 
-    /// Checks the syntax of a payload that has arrived, if it is JSON. Returns a corrected payload if it needs
-    /// one.
+    /// Checks the syntax of a payload that has arrived, if it is JSON. Returns a corrected payload if it
+    /// needs one.
     #[inline]
     pub fn check(self, payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
         if self == Self::Json { check_json(payload, value_type) } else { Ok(None) }

@@ -38,6 +38,6 @@ impl Failure {
     }
 
     pub(crate) fn announced_too_large(bytes: usize, bytes_max: usize) -> Self {
-        Self::new(CallFailure::TooLarge, format!("it has {bytes} bytes; the limit is {bytes_max}"))
+        Self::new(CallFailure::TooLarge, format!("it has {bytes} bytes; the limit is {bytes_max} bytes"))
     }
 }

@@ -299,11 +299,6 @@ pub(super) fn twice(place: Span, what: &str, name: &str, first: Span, report: &m
     report.add(place, message, format!("the first is in {}", report.line(first)));
 }
 
-/// Whether `kind` is in FogFun's namespace, whether or not it exists.
-pub(super) fn is_fogfuns(kind: &str) -> bool {
-    kind.split(['.', '/']).next() == Some("fogfun")
-}
-
 /// The values that `kind:` may have.
 pub(super) fn kind_names() -> Vec<&'static str> {
     let of_protocols = PROTOCOLS.iter().flat_map(|protocol| protocol.kinds()).copied();

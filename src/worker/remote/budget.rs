@@ -1,8 +1,8 @@
 //! Shares the memory for calls among the URLs of a worker, as they need it.
 //!
 //! A URL takes what the others leave of the budget, so one that is busy alone has all of it. A call is never
-//! taken back, so a URL that is stuck keeps what it has. The others then draw on a reserve of half the budget,
-//! up to an even share of that each. Beyond the reserve, each URL can still make one call at a time.
+//! taken back, so a URL that is stuck keeps what it has. The others then draw on a reserve of half the
+//! budget, up to an even share of that each. Beyond the reserve, each URL can still make one call at a time.
 //!
 //! Budget and reserve together keep the memory account below the level that closes the intake.
 

@@ -1,8 +1,8 @@
 //! The sizes of a call: the room for its reply, and the total of an address's states.
 //!
 //! A reply may be far larger than most are, and room for the largest one in every call would allow only a few
-//! calls. So a call has room for a reply like its function's recent ones, and for more while memory is to spare.
-//! If its reply is longer, the call is repeated with all the room that the endpoint allows.
+//! calls. So a call has room for a reply like its function's recent ones, and for more while memory is to
+//! spare. If its reply is longer, the call is repeated with all the room that the endpoint allows.
 
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Effects, StateAccess, StateValue};
