@@ -26,6 +26,8 @@ use serde_json::json;
 const KEPT_NAME: &str = "wiring";
 const DECLARATIONS_NAME: &str = "declarations";
 const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
+/// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
+pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
 /// Begins the line with the findings.
 const REVIEW_MARK: &str = "\n# review: ";
 /// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
@@ -90,6 +92,8 @@ fn import(
         .env("PYTHONBREAKPOINT", "0")
         .env(REVIEW_VARIABLE, question)
         .env_remove("NOTIFY_SOCKET")
+        // The review reads the kept declarations, which are no file of the application.
+        .env_remove(OPENED_FILES_VARIABLE)
         .stdin(OwnedFd::from(of_shim))
         .stdout(stdout)
         .stderr(stderr)

@@ -15,6 +15,7 @@ use super::debugger::Debugger;
 use crate::cli::arguments::Dev;
 use crate::cli::print_error;
 use crate::cli::temporary::TemporaryDirectory;
+use crate::cli::wiring::OPENED_FILES_VARIABLE;
 
 /// Dropping this value stops the node.
 pub(super) struct NodeProcess<'a> {
@@ -86,7 +87,7 @@ impl<'a> NodeProcess<'a> {
         }
         // Python's bytecode cache misses a second edit of the same length within one second.
         command.env(DEV_VARIABLE, "1").env("PYTHONDONTWRITEBYTECODE", "1");
-        command.env("FOGFUN_OPENED_FILES", report);
+        command.env(OPENED_FILES_VARIABLE, report);
         if self.debugger.is_none() {
             self.debugger = Debugger::open(self.data()).ok();
         }

@@ -50,6 +50,9 @@ fn an_edit_that_orphans_a_field_is_a_warning_until_it_has_its_remedy() {
     user.expect("warning: app.py:");
     user.expect(SERVING);
     assert_eq!(warnings(&user), 1);
+    let output = user.output();
+    let reloads: Vec<_> = output.lines().filter(|line| line.ends_with("changed: reloading")).collect();
+    assert_eq!(reloads, ["app.py changed: reloading"], "keeping the declarations is no edit");
 
     let rename = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n---\n\
                   kind: fogfun.state.v1/rename\nspec: {function: app/room, state: total, formerly: count}\n";
