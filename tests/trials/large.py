@@ -106,9 +106,19 @@ class Application:
         node.command[-1] = board
         node.start()
 
+    def state_rows(self, function):
+        """A page of the list ends early if its values are large."""
+        node = self.serving()
+        after = []
+        while True:
+            listed = node.ask("state", "list", function, "--max", 2 * shop.CUSTOMERS, *after)
+            yield from map(str.split, listed.splitlines())
+            after = listed.partition("there may be more:")[2].split()
+            if not after:
+                return
+
     def counts(self, function):
-        listed = self.serving().ask("state", "list", function, "--max", 2 * shop.CUSTOMERS)
-        rows = [line.split() for line in listed.splitlines()]
+        rows = self.state_rows(function)
         return {row[1]: int(row[3]) for row in rows if row[:1] == [function] and row[2] == "count"}
 
     def waiting(self):
