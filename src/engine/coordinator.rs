@@ -10,8 +10,9 @@
 //! epoch, a single event costs one sync, and batches grow with load. A premature cut costs an extra epoch but
 //! never correctness.
 //!
-//! Two kinds of epochs wait longer. One without a result waits for the replies of quick calls, so that it
-//! need not store their messages. One that is deferrable on all workers waits for the budget of late cuts.
+//! Three kinds of epochs wait longer. One without a result waits for the replies of quick calls, so that it
+//! need not store their messages. One in which a remote function works off a backlog collects its replies.
+//! One that is deferrable on all workers waits for the budget of late cuts.
 //!
 //! Invariants:
 //!
@@ -292,7 +293,13 @@ impl EpochCoordinator {
         let ripe = if self.is_at_rest() { first_effect } else { first_effect + self.config.epoch_age };
         let waits_for_reply = self.activities.iter().any(|activity| activity.expects_reply)
             && !self.activities.iter().any(|activity| activity.has_result);
-        if waits_for_reply { ripe.max(first_effect + QUICK_CALL) } else { ripe }
+        if waits_for_reply {
+            ripe.max(first_effect + QUICK_CALL)
+        } else if self.activities.iter().any(|activity| activity.has_backlog) {
+            ripe.max(first_effect + BACKLOG_EPOCH)
+        } else {
+            ripe
+        }
     }
 
     /// Whether the workers' last reports show nothing runnable and no message in transit.
@@ -521,6 +528,10 @@ impl EpochCoordinator {
         }
     }
 }
+
+/// How long an epoch lasts while a remote function has a backlog. The workers are at rest between its
+/// replies, so each few replies would otherwise cost a commit. Chosen: little beside the wait in a backlog.
+const BACKLOG_EPOCH: Duration = Duration::from_millis(5);
 
 /// How often the time is persisted while a delayed message waits, so that a crash loses little of it.
 const STAMP_EVERY: Duration = Duration::from_secs(600);

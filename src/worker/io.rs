@@ -284,6 +284,8 @@ pub struct Activity {
     pub has_result: bool,
     /// Whether the reply to a call of the working epoch is expected within [`QUICK_CALL`].
     pub expects_reply: bool,
+    /// Whether addresses wait for their turn at a remote function that keeps replying.
+    pub has_backlog: bool,
     pub runnable: bool,
     /// Whether the worker needs a cut now, regardless of the pause between epochs.
     pub urgent: bool,

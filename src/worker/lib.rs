@@ -576,6 +576,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             is_deferrable: self.epochs.is_deferrable() && !self.lacks_room(),
             has_result: self.epochs.has_result(),
             expects_reply: !self.quick_calls.is_empty(),
+            has_backlog: self.remote.has_backlog(now),
             runnable: self.instances.has_runnable() && !self.must_pause(),
             urgent: self.epochs.is_full() || self.outputs.needs_cut() || is_stopping,
             delayed: self.timers.count() > 0,

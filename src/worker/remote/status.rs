@@ -1,5 +1,6 @@
 //! The status of a worker's endpoints, and of the functions there that fail for every id.
 
+use embassy_time::Instant;
 use fogfun_core::admin::{EndpointStatus, FailingFunction, MethodStatus};
 use fogfun_core::remote::url::Server;
 
@@ -72,10 +73,18 @@ impl Remote {
         batch.is_in_flight && !is_slow && !is_retry && self.breakers[function.breaker].down_since.is_none()
     }
 
-    /// The recent time per message of a remote function.
+    /// Whether addresses wait for the permits of a function whose endpoint has just replied.
+    pub(crate) fn has_backlog(&self, now: Instant) -> bool {
+        self.types.iter().any(|function| {
+            let answered = self.breakers[function.breaker].answered;
+            function.permits.waiting() > 0 && answered.is_some_and(|answered| now < answered + QUICK_CALL)
+        })
+    }
+
+    /// The recent time per message of a remote function, at its slowest process.
     pub(crate) fn per_message_us(&self, function_type: &str) -> Option<u64> {
-        let function = self.types.iter().find(|function| function.name.as_str() == function_type)?;
-        function.per_message_us.into_iter().min()
+        let processes = self.types.iter().filter(|function| function.name.as_str() == function_type);
+        processes.filter_map(|function| function.per_message_us.into_iter().min()).max()
     }
 
     /// A function counts as failing only while it has a message that failed. One that was removed from its

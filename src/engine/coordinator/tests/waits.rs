@@ -65,6 +65,13 @@ fn a_result_waits_for_no_reply() {
 }
 
 #[test]
+fn results_share_a_commit_for_five_milliseconds_while_a_function_has_a_backlog() {
+    let mut bench = Bench::new(1);
+    assert!(bench.activity(0, Activity { has_backlog: true, has_result: true, ..awaited(START) }).is_empty());
+    assert_eq!(timed(&bench.pass_until(after(400))), [(5, "cut 8".to_owned())]);
+}
+
+#[test]
 fn a_session_entry_waits_for_seconds_only_where_storage_wears() {
     for (pause, due_ms) in [(PAUSE, 10_000), (Duration::MIN, 500)] {
         let mut bench = Bench::new(1);

@@ -46,6 +46,25 @@ fn no_reply_is_expected_while_a_function_is_known_to_be_slow() {
 }
 
 #[test]
+fn a_backlog_delays_cuts_only_while_its_function_replies() {
+    let mut bench = bench(&Ear::default(), 1);
+    let mut endpoint = endpoint();
+    let has_backlog = |bench: &Bench| bench.workers[0].remote.has_backlog(bench.now);
+    call(&mut bench);
+    answer_all(&mut bench, &mut endpoint);
+    assert!(!has_backlog(&bench));
+    for id in 0..30 {
+        bench.send(&address("remote/a", &id.to_string()), "count");
+        bench.settle();
+    }
+    bench.end_call(|body| endpoint.answer(body));
+    bench.settle();
+    assert!(has_backlog(&bench));
+    bench.pass_time(Duration::from_millis(10));
+    assert!(!has_backlog(&bench));
+}
+
+#[test]
 fn a_late_cut_does_not_wait_with_a_message_that_a_slow_call_holds_up() {
     let mut bench = bench(&Ear::default(), 1);
     // The message of a call that hangs, a change elsewhere, and a message behind that call.
