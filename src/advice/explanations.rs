@@ -181,6 +181,13 @@ explain! {
             "A board's helpers do not start. `main` must reach `fogfun::run` in a second process too.";
     }
 
+    "Mend the replica":
+    "Read the log of [that replica](compute.md#replicas), and start it with the node's code and secret. The \
+     other replicas take its calls meanwhile." {
+        ReplicaDown =>
+            "A replica does not answer, runs other code, or fails calls that other replicas handle.";
+    }
+
     "Raise the limits on sizes":
     "Raise the setting that the text names, and restart the node. In a cluster, do that on every board. Or \
      delete the state, or drop the message. [Sizes](../../boards/README.md#limits-on-sizes) has the limits." {

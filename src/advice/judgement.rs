@@ -165,6 +165,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(of_endpoints(status, &clock, &stalls));
         needs.extend(programs::of_stalls(node, &clock, &stalls));
         needs.extend(of_programs(node, &stalls));
+        needs.extend(programs::of_replicas(node));
         needs.extend(of_failing(status, &clock));
         needs.extend(functions::of_lag(status));
     }

@@ -13,6 +13,7 @@ pub mod judgement;
 pub mod methods;
 pub mod metrics;
 pub mod probes;
+pub mod processes;
 pub mod referral;
 pub mod value;
 

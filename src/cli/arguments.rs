@@ -28,6 +28,7 @@ pub(super) enum Command {
     New(New),
     Dev(Dev),
     Run(Run),
+    Replica(Replica),
     Check(Check),
     Demo(Demo),
     State(State),
@@ -124,6 +125,12 @@ pub(super) struct Run {
     /// where Rust functions run: `leader` (default), on `all` boards and cores, or `auto` by their cost
     #[argh(option, default = "Mode::Leader")]
     pub(super) compute: Mode,
+    /// call the module's programs at these URLs of `replica`, comma-separated, instead of starting them
+    #[argh(option)]
+    pub(super) replicas: Option<String>,
+    /// the file with the secret of those replicas
+    #[argh(option)]
+    pub(super) replica_secret: Option<PathBuf>,
     /// serve /metrics, /healthz and /readyz on PORT (localhost only) or ADDRESS:PORT (default: off)
     #[argh(option)]
     pub(super) metrics: Option<String>,
@@ -164,6 +171,21 @@ pub(super) struct Run {
     /// be the node of `dev --dry-run`, on its temporary data
     #[argh(switch, hidden_help)]
     pub(super) for_dry_run: bool,
+}
+
+/// Run the application's programs for a node that has --replicas. Stores nothing.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "replica", example = "{command_name} --listen 0.0.0.0:8000 --secret replica.key")]
+pub(super) struct Replica {
+    /// the module file (default: the one built into this program, else module.yaml or app.py)
+    #[argh(positional)]
+    pub(super) module: Option<PathBuf>,
+    /// PORT (localhost only) or ADDRESS:PORT (default: 8000)
+    #[argh(option, default = "String::from(\"8000\")")]
+    pub(super) listen: String,
+    /// the file with the secret that a node must send; required beyond localhost
+    #[argh(option)]
+    pub(super) secret: Option<PathBuf>,
 }
 
 /// Parses a number of seconds, or a duration with its unit.

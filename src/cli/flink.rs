@@ -11,47 +11,30 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, FlinkStep, Status};
 use fogfun_core::connector::moving::GATEWAY;
 use fogfun_flink::order;
-use fogfun_module::{Application, Specification};
 use fogfun_process::clock::wall_ms;
-use fogfun_storage::files::read_small;
 
 use super::arguments::{FlinkCommand, FlinkMove, Serve};
-use super::load::{address, module_text};
+use super::load::{listen_address, module_text};
+use super::replica_options::use_replicas;
 use super::status::of_running;
 use super::words::count;
 use super::{Exit, Failure, ask, print};
 use crate::Module;
+use crate::loading::link_functions;
 
 mod files;
 mod serve;
 
 pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> {
-    let wrong = || Failure::usage(format!("--listen {}: expected PORT or ADDRESS:PORT", arguments.listen));
-    let address = address(&arguments.listen).ok_or_else(wrong)?;
+    let address = listen_address(&arguments.listen)?;
     if arguments.request_mib == 0 {
         return Err(Failure::usage("--request-mib 0: expected at least 1".to_owned()));
     }
     let (name, text) = module_text(module.embedded(), arguments.module.as_deref())?;
-    serve::serve(
-        link(module, &name, &text, &|name| std::env::var(name).ok())?,
-        address,
-        arguments.request_mib.saturating_mul(1 << 20),
-    )?;
+    let mut application = link_functions(module, &name, &text, &|name| std::env::var(name).ok())?;
+    use_replicas(&mut application, arguments.replicas.as_deref(), arguments.replica_secret.as_deref())?;
+    serve::serve(application, address, arguments.request_mib.saturating_mul(1 << 20))?;
     Ok(Exit::Done)
-}
-
-/// Reads no password of a broker, which a machine beside Flink does not have.
-fn link(
-    module: Module,
-    name: &str,
-    text: &str,
-    variable: &dyn Fn(&str) -> Option<String>,
-) -> Result<Application, Failure> {
-    let application = Specification::parse(name, text, variable)
-        .map(|specification| specification.with_zone_file(&read_small))
-        .and_then(|specification| specification.with_files_of_endpoints(&read_small))
-        .and_then(|specification| Application::link(module, specification));
-    Ok(application.map_err(|errors| errors.to_string())?)
 }
 
 pub(super) fn flink(module: Module, command: &FlinkCommand) -> Result<Exit, Failure> {

@@ -87,7 +87,7 @@ fn line_of(command: &str) -> String {
 /// The commands by task, the everyday ones first.
 const TASKS: [(&str, &[&str]); 6] = [
     ("Build an application", &["new", "dev", "check", "demo"]),
-    ("Run it", &["run", "deploy", "install", "uninstall"]),
+    ("Run it", &["run", "replica", "deploy", "install", "uninstall"]),
     ("See what it does", &["status", "logs", "why", "replay", "top", "timers", "doctor"]),
     ("Look after its data", &["state", "dlq", "messages", "snapshot"]),
     ("Add users and boards", &["passwd", "cluster"]),

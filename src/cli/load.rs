@@ -33,6 +33,7 @@ use super::describe::describe;
 use super::launch::Launch;
 use super::module_file::keep_declarations;
 use super::repair::needs_copy;
+use super::replica_options::use_replicas;
 use super::trial::try_programs;
 use super::wiring::Review;
 use super::{Exit, Failure, print, print_error, wiring};
@@ -61,6 +62,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     if is_under_dev() {
         application.specification.allow_breakpoints();
     }
+    use_replicas(&mut application, arguments.replicas.as_deref(), arguments.replica_secret.as_deref())?;
     if arguments.for_dry_run {
         dry_run::prepare(&mut application)?;
     }
@@ -276,6 +278,10 @@ fn print_next_ticks(application: &Application) {
     }
 }
 
+pub(super) fn listen_address(text: &str) -> Result<SocketAddr, Failure> {
+    address(text).ok_or_else(|| Failure::usage(format!("--listen {text}: expected PORT or ADDRESS:PORT")))
+}
+
 fn metrics_address(text: &str) -> Result<SocketAddr, Failure> {
     let wrong = || Failure::usage(format!("--metrics {text}: expected PORT or ADDRESS:PORT"));
     address(text).ok_or_else(wrong)
@@ -292,7 +298,7 @@ pub(super) fn page_address(text: &str) -> Result<Option<SocketAddr>, Failure> {
 }
 
 /// Parses `ADDRESS:PORT`, or a port on the loopback interface.
-pub(super) fn address(text: &str) -> Option<SocketAddr> {
+fn address(text: &str) -> Option<SocketAddr> {
     let on_loopback = text.parse::<u16>().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
     on_loopback.ok().or_else(|| text.parse().ok())
 }

@@ -42,11 +42,14 @@ mod passwd;
 mod repair;
 #[cfg(feature = "tools")]
 mod replay;
+mod replica;
+mod replica_options;
 #[cfg(feature = "sim")]
 mod sim;
 mod snapshot;
 mod span;
 mod state;
+mod stateless;
 mod status;
 mod temporary;
 mod terminal;
@@ -165,6 +168,7 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         #[cfg(feature = "tools")]
         Command::Dev(dev) => dev::dev(&module, &dev),
         Command::Run(run) => load::run(module, &run),
+        Command::Replica(arguments) => replica::replica(module, &arguments),
         Command::Check(check) => load::check(module, &check),
         #[cfg(feature = "tools")]
         Command::Demo(demo) => demo::demo(&demo),

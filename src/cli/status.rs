@@ -8,6 +8,7 @@ use fogfun_advice::health_check;
 use fogfun_advice::judgement::{Judgement, Need, THIS_BOARD, judge};
 use fogfun_advice::methods::only_skipping;
 use fogfun_advice::probes::{Observation, readiness};
+use fogfun_advice::processes::{of_processes, of_replicas};
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
 use fogfun_core::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, MethodStatus, Status};
 use fogfun_host::ram;
@@ -168,6 +169,8 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         ("Storage", format!("{written} written since the start")),
     ];
     rows.splice(2..2, skipped(status).iter().flat_map(|words| wrapped_row("Skipped", words)));
+    rows.extend(of_processes(node).iter().flat_map(|words| wrapped_row("Processes", words)));
+    rows.extend(of_replicas(node).map(|words| ("Replicas", words)));
     rows.extend(node.journal.as_ref().map(|journal| ("Journal", journal_words(journal))));
     rows.extend(catch_up(status).map(|words| ("Catch-up", words)));
     rows.extend(super::listener::rows(status));

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fogfun_advice::judgement::{Judgement, judge};
+use fogfun_advice::processes::{Server, servers};
 use fogfun_advice::referral;
 use fogfun_core::admin::{AdminRequest, FunctionStatus, Status};
 use fogfun_process::clock::wall_ms;
@@ -83,6 +84,9 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
         lines.push(fit("No function has been called yet.", width));
     }
     lines.push(String::new());
+    for Server { name, state } in servers(&status.node) {
+        lines.push(fit(&format!("`{name}` {state}"), width));
+    }
     let end = if can_draw() { " · q quits" } else { "" };
     let waiting = format!("{} pending{end}", count(now.timers, "timer"));
     lines.push(paint(&fit(&waiting, width), FAINT, colour));

@@ -64,7 +64,7 @@ pub(crate) fn with_programs_in<T, E: From<PathError>>(
     let programs = Programs::start(application, sockets, &executor, inbox);
     let endpoints = application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
     let client =
-        HttpClient::new(endpoints, &executor, Arc::default()).with_module(application, programs.clone());
+        HttpClient::new(endpoints, &executor, Arc::clone(inbox)).with_module(application, programs.clone());
 
     // `work` drops the client, because a program may wait for its open connections before it ends.
     let outcome = work(&executor, &programs, client);

@@ -2,7 +2,7 @@
 //! responses.
 //!
 //! `server` handles incoming records, `egress` sends results, and `client` calls functions in other
-//! processes. The host does the I/O.
+//! processes. `replicas` spreads those calls over several machines. The host does the I/O.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 
@@ -22,6 +22,7 @@ pub mod connector;
 pub mod egress;
 #[cfg(feature = "connectors")]
 pub mod reader;
+pub mod replicas;
 pub mod server;
 
 /// A request's or an answer's body, in one piece.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use fogfun_module::{Application, BoardProfile, Module, Specification};
 use fogfun_mqtt::config::IDENTITY;
+use fogfun_process::cores;
 use fogfun_storage::files::read_small;
 
 pub(crate) fn link(
@@ -30,6 +31,20 @@ pub(crate) fn link(
     Application::link(module, specification).map_err(|errors| errors.to_string())
 }
 
+/// Loads a module only to call its functions. It reads no password of a broker, which the machine may lack.
+pub(crate) fn link_functions(
+    module: Module,
+    name: &str,
+    text: &str,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Application, String> {
+    let application = Specification::parse(name, text, variable)
+        .map(|specification| specification.with_cores(cores()).with_zone_file(&read_small))
+        .and_then(|specification| specification.with_files_of_endpoints(&read_small))
+        .and_then(|specification| Application::link(module, specification));
+    application.map_err(|errors| errors.to_string())
+}
+
 pub(crate) fn specification(name: &str, text: &str, board: &BoardProfile) -> Result<Specification, String> {
     specification_in(&|name| std::env::var(name).ok(), name, text, board)
 }
@@ -42,7 +57,7 @@ pub(crate) fn specification_in(
 ) -> Result<Specification, String> {
     let specification = Specification::parse(name, text, environment)
         .and_then(|specification| specification.with_board(board))
-        .map(|specification| specification.with_zone_file(&read_small))
+        .map(|specification| specification.with_cores(cores()).with_zone_file(&read_small))
         .and_then(|specification| specification.with_files(&read_small));
     specification.map_err(|errors| errors.to_string())
 }

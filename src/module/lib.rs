@@ -24,6 +24,7 @@ mod endpoint;
 mod hardware;
 mod kinds;
 mod plug_in;
+mod programs;
 mod protocols;
 mod renew;
 mod specification;

@@ -77,6 +77,7 @@ impl Specification {
         module.check_client_ids(&mut report);
         module.check_ports(&mut report);
         module.check_endpoints(&mut report);
+        module.check_processes(&mut report);
         let declared = module.declared();
         for protocol in PROTOCOLS {
             protocol.check(&declared, &mut report);

@@ -61,3 +61,8 @@ pub fn page_bytes() -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("KernelPageSize:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib * 1024)
 }
+
+/// The cores that this process may use.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}

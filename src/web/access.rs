@@ -8,6 +8,7 @@
 
 use std::net::IpAddr;
 
+use fogfun_core::value::credentials::is_same;
 use fogfun_http::server::request::Refusal;
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 use hyper::{StatusCode, Uri};
@@ -73,12 +74,6 @@ fn is_ours(host: &str, board: &str) -> bool {
         || name == "localhost"
         || !own.is_empty()
             && (name == own || behind(own.split('.').next().unwrap_or_default()).is_some_and(is_at_home))
-}
-
-/// Compares in constant time.
-pub(crate) fn is_same(one: &[u8], other: &[u8]) -> bool {
-    one.len() == other.len()
-        && one.iter().zip(other).fold(0, |found, (one, other)| found | (one ^ other)) == 0
 }
 
 #[cfg(test)]

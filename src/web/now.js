@@ -128,7 +128,7 @@ function waits(page) {
         schedules.length > 0 && [h("h2", "Schedules"), h("table.timers.schedules", h("tbody", schedules.map(tick)))]);
 }
 
-const board = ({ board: name, started_ms: started, version, card, memory, commit }) => h("div",
+const board = ({ board: name, started_ms: started, version, card, memory, commit, processes }) => h("div",
     h("h2", `This board, ${name}`),
     h("div.facts",
         h("p", card.bytes_a_day == null ? `Wrote ${bytes(card.bytes_written)} to disk ` : `Disk writes ${(card.bytes_a_day / 1e9).toFixed(2)} GB a day `,
@@ -136,6 +136,7 @@ const board = ({ board: name, started_ms: started, version, card, memory, commit
         h("p", `Holds ${bytes(memory.used_bytes)} of data in memory `, h("span.soft", `limit ${bytes(memory.max_bytes)}`)),
         commit.median_ms != null && h("p", `Messages are stored in ${number(commit.median_ms)} ms `,
             h("span.soft", `${number(commit.longest_ms)} ms at worst`)),
+        processes?.map(({ name, state }) => h("p", h("code", name), " ", h("span.soft", state))),
         h("p", `Running for ${span(boardTime() - started)} `, h("span.soft", `FogFun ${version}`))));
 
 /** Ten years: any disk is replaced earlier for other reasons. */

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use fogfun_advice::judgement::{Judgement, judge};
+use fogfun_advice::processes::servers;
 use fogfun_core::admin::BUCKET_BOUNDS_US;
 use fogfun_core::admin::Histogram;
 use fogfun_core::admin::wording::with_data;
@@ -131,6 +132,7 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
             "max_bytes": status.sum(|worker| worker.memory_bytes_max),
         },
         "commit": commit(&latency),
+        "processes": servers(&status.node),
     })
 }
 

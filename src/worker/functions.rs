@@ -29,7 +29,7 @@ pub(crate) struct Functions {
     flows: Flows,
 }
 
-/// The stable index of a remote function.
+/// The stable index of a remote function at one of its processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteIndex(pub(crate) usize);
 

@@ -101,7 +101,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn call(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) -> Called {
         let page_bytes = self.account.page_bytes();
         let Self { instances, functions, storage, notes, config, remote, offload, journal, .. } = self;
-        let Instance { address, mailbox, states, hash, function, .. } = instances.at(index);
+        let Instance { address, mailbox, states, hash, function, group, .. } = instances.at(index);
         let address = &*address;
         let hash = *hash;
         if let Err(error) = mailbox.first(address, storage.base(), page_bytes) {
@@ -133,7 +133,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 let Some(function) = made else { return Called::Unbound };
                 (&mut **function as &mut dyn StatefulFunction, true)
             }
-            Bound::Remote(remote) => return Called::Remote(remote),
+            Bound::Remote(first) => return Called::Remote(remote.at_process(first, *group)),
             Bound::Nowhere => return Called::Unbound,
         };
         let message_hash = envelope_hash(&waiting.envelope);

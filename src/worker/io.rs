@@ -10,6 +10,7 @@ use fogfun_core::connector::io::{ConnectorInput, Hold, IdPage, IdQuery, Notice, 
 use fogfun_core::connector::moving::{Query, Report};
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
+use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::migration::{FormerName, Stage};
 pub use fogfun_core::value::key_group::WorkerIndex;
@@ -68,8 +69,8 @@ pub enum Broadcast {
     Downtime(Duration),
     /// News for every connector.
     Notice(Notice),
-    /// This endpoint has just started to serve, so addresses that are backing off may retry at once.
-    Serving(EndpointIndex),
+    /// This process of an endpoint has just started to serve, so its addresses may retry at once.
+    Serving(EndpointIndex, ProcessIndex),
     /// `dev` replaces all programs by new versions, which may declare other states.
     Reloaded,
     /// Every member of the cluster has this board's module, so its renames may begin.

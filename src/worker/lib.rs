@@ -385,8 +385,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             WorkerInput::Broadcast(Broadcast::Downtime(time)) => self.learn_downtime(now, time),
             WorkerInput::Broadcast(Broadcast::Notice(notice)) => self.handle_notice(now, notice),
-            WorkerInput::Broadcast(Broadcast::Serving(endpoint)) => {
-                self.remote.hasten(now, endpoint, &mut self.instances)
+            WorkerInput::Broadcast(Broadcast::Serving(endpoint, process)) => {
+                self.remote.hasten(now, endpoint, process, &mut self.instances)
             }
             WorkerInput::Broadcast(Broadcast::Reloaded) => self.remote.outdate_specs(),
             WorkerInput::Broadcast(Broadcast::Sizes(sizes)) => self.change_sizes(sizes),

@@ -18,6 +18,7 @@
 //!   waiting.
 //! - While a type's states are unknown, one address calls and the others are held briefly. If that call
 //!   fails, another address takes over.
+//! - Each process of a program has its own breaker, permits and blame, so it holds up no id of another.
 //! - A *probe* is a request without messages. An SDK answers it without running the function.
 //! - A reply is scheduled like an invocation, so a full epoch delays it.
 //! - If the operator changes a state during a call, the reply is discarded and the call is repeated.
@@ -38,12 +39,14 @@ use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::{Extension, Stop};
 use fogfun_core::remote::health::Health;
 use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::request::Recipient;
 use fogfun_core::remote::size::{BatchSize, Split};
 use fogfun_core::remote::specs::Specs;
 use fogfun_core::remote::url::Url;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
+use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
 use methods::{Methods, SkippedRecord};
 
@@ -78,10 +81,12 @@ pub(crate) struct Remote {
     delay_check: Option<Instant>,
 }
 
+/// A function type at one process. Those of the same type are adjacent.
 struct RemoteType {
     name: TypeName,
     config: Arc<EndpointConfig>,
     endpoint: EndpointIndex,
+    process: ProcessIndex,
     extension: Extension,
     breaker: usize,
     specs: Specs,
@@ -96,7 +101,7 @@ struct RemoteType {
     per_message_us: [u64; 2],
     health: Health,
     methods: Methods,
-    /// When the function's program last began to serve.
+    /// When the function's process last began to serve.
     serving_since: Instant,
     last_error: Option<String>,
 }
@@ -191,7 +196,8 @@ impl Remote {
         }
     }
 
-    /// Registers a remote type. Returns `None` if its name yields no valid URL.
+    /// Registers a remote type. Returns its index at the first process, or `None` if its name yields no valid
+    /// URL.
     pub(crate) fn add(
         &mut self,
         function_type: &TypeName,
@@ -200,28 +206,37 @@ impl Remote {
         workers: usize,
     ) -> Option<RemoteIndex> {
         let config = application.endpoint(endpoint)?;
-        let url = config.url.url(function_type)?;
-        let breaker = self.breaker_of(url, &config, workers);
-        let index = RemoteIndex(self.types.len());
-        self.types.push(RemoteType {
-            permits: Permits::new(self.breakers[breaker].permits),
-            size: BatchSize::new(config.batch.invocations_max),
-            extension: Recipient::of(&config).extension(application.named_zone().as_ref()),
-            config,
-            endpoint,
-            breaker,
-            specs: Specs::default(),
-            learning: Learning::Unknown,
-            held: VecDeque::new(),
-            reply_growth: ReplyGrowth::default(),
-            per_message_us: [0; 2],
-            health: Health::default(),
-            methods: Methods::default(),
-            serving_since: Instant::MIN,
-            name: function_type.clone(),
-            last_error: None,
-        });
-        Some(index)
+        let first = RemoteIndex(self.types.len());
+        for process in (0..config.url.processes()).map(ProcessIndex) {
+            let url = config.url.url_at(process, function_type)?;
+            let breaker = self.breaker_of(url, &config, workers);
+            self.types.push(RemoteType {
+                permits: Permits::new(self.breakers[breaker].permits),
+                size: BatchSize::new(config.batch.invocations_max),
+                extension: Recipient::of(&config).extension(application.named_zone().as_ref()),
+                config: Arc::clone(&config),
+                endpoint,
+                process,
+                breaker,
+                specs: Specs::default(),
+                learning: Learning::Unknown,
+                held: VecDeque::new(),
+                reply_growth: ReplyGrowth::default(),
+                per_message_us: [0; 2],
+                health: Health::default(),
+                methods: Methods::default(),
+                serving_since: Instant::MIN,
+                name: function_type.clone(),
+                last_error: None,
+            });
+        }
+        Some(first)
+    }
+
+    /// Returns the index of a type at the process that serves this key group.
+    pub(crate) fn at_process(&self, first: RemoteIndex, group: KeyGroup) -> RemoteIndex {
+        let process = ProcessIndex::of(group, self.types[first.0].config.url.processes());
+        RemoteIndex(first.0 + process.0)
     }
 
     fn breaker_of(&mut self, url: Arc<Url>, config: &EndpointConfig, workers: usize) -> usize {

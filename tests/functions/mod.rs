@@ -3,6 +3,7 @@
 mod agreement;
 mod classes;
 mod clocks;
+mod cores;
 mod demo;
 mod dev;
 mod endpoints;
@@ -17,6 +18,7 @@ mod recipes;
 mod records;
 mod renamed;
 mod replay;
+mod replicas;
 mod rollout;
 mod schedules;
 mod sdks;

@@ -105,7 +105,7 @@ pub(super) fn of_lag(status: &Status) -> Vec<Need> {
     }
     let need = |(name, (seconds, messages))| {
         let text = format!("{name} is behind: its {messages} waiting messages will take about {seconds} s");
-        let advice = "Nothing is lost, but its results and timers are late. If this lasts, make the function faster, or send it less.";
+        let advice = "Nothing is lost, but its results and timers are late. If this lasts, make the function faster, send it less, or give its program more `processes`.";
         (seconds >= LAG_SECONDS_MAX)
             .then(|| Need::new(AlarmKind::FunctionBehind, text, advice).with_command("fogfun top"))
     };

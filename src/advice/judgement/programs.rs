@@ -1,4 +1,6 @@
-//! Problems of the programs that the node starts to serve functions.
+//! Problems of the programs that serve functions, and of their replicas.
+
+use std::collections::BTreeMap;
 
 use fogfun_core::admin::sentences::cause_and_remedy;
 use fogfun_core::admin::status::{HostStatus, ProgramStatus};
@@ -14,6 +16,22 @@ pub(super) fn of_programs(node: &HostStatus, stalls: &[Stall<'_>]) -> Vec<Need> 
         Some(Need { halts, ..ProgramFault::of(program)?.need(program) })
     };
     node.programs.iter().filter_map(need).collect()
+}
+
+/// Returns one need per trouble of replicas, however many have it.
+pub(super) fn of_replicas(node: &HostStatus) -> Vec<Need> {
+    let mut urls = BTreeMap::<&str, Vec<&str>>::new();
+    for replica in node.replicas.iter().filter(|replica| replica.trouble_ms >= GRACE_MS) {
+        if let Some(trouble) = &replica.trouble {
+            urls.entry(trouble).or_default().push(&replica.url);
+        }
+    }
+    let need = |(trouble, urls): (&str, Vec<&str>)| {
+        let text = because(format!("The node leaves out the replica at {}", urls.join(", ")), trouble);
+        let advice = "Nothing is lost. Read that replica's log, and start it with the node's code and secret. During an update this is normal.";
+        Need::new(AlarmKind::ReplicaDown, text, advice)
+    };
+    urls.into_iter().map(need).collect()
 }
 
 /// Returns one need per stall that no fault of its program explains.

@@ -17,6 +17,12 @@ pub(crate) struct Serve {
     /// the size of a request in MiB; all together may have four times as much (default: 64)
     #[argh(option, default = "64")]
     pub(crate) request_mib: usize,
+    /// call the module's programs at these URLs of `replica`, comma-separated, instead of starting them
+    #[argh(option)]
+    pub(crate) replicas: Option<String>,
+    /// the file with the secret of those replicas
+    #[argh(option)]
+    pub(crate) replica_secret: Option<PathBuf>,
 }
 
 /// Move the application, with its state and timers, to Flink StateFun.

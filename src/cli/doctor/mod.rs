@@ -4,6 +4,7 @@ mod accept;
 mod advice;
 mod examine;
 mod judge;
+mod processes;
 mod writes;
 
 use std::path::Path;
@@ -17,8 +18,8 @@ use fogfun_host::drivers::DRIVERS;
 use fogfun_host::node::start;
 use fogfun_host::sensors;
 use fogfun_module::{BoardProfile, Specification};
-use fogfun_process::clock;
 use fogfun_process::platform::platform;
+use fogfun_process::{clock, cores};
 use fogfun_store::io::WITHOUT_LOG;
 
 use super::arguments::Doctor;
@@ -115,6 +116,7 @@ fn examine_node(
     findings.extend(base);
     if let Some(status) = running.and_then(|answer| Status::decode(answer).ok()) {
         findings.extend(advice::compute(&status));
+        findings.extend(processes::finding(&status, cores()));
         findings.extend(writes::finding(&status.node));
         findings.extend(listener::findings(&status));
     }

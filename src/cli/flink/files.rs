@@ -16,13 +16,14 @@ use fogfun_process::clock::wall_ms;
 use fogfun_process::platform::platform;
 use fogfun_storage::files::read_small_text;
 
-use super::{active, gateway, link};
+use super::{active, gateway};
 use crate::Module;
 use crate::cli::arguments::FlinkFiles;
 use crate::cli::data::with_data;
 use crate::cli::launch::{Launch, as_node};
 use crate::cli::load::{is_this_machine, run_of_node};
 use crate::cli::{Exit, Failure, print};
+use crate::loading::link_functions;
 use crate::loading::module_file::ModuleFile;
 
 pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Failure> {
@@ -110,7 +111,7 @@ impl<'a> Source<'a> {
         let file = ModuleFile::read(module.embedded(), self.path.as_deref())?;
         let wiring = if self.launch.is_some() { file.recall(self.data)? } else { file.ask()? };
         let (name, text) = file.with(&wiring);
-        Ok(link(module, &name, &text, &variable)?.deployment()?)
+        Ok(link_functions(module, &name, &text, &variable)?.deployment()?)
     }
 
     /// Returns each file's name and text.

@@ -3,56 +3,43 @@
 //! The path of a request ends with the difference between Unix time and runtime time, in milliseconds.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::server;
-use fogfun_flink::UnfitForFlink;
 use fogfun_flink::serve::{Endpoint, Exchange, Next};
 use fogfun_host::event::Event;
 use fogfun_host::http::client::HttpClient;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use fogfun_host::operator::alarms::Alarms;
 use fogfun_http::server::answer;
 use fogfun_http::server::request::{Refusal, refuse_pages};
 use fogfun_module::Application;
+use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::notify::Supervisor;
-use fogfun_process::{clock, signals};
-use fogfun_storage::files::PathError;
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
+use smol::Timer;
 use smol::lock::Semaphore;
-use smol::{Async, Timer};
 
 use crate::cli::trial::with_programs;
+use crate::cli::{Failure, stateless};
 
 /// Serves until SIGTERM or SIGINT. Flink repeats the requests that are under way then.
 pub(crate) fn serve(
     application: Application,
     address: SocketAddr,
     request_bytes_max: usize,
-) -> Result<(), ServeError> {
+) -> Result<(), Failure> {
     let application = Arc::new(application);
     let inbox = Arc::<Inbox<Event>>::default();
     let endpoint = RefCell::new(application.flink_endpoint()?);
-    let listener = Async::<TcpListener>::bind(address);
-    let listener = listener.map_err(|source| ServeError::Listen { address, source })?;
-    let address = listener.get_ref().local_addr().unwrap_or(address);
+    let listener = stateless::listen(address)?;
     let pools =
         application.endpoints.iter().map(|it| Semaphore::new(it.transport.pool_size.into())).collect();
     with_programs(&application, &inbox, |executor, _, client| {
-        let supervisor = Supervisor::from_environment();
-        let stopped = Arc::clone(&inbox);
-        signals::watch(executor, move || stopped.push(Event::Stop), &supervisor, None)
-            .map_err(ServeError::Signals)?;
         let bodies_bytes_max = request_bytes_max.saturating_mul(4);
         let server =
             HttpServer::with_bodies(CONNECTIONS_MAX, RequestsPerConnection::Many, bodies_bytes_max, &inbox);
@@ -71,32 +58,9 @@ pub(crate) fn serve(
             };
             response.map(ResponseBody::Whole)
         };
-        let _listening = server.serve("serve", listener, executor, handler);
-        log::info!("serving the functions at http://{address}");
-        supervisor.ready();
-        smol::block_on(executor.run(log_until_stop(&inbox)));
-        Ok(())
+        stateless::announce(&listener);
+        stateless::run(executor, &inbox, async { Ok(server.serve("serve", listener, executor, handler)) })
     })
-}
-
-async fn log_until_stop(inbox: &Inbox<Event>) {
-    let mut alarms = Alarms::default();
-    let mut events = VecDeque::new();
-    loop {
-        poll_fn(|context| if inbox.is_ready(context.waker()) { Poll::Ready(()) } else { Poll::Pending })
-            .await;
-        inbox.take(&mut events);
-        alarms.handle_timeout(clock::now()).iter().for_each(|line| log::warn!("{line}"));
-        for event in events.drain(..) {
-            match event {
-                Event::Stop => return,
-                Event::Alarm { kind, text } if alarms.count_event(clock::now(), kind, &text) => {
-                    log::warn!("{kind}: {text}");
-                }
-                _ => {}
-            }
-        }
-    }
 }
 
 struct Shared {
@@ -159,16 +123,3 @@ impl Shared {
 
 /// Flink keeps 16 connections per function type and task. Chosen: half of the usual limit of open files.
 const CONNECTIONS_MAX: usize = 512;
-
-/// Why `serve` does not start.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ServeError {
-    #[error(transparent)]
-    Application(#[from] UnfitForFlink),
-    #[error("cannot listen at {address}: {source}; see `--listen`")]
-    Listen { address: SocketAddr, source: io::Error },
-    #[error(transparent)]
-    Sockets(#[from] PathError),
-    #[error("cannot handle signals: {0}")]
-    Signals(#[source] io::Error),
-}

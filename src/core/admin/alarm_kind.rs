@@ -66,6 +66,7 @@ catalogue! {
         ProgramFailing = "program-failing",
         ProgramHung = "program-hung",
         ProgramSilent = "program-silent",
+        ReplicaDown = "replica-down",
         HelperEnded = "helper-ended",
         HelperFailed = "helper-failed",
         DeadLetter = "dead-letter",

@@ -22,6 +22,7 @@ pub use migration::{
 };
 pub use platform::Platform;
 pub use read::LineError;
+pub use replicas::ReplicaStatus;
 pub use schedules::ScheduleStatus;
 use serde::{Deserialize, Serialize};
 pub use states::{ClockState, ConnectionStatus, FlinkStep, FullGroup, IntakeLimit, ProgramState};
@@ -52,6 +53,7 @@ mod migration;
 mod platform;
 mod read;
 pub mod reasons;
+mod replicas;
 mod schedules;
 pub mod sentences;
 mod states;

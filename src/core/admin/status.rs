@@ -183,6 +183,8 @@ pub struct HostStatus {
     pub shut_out: Option<ShutOut>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub programs: Vec<ProgramStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replicas: Vec<super::ReplicaStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalStatus>,
     /// Counts of alarms by kind.
@@ -275,12 +277,16 @@ pub struct FormerSessionStatus {
     pub last_error: String,
 }
 
-/// A program that the node starts to serve functions.
+/// A process that the node starts to serve functions.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct ProgramStatus {
+    /// The command, followed by a number such as `#2` if the program has several processes.
     pub program: String,
     pub state: ProgramState,
+    /// The share of one core that the process has used in the last seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpu_percent: Option<u64>,
     /// Time in this state.
     pub for_ms: Option<u64>,
     pub starts: u64,

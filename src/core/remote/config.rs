@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::program::Program;
+use super::program::{Process, ProcessIndex, Program};
 use super::url::{Server, Url, UrlError};
 use crate::limits::{MEMORY_SETTING, SizeLimits};
-use crate::value::TypeName;
 use crate::value::credentials::{Secret, TlsFiles};
+use crate::value::key_group::KeyGroup;
+use crate::value::{Address, TypeName};
 
 /// An endpoint, which serves function types at one shared URL or at one URL each.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +25,14 @@ pub struct EndpointConfig {
 
 impl EndpointConfig {
     pub fn is_program(&self) -> bool {
-        matches!(self.url, UrlTemplate::Program(_))
+        self.program().is_some()
+    }
+
+    pub fn program(&self) -> Option<&Arc<Program>> {
+        match &self.url {
+            UrlTemplate::Program(program) => Some(program),
+            UrlTemplate::Text(_) => None,
+        }
     }
 
     /// The limit of a reply, and of all states of an id, in bytes.
@@ -72,15 +80,34 @@ impl UrlTemplate {
         server("a").filter(|one| Some(one) == server("b").as_ref())
     }
 
-    /// Returns the URL for this type, or `None` if its name has characters that are invalid in a URL.
+    /// The number of processes among which the ids are divided. A URL counts as one.
+    pub fn processes(&self) -> usize {
+        match self {
+            Self::Text(_) => 1,
+            Self::Program(program) => program.processes,
+        }
+    }
+
+    /// Returns the URL for this type, or `None` if its name has characters that are invalid in a URL. Of a
+    /// program, it is that of the first process.
     pub fn url(&self, function_type: &TypeName) -> Option<Arc<Url>> {
+        self.url_at(ProcessIndex(0), function_type)
+    }
+
+    /// Like [`url`](Self::url), for the process that serves this address.
+    pub fn url_for(&self, address: &Address) -> Option<Arc<Url>> {
+        let process = ProcessIndex::of(KeyGroup::of(address.id()), self.processes());
+        self.url_at(process, address.function_type())
+    }
+
+    /// Like [`url`](Self::url), for the process with this index.
+    pub fn url_at(&self, index: ProcessIndex, function_type: &TypeName) -> Option<Arc<Url>> {
         match self {
             Self::Text(text) => {
                 Url::parse(&text.replace(PLACEHOLDER, function_type.name())).ok().map(Arc::new)
             }
             Self::Program(program) => {
-                let server = Server::Program(Arc::clone(program));
-                Some(Arc::new(Url { tls: false, server, path: "/".to_owned() }))
+                Some(Arc::new(Url::of_process(Process { program: Arc::clone(program), index })))
             }
         }
     }

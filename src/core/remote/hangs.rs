@@ -12,7 +12,9 @@
 //! while other calls go on. If the program had stopped answering, all calls that its replacement interrupts
 //! become suspects. A harmless message is therefore blamed only if a new bad one arrives during its call.
 //!
-//! A program serves all workers, so the shell keeps one [`Hangs`] for each program.
+//! The retry of a call to a replica may go to another one, so a replica replaces its process at each timeout.
+//!
+//! A process serves all workers, so the shell keeps one [`Hangs`] for each process.
 
 use embassy_time::{Duration, Instant};
 
@@ -20,6 +22,7 @@ use super::call::{CallFailure, Trial};
 
 #[derive(Default, Debug)]
 pub struct Hangs {
+    is_of_replica: bool,
     answered: Option<Instant>,
     /// When the first call since the last answer got no connection from the current process.
     refused: Option<Instant>,
@@ -49,6 +52,10 @@ pub enum Finding {
 }
 
 impl Hangs {
+    pub fn of_replica() -> Self {
+        Self { is_of_replica: true, ..Self::default() }
+    }
+
     pub fn on_start(&mut self) {
         self.refused = None;
         self.has_abandoned = false;
@@ -74,6 +81,7 @@ impl Hangs {
             Some(CallFailure::TimedOut | CallFailure::Hung) => {
                 self.has_abandoned = true;
                 match sent.trial {
+                    Trial::Ordinary | Trial::Suspects if self.is_of_replica => Finding::ProgramHangs,
                     Trial::Ordinary | Trial::Suspects => Finding::Nothing,
                     Trial::Suspect if sent.is_fair => Finding::MessageHangs,
                     Trial::Suspect | Trial::Probe => Finding::ProgramHangs,
@@ -120,6 +128,12 @@ mod tests {
         assert_eq!(hangs.in_a_row(), 2);
         call(&mut hangs, now, Trial::Probe, None);
         assert_eq!(hangs.in_a_row(), 0);
+    }
+
+    #[test]
+    fn a_replica_keeps_no_process_in_which_a_call_has_timed_out() {
+        let mut hangs = Hangs::of_replica();
+        assert_eq!(call(&mut hangs, Instant::MIN, Trial::Ordinary, LATE), Finding::ProgramHangs);
     }
 
     #[test]

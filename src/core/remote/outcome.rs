@@ -101,7 +101,7 @@ fn excerpt(body: &[u8]) -> String {
 }
 
 /// Returns the printable start of `bytes` as one line, with whitespace collapsed.
-pub(super) fn printable(bytes: &[u8]) -> String {
+pub fn printable(bytes: &[u8]) -> String {
     // A character has at most four bytes, so this prefix is enough.
     let begin = bytes.get(..4 * EXCERPT_CHARS).unwrap_or(bytes);
     let text = String::from_utf8_lossy(begin);

@@ -2,9 +2,8 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use super::program::Program;
+use super::program::Process;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Url {
@@ -25,8 +24,8 @@ pub enum Server {
     /// A UNIX socket (`http+unix`, `https+unix`). Its path ends with the URL's first element that ends in
     /// `.sock`.
     Unix { path: PathBuf },
-    /// The socket of a program that the node starts. The shell chooses its path.
-    Program(Arc<Program>),
+    /// The socket of a process that the node starts. The shell chooses its path.
+    Program(Process),
 }
 
 impl Url {
@@ -47,6 +46,10 @@ impl Url {
             return Err(UrlError::Fragment);
         }
         if is_unix { Self::parse_unix(tls, rest) } else { Self::parse_tcp(tls, rest) }
+    }
+
+    pub fn of_process(process: Process) -> Self {
+        Self { tls: false, server: Server::Program(process), path: "/".to_owned() }
     }
 
     fn parse_unix(tls: bool, rest: &str) -> Result<Self, UrlError> {
@@ -105,7 +108,7 @@ impl fmt::Display for Url {
         match &self.server {
             Server::Tcp { .. } => write!(f, "{scheme}://{}{}", self.host_header(), self.path),
             Server::Unix { path } => write!(f, "{scheme}+unix://{}{}", path.display(), self.path),
-            Server::Program(program) => write!(f, "`{program}`"),
+            Server::Program(process) => write!(f, "`{process}`"),
         }
     }
 }

@@ -36,6 +36,12 @@ impl std::fmt::Debug for Secret {
     }
 }
 
+/// Compares two secrets in constant time.
+pub fn is_same(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len()
+        && one.iter().zip(other).fold(0, |found, (one, other)| found | (one ^ other)) == 0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

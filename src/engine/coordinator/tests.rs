@@ -141,7 +141,7 @@ fn name(output: &CoordinatorOutput) -> String {
         CoordinatorOutput::Broadcast(
             Broadcast::GiveWay(..)
             | Broadcast::Notice(_)
-            | Broadcast::Serving(_)
+            | Broadcast::Serving(..)
             | Broadcast::Reloaded
             | Broadcast::NameChecked(..)
             | Broadcast::Sizes(_)

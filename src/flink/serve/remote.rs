@@ -199,7 +199,7 @@ impl Remote {
             _ if self.is_suspect => Trial::Suspect,
             _ => Trial::Ordinary,
         };
-        match self.config.url.url(batch.address.function_type()) {
+        match self.config.url.url_for(&batch.address) {
             Some(url) => Next::Call(Call {
                 number: CallNumber(0),
                 endpoint: self.endpoint,
@@ -218,7 +218,7 @@ impl Remote {
         let body =
             fogfun_core::remote::request::encode_request(&witness, std::iter::empty(), std::iter::empty());
         self.asked = Asked::Probe(count, why);
-        let url = self.config.url.url(witness.function_type())?;
+        let url = self.config.url.url_for(&witness)?;
         Some(Next::Call(Call {
             number: CallNumber(0),
             endpoint: self.endpoint,

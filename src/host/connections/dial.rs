@@ -47,7 +47,7 @@ pub(crate) async fn unix(path: &Path) -> io::Result<Async<TcpStream>> {
     Async::new(TcpStream::from(OwnedFd::from(socket.into_inner()?)))
 }
 
-pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = host.parse() {
         return Ok(vec![SocketAddr::new(address, port)]);
     }

@@ -37,7 +37,7 @@ impl NameChecks {
 
     /// A program that begins to serve may run a changed file.
     pub(super) fn on_broadcast(&self, broadcast: Broadcast) {
-        if matches!(broadcast, Broadcast::Serving(_)) {
+        if matches!(broadcast, Broadcast::Serving(..)) {
             let _already_pending = self.wake.try_send(());
         }
     }

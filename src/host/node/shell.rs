@@ -465,7 +465,7 @@ impl Shell {
             }
             Event::Deliver(delivery) => {
                 match delivery {
-                    Delivery::EveryWorker(Broadcast::Serving(_)) => self.alarms.on_serving(),
+                    Delivery::EveryWorker(Broadcast::Serving(..)) => self.alarms.on_serving(),
                     Delivery::EveryWorker(Broadcast::Reloaded) => self.alarms.on_reload(),
                     _ => {}
                 }

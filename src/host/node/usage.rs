@@ -106,7 +106,7 @@ impl Usage {
         self.name_checks.on_broadcast(broadcast);
         let is_outdated = match broadcast {
             Broadcast::Reloaded => true,
-            Broadcast::Serving(_) => self.findings.depend_on_program.get(),
+            Broadcast::Serving(..) => self.findings.depend_on_program.get(),
             _ => false,
         };
         if is_outdated {

@@ -11,7 +11,7 @@ use fogfun_core::backoff::ticks;
 use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, Trial};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::hangs::Finding;
-use fogfun_core::remote::program::Program;
+use fogfun_core::remote::program::Process;
 use fogfun_http::client::Failure;
 use fogfun_process::clock;
 use smol::Timer;
@@ -27,14 +27,14 @@ impl Programs {
     /// Repeats it if the node replaces or reloads the program meanwhile, so that no message is blamed.
     pub async fn call(
         &self,
-        program: &Program,
+        process: &Process,
         call: &Call,
         transport: &Transport,
         over_http: impl AsyncFn() -> Result<CallOutcome, Failure>,
     ) -> Result<CallOutcome, Failure> {
-        let running = self.find(program);
+        let running = self.find(process);
+        let _counted = Rc::clone(&running.calls);
         let trial = call.trial;
-        let is_serving = || matches!(*running.state.borrow(), State::Serving { .. });
         let mut is_suspect = matches!(trial, Trial::Suspect | Trial::Suspects);
         let mut turn = None;
         let mut waiter = None;
@@ -45,9 +45,9 @@ impl Programs {
                 drop(waiter.take());
                 turn = Some(running.suspects_turn.lock().await);
             }
-            if !is_serving() || running.broken_start.get() == Some(running.starts.get()) {
+            if !running.is_serving() || running.broken_start.get() == Some(running.starts.get()) {
                 waiter = (!is_suspect).then(|| Rc::clone(&running.waiters));
-                let connected = self.connect(program, transport.connect.min(transport.call)).await;
+                let connected = self.connect(process, transport.connect.min(transport.call)).await;
                 connected.map_err(|error| Failure::new(CallFailure::Unreachable, error.to_string()))?;
             }
             if is_suspect && running.lets_waiters_go_first(transport) {
@@ -105,13 +105,15 @@ impl Programs {
             if result.is_ok() && trial != Trial::Probe {
                 running.restarts.borrow_mut().on_answer();
             }
-            if start != running.starts.get() || !is_serving() {
+            if start != running.starts.get() || !running.is_serving() {
                 return result;
             }
             let failure = result.as_ref().err().map(|failure| failure.kind);
             let finding = running.hangs.borrow_mut().judge(clock::now(), sent, failure);
             let Err(failure) = result else {
-                running.output.borrow_mut().on_answer(Instant::now());
+                let now = Instant::now();
+                running.output.borrow_mut().on_answer(now);
+                running.load.borrow_mut().sample(now);
                 return result;
             };
             if finding != Finding::Nothing {

@@ -1,15 +1,15 @@
 //! Fingerprints of the code that a node runs.
 //!
 //! Boards compare the narrow ones of [`of_programs`], because their folders may differ in other files. A node
-//! compares the wide one of [`of_application`] with those of its own earlier starts.
+//! compares the wide one of [`of_application`] with those of its own earlier starts. A replica compares that
+//! of [`of_code`] with the node's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::program::Program;
-use fogfun_module::Application;
+use fogfun_module::{Application, Specification};
 use fogfun_storage::files::hash;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -30,6 +30,35 @@ pub(super) fn of_application(program: &Program) -> u64 {
     sum
 }
 
+/// Covers the programs' commands and all code in their folder except tests, but no settings and no data.
+pub fn of_code(module: &Specification) -> u64 {
+    let mut listing = String::new();
+    for (index, endpoint) in module.endpoints.iter().enumerate() {
+        let Some(program) = endpoint.program() else { continue };
+        listing += &format!("\0{index} {program}");
+        for (name, hash) in of_program(program) {
+            listing += &format!("\0{name} {hash}");
+        }
+        for path in sources_in(&program.directory) {
+            let name = path.strip_prefix(&program.directory).unwrap_or(&path);
+            if is_code(name) {
+                listing += &format!("\0{} {}", name.display(), hash(&path, 0).unwrap_or(0));
+            }
+        }
+    }
+    xxh3_64_with_seed(listing.as_bytes(), 0)
+}
+
+fn is_code(name: &Path) -> bool {
+    let file = name.file_name().unwrap_or_default().to_string_lossy();
+    let is_test = name.starts_with("tests") || file.starts_with("test_") || file.contains(".test.");
+    !is_test && has_extension(name, &CODE_EXTENSIONS)
+}
+
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    path.extension().is_some_and(|end| extensions.iter().any(|it| end == *it))
+}
+
 /// The files of code and settings in a folder, without those of hidden directories and installed packages.
 fn sources_in(folder: &Path) -> BTreeSet<PathBuf> {
     let mut sources = BTreeSet::new();
@@ -41,7 +70,8 @@ fn sources_in(folder: &Path) -> BTreeSet<PathBuf> {
             room -= 1;
             let path = entry.path();
             let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-            let is_source = path.extension().is_some_and(|end| SOURCE_EXTENSIONS.iter().any(|it| end == *it));
+            let is_source =
+                has_extension(&path, &CODE_EXTENSIONS) || has_extension(&path, &SETTINGS_EXTENSIONS);
             if is_source && path.is_file() {
                 sources.insert(path);
             } else if entry.file_type().is_ok_and(|it| it.is_dir()) && !is_hidden && !has_packages(&path) {
@@ -66,10 +96,7 @@ fn platform() -> String {
 }
 
 pub(crate) fn of_programs(module: &Application) -> BTreeMap<String, u64> {
-    let programs = module.endpoints.iter().filter_map(|endpoint| match &endpoint.config.url {
-        UrlTemplate::Program(program) => Some(program),
-        UrlTemplate::Text(_) => None,
-    });
+    let programs = module.endpoints.iter().filter_map(|endpoint| endpoint.program());
     let of_each = |program: &Program| of_deployment(program).into_iter().chain(of_program(program));
     programs.flat_map(|program| of_each(program)).take(FILES_MAX).collect()
 }
@@ -128,8 +155,8 @@ fn head(path: &Path) -> Vec<u8> {
     bytes
 }
 
-const SOURCE_EXTENSIONS: [&str; 11] =
-    ["py", "js", "mjs", "cjs", "ts", "sh", "json", "yaml", "yml", "toml", "txt"];
+const CODE_EXTENSIONS: [&str; 6] = ["py", "js", "mjs", "cjs", "ts", "sh"];
+const SETTINGS_EXTENSIONS: [&str; 5] = ["json", "yaml", "yml", "toml", "txt"];
 /// The entries of a folder that are looked at, from its top down. Chosen: far more than an application has,
 /// and few enough for a module that lies in a home directory.
 const ENTRIES_MAX: usize = 1024;
@@ -145,7 +172,7 @@ mod tests {
     fn a_fingerprint_covers_the_script_and_its_imports_but_not_its_interpreter() {
         let directory = tempfile::tempdir().unwrap();
         let words = ["./run", "-u", "f.py"].map(str::to_owned).into();
-        let program = Program { words, directory: directory.path().to_owned() };
+        let program = Program { words, directory: directory.path().to_owned(), processes: 1 };
         let changes = |name: &str, text: &str| {
             let before = of_program(&program);
             std::fs::write(directory.path().join(name), text).unwrap();
@@ -158,9 +185,33 @@ mod tests {
     }
 
     #[test]
+    fn the_version_of_a_replica_changes_with_all_code_but_not_with_its_place_tests_or_data() {
+        let version_with = |name: &str| {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "1").unwrap();
+            let file = directory.path().join("module.yaml").display().to_string();
+            let text = "kind: io.statefun.endpoints.v2/http\nspec: {functions: a/*, program: python3 f.py}";
+            of_code(&Specification::parse(&file, text, &|_| None).unwrap())
+        };
+        let plain = version_with("README.md");
+        for name in ["test_f.py", "tests/a.py", "cache.json", ".deployed"] {
+            assert_eq!(version_with(name), plain, "{name}");
+        }
+        for name in ["f.py", "rooms/heating.py"] {
+            assert_ne!(version_with(name), plain, "{name}");
+        }
+    }
+
+    #[test]
     fn an_application_changes_with_its_packages_and_requirements_but_not_with_its_data() {
         let directory = tempfile::tempdir().unwrap();
-        let program = Program { words: vec!["python3".to_owned()], directory: directory.path().to_owned() };
+        let program = Program {
+            words: vec!["python3".to_owned()],
+            directory: directory.path().to_owned(),
+            processes: 1,
+        };
         let changes = |name: &str, text: &str| {
             let before = of_application(&program);
             let path = directory.path().join(name);

@@ -6,6 +6,7 @@
 //!    ▲  └──────────────── exits ───────────────▶        │
 //!    └──────────────────────────────────────────────────┘
 //! ```
+//! - A program has one or several processes. Each is supervised alone, and knows nothing of the others.
 //! - Each program serves StateFun's protocol on the UNIX socket named by the variable `FOGFUN_SOCKET`.
 //! - A program that also listens for [`frames`] gets its messages over a `link`.
 //! - Calls wait while a program starts. Once it serves, a broadcast makes all workers retry at once.
@@ -17,9 +18,10 @@
 //!   not count as a failed attempt.
 
 mod calls;
-pub(crate) mod fingerprint;
+pub mod fingerprint;
 pub mod interpreter;
 mod link;
+mod load;
 mod output;
 mod restarts;
 mod script;
@@ -41,10 +43,9 @@ use async_signal::{Signal, Signals};
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::admin::{AlarmKind, EventText, ProgramState};
 use fogfun_core::remote::call::EndpointIndex;
-use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::frames;
 use fogfun_core::remote::hangs::Hangs;
-use fogfun_core::remote::program::{Program, SOCKET_VARIABLE};
+use fogfun_core::remote::program::{Process, ProcessIndex, Program, SOCKET_VARIABLE};
 use fogfun_engine::Delivery;
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
@@ -58,6 +59,7 @@ use smol::stream::StreamExt;
 use smol::{Async, LocalExecutor, Task, Timer};
 
 use self::link::Link;
+use self::load::Load;
 use self::output::Output;
 use self::restarts::{PAUSE_MAX, Restarts};
 use self::shim::{SHIM_COMMAND, STOP_PATIENCE};
@@ -89,7 +91,7 @@ pub fn is_under_dev() -> bool {
     std::env::var_os(DEV_VARIABLE).is_some()
 }
 
-/// The distinct programs of a module.
+/// The processes of a module's distinct programs.
 #[derive(Clone, Default)]
 pub struct Programs {
     all: Rc<Vec<Rc<Running>>>,
@@ -97,10 +99,13 @@ pub struct Programs {
 }
 
 struct Running {
-    program: Arc<Program>,
+    process: Process,
     endpoints: Vec<EndpointIndex>,
     socket: PathBuf,
     link: Link,
+    load: RefCell<Load>,
+    /// Each call holds a clone.
+    calls: Rc<()>,
     state: RefCell<State>,
     output: RefCell<Output>,
     starts: Cell<u64>,
@@ -152,7 +157,7 @@ struct Started {
 
 impl Programs {
     /// Starts all programs of `application`, with sockets in the service's runtime directory or else in
-    /// `data`.
+    /// `data`. It starts none if they run as replicas.
     pub fn start(
         application: &Application,
         data: &Path,
@@ -162,39 +167,18 @@ impl Programs {
         let mut all: Vec<Running> = Vec::new();
         let directory = runtime::directory(data);
         let directory = std::path::absolute(&directory).unwrap_or(directory);
-        for (index, endpoint) in application.endpoints.iter().enumerate() {
-            let UrlTemplate::Program(program) = &endpoint.url else { continue };
-            if let Some(known) = all.iter_mut().find(|known| known.program == *program) {
-                known.endpoints.push(EndpointIndex(index));
-                continue;
+        let endpoints = if application.replicas.is_some() { &[][..] } else { &application.endpoints };
+        for (endpoint, config) in endpoints.iter().enumerate() {
+            let Some(program) = config.program() else { continue };
+            for index in (0..program.processes).map(ProcessIndex) {
+                let process = Process { program: Arc::clone(program), index };
+                let position = all.iter().position(|known| known.process == process).unwrap_or(all.len());
+                if position == all.len() {
+                    let socket = directory.join(format!("functions-{}.sock", position + 1));
+                    all.push(Running::new(process, socket, config.transport.call, inbox));
+                }
+                all[position].endpoints.push(EndpointIndex(endpoint));
             }
-            all.push(Running {
-                program: Arc::clone(program),
-                endpoints: vec![EndpointIndex(index)],
-                socket: directory.join(format!("functions-{}.sock", all.len() + 1)),
-                link: Link::default(),
-                state: RefCell::new(State::Starting { since: Instant::now() }),
-                output: RefCell::new(Output::new(program.to_string())),
-                starts: Cell::new(0),
-                has_served: Cell::new(false),
-                is_proven: Cell::new(false),
-                ended: RefCell::default(),
-                remedy: Cell::default(),
-                shim: RefCell::default(),
-                is_stopping: Cell::new(false),
-                interrupt: smol::channel::bounded(1),
-                replaced: RefCell::new(smol::channel::bounded(1)),
-                alive: RefCell::new(smol::channel::bounded(1)),
-                hangs: RefCell::default(),
-                suspects_turn: Mutex::new(()),
-                suspected_start: Cell::default(),
-                broken_start: Cell::default(),
-                waiters: Rc::default(),
-                start_patience: Cell::new(START_PATIENCE_MIN.max(endpoint.transport.call)),
-                restarts: RefCell::default(),
-                silent_since: Cell::default(),
-                inbox: Arc::clone(inbox),
-            });
         }
         let all: Vec<Rc<Running>> = all.into_iter().map(Rc::new).collect();
         let run = |running: &Rc<Running>| {
@@ -225,12 +209,30 @@ impl Programs {
         }
     }
 
-    /// Connects to a program. Waits while it starts, but not during a long backoff.
-    pub(crate) async fn connect(&self, program: &Program, time_max: Duration) -> io::Result<Stream> {
-        let running = self.find(program);
+    /// Makes these the programs of a replica, which judges [hangs](Hangs) by other rules.
+    pub fn serve_as_replica(&self) {
+        self.all.iter().for_each(|running| _ = running.hangs.replace(Hangs::of_replica()));
+    }
+
+    /// Returns the process of a program that serves and has the fewest calls, or else why none serves.
+    pub fn least_busy(&self, program: &Arc<Program>) -> Result<Process, String> {
+        let processes = || self.all.iter().filter(|running| running.process.program == *program);
+        let serving = processes().filter(|running| running.is_serving());
+        if let Some(running) = serving.min_by_key(|running| Rc::strong_count(&running.calls)) {
+            return Ok(running.process.clone());
+        }
+        Err(match processes().find_map(|running| running.ended.borrow().clone()) {
+            Some((why, _)) => format!("`{program}` has ended: {why}"),
+            None => format!("`{program}` is starting"),
+        })
+    }
+
+    /// Connects to a process. Waits while it starts, but not during a long backoff.
+    pub(crate) async fn connect(&self, process: &Process, time_max: Duration) -> io::Result<Stream> {
+        let running = self.find(process);
         let since = Instant::now();
         loop {
-            if matches!(&*running.state.borrow(), State::Serving { .. })
+            if running.is_serving()
                 && let Ok(stream) = dial::unix(&running.socket).await
             {
                 return Ok(Stream::plain(stream));
@@ -257,7 +259,7 @@ impl Programs {
         loop {
             for running in self.all.iter() {
                 if let Some((why, _)) = &*running.ended.borrow() {
-                    return Err(NotStarted { program: running.program.to_string(), why: why.to_string() });
+                    return Err(NotStarted { program: running.process.to_string(), why: why.to_string() });
                 }
             }
             if self.first_not_serving().is_none() {
@@ -267,9 +269,8 @@ impl Programs {
         }
     }
 
-    pub fn first_not_serving(&self) -> Option<&Program> {
-        let running = self.all.iter().find(|it| !matches!(*it.state.borrow(), State::Serving { .. }))?;
-        Some(&running.program)
+    pub fn first_not_serving(&self) -> Option<&Process> {
+        self.all.iter().find(|running| !running.is_serving()).map(|running| &running.process)
     }
 
     pub(crate) fn all_take_frames(&self) -> bool {
@@ -312,14 +313,14 @@ impl Programs {
         smol::block_on(executor.run(timeout(STOP_PATIENCE + SHORT_PAUSE, ended)));
     }
 
-    /// Returns the programs' part of `status`, or `None` if the module has no program.
+    /// Returns the processes' part of `status`.
     pub fn status(&self) -> Vec<ProgramStatus> {
         self.all.iter().filter(|running| !running.is_stopping.get()).map(|running| running.status()).collect()
     }
 
-    fn find(&self, program: &Program) -> &Running {
+    fn find(&self, process: &Process) -> &Running {
         let mut all = self.all.iter();
-        let Some(running) = all.find(|running| *running.program == *program) else {
+        let Some(running) = all.find(|running| running.process == *process) else {
             unreachable!("every program of the module is started")
         };
         running
@@ -327,6 +328,42 @@ impl Programs {
 }
 
 impl Running {
+    fn new(process: Process, socket: PathBuf, call: Duration, inbox: &Arc<Inbox<Event>>) -> Self {
+        Self {
+            output: RefCell::new(Output::new(process.to_string())),
+            process,
+            endpoints: Vec::new(),
+            socket,
+            link: Link::default(),
+            load: RefCell::default(),
+            calls: Rc::default(),
+            state: RefCell::new(State::Starting { since: Instant::now() }),
+            starts: Cell::new(0),
+            has_served: Cell::new(false),
+            is_proven: Cell::new(false),
+            ended: RefCell::default(),
+            remedy: Cell::default(),
+            shim: RefCell::default(),
+            is_stopping: Cell::new(false),
+            interrupt: smol::channel::bounded(1),
+            replaced: RefCell::new(smol::channel::bounded(1)),
+            alive: RefCell::new(smol::channel::bounded(1)),
+            hangs: RefCell::default(),
+            suspects_turn: Mutex::new(()),
+            suspected_start: Cell::default(),
+            broken_start: Cell::default(),
+            waiters: Rc::default(),
+            start_patience: Cell::new(START_PATIENCE_MIN.max(call)),
+            restarts: RefCell::default(),
+            silent_since: Cell::default(),
+            inbox: Arc::clone(inbox),
+        }
+    }
+
+    fn is_serving(&self) -> bool {
+        matches!(*self.state.borrow(), State::Serving { .. })
+    }
+
     async fn run(&self) {
         while !self.is_stopping.get() {
             self.starts.set(self.starts.get() + 1);
@@ -362,7 +399,7 @@ impl Running {
 
     /// Runs the program once. Returns how it exited and how long it served.
     async fn live(&self) -> (String, Duration) {
-        let program = Arc::clone(&self.program);
+        let program = Arc::clone(&self.process.program);
         let socket = self.socket.clone();
         let Started { mut shim, socket, output } = match smol::unblock(move || spawn(&program, &socket)).await
         {
@@ -415,21 +452,22 @@ impl Running {
         self.silent_since.set(None);
         self.output.borrow_mut().end_start();
         if self.keeps_ending(Duration::ZERO).is_none() {
-            log::info!("`{}` is serving", self.program);
+            log::info!("`{}` is serving", self.process);
         }
         *self.state.borrow_mut() = State::Serving { since: Instant::now() };
         self.has_served.set(true);
         *self.ended.borrow_mut() = None;
         for endpoint in &self.endpoints {
-            self.inbox.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Serving(*endpoint))));
+            let serving = Broadcast::Serving(*endpoint, self.process.index);
+            self.inbox.push(Event::Deliver(Delivery::EveryWorker(serving)));
         }
     }
 
     /// Returns whether the program listens, and opens the link if so. It listens for frames first, if at all.
     async fn try_connect(&self) -> bool {
-        if Async::<UnixStream>::connect(&self.socket).await.is_err() {
-            return false;
-        }
+        let Ok(socket) = Async::<UnixStream>::connect(&self.socket).await else { return false };
+        self.load.replace(Load::of_peer(socket.get_ref()));
+        drop(socket);
         let path = self.socket.with_extension(frames::SOCKET_EXTENSION);
         self.link.open(Async::<UnixStream>::connect(&path).await.ok());
         let _absent = std::fs::remove_file(path);
@@ -473,7 +511,7 @@ impl Running {
     }
 
     fn report(&self, kind: AlarmKind, text: &str) {
-        let text = EventText::about(format_args!("`{}`", self.program), text);
+        let text = EventText::about(format_args!("`{}`", self.process), text);
         self.inbox.push(Event::Alarm { kind, text });
     }
 
@@ -512,8 +550,9 @@ impl Running {
         let served = if state == ProgramState::Serving { since.map(|since| since.elapsed()) } else { None };
         let ended = self.ended.borrow();
         ProgramStatus {
-            program: self.program.to_string(),
+            program: self.process.to_string(),
             state,
+            cpu_percent: served.and_then(|_| self.load.borrow_mut().percent(Instant::now())),
             for_ms: since.map(|since| milliseconds(since.elapsed())),
             starts: self.starts.get(),
             has_never_served: !self.has_served.get(),

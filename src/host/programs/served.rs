@@ -27,13 +27,13 @@ const FINGERPRINTS_MAX: usize = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Programs {
-    /// Looks the programs up in the data directory, and adds each new one when it serves.
+    /// Looks the programs up in the data directory, and adds each new one when all its processes serve.
     pub(crate) fn noted_in(self, data: &Path, executor: &LocalExecutor<'static>) -> Self {
         let all = Rc::clone(&self.all);
         let file = data.join("served");
         let task = async move {
-            for running in all.iter() {
-                prove(running, &file).await;
+            for processes in all.chunk_by(|one, next| one.process.program == next.process.program) {
+                prove(processes, &file).await;
             }
         };
         executor.spawn(task).detach();
@@ -41,22 +41,22 @@ impl Programs {
     }
 }
 
-async fn prove(running: &Running, file: &Path) {
+async fn prove(processes: &[Rc<Running>], file: &Path) {
     // The files may be corrected while the node waits, so each step takes its own fingerprint.
     let with_fingerprint = |step: fn(&Path, &str) -> bool| {
-        let program = Arc::clone(&running.program);
+        let program = Arc::clone(&processes[0].process.program);
         let file = PathBuf::from(file);
         smol::unblock(move || step(&file, &format!("{:016x}", of_application(&program))))
     };
     if !with_fingerprint(contains).await {
-        while !running.has_served.get() {
+        while !processes.iter().all(|running| running.has_served.get()) {
             Timer::after(POLL_INTERVAL).await;
         }
         if !with_fingerprint(add).await {
             log::warn!("cannot write {}: check whether the disk is full or read-only", file.display());
         }
     }
-    running.is_proven.set(true);
+    processes.iter().for_each(|running| running.is_proven.set(true));
 }
 
 fn contains(file: &Path, fingerprint: &str) -> bool {

@@ -1,7 +1,8 @@
 //! `io.statefun.endpoints.v2/http` and `.v1/http`: which functions are served where.
 //!
-//! StateFun's fields keep their meaning. FogFun adds `program`, `batch`, `retry`, `onFailure` and `headers`.
-//! An unknown key is a warning, because StateFun ignores it. Inside the keys that FogFun adds it is an error.
+//! StateFun's fields keep their meaning. FogFun adds `program`, `processes`, `batch`, `retry`, `onFailure`
+//! and `headers`. An unknown key is a warning, because StateFun ignores it. Inside the keys that FogFun adds
+//! it is an error.
 
 use std::time::Duration;
 
@@ -41,13 +42,18 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
     let url = match fields.optional("program") {
         Some(node) => {
             if let Some(url) = fields.optional("urlPathTemplate") {
-                let help = "remove the URL: the node starts the `program` and gives it a socket";
+                let help = "remove the URL: the node starts the `program` itself, or with `--replicas URL` \
+                            calls it on other machines";
                 let message = "an endpoint cannot have both `program` and `urlPathTemplate`";
                 report.add(url.place, message, help.to_owned());
             }
-            program::read(node, report)
+            program::read(node, fields.optional("processes"), report)
         }
         None => {
+            if let Some(node) = fields.optional("processes") {
+                let message = "this key is ignored, because the node starts no process for a URL";
+                report.warn(node.place, message, "remove it".to_owned());
+            }
             let url_node = fields.required("urlPathTemplate", "http://functions:8000/statefun");
             url_node.and_then(|node| url(node, functions.as_ref(), report))
         }

@@ -14,6 +14,7 @@ use fogfun_core::remote::config::{EndpointConfig, Served};
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::WhenFull;
+use fogfun_http::replicas::ReplicaSettings;
 use fogfun_mqtt::config::{MetricsConfig, Role, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
@@ -44,6 +45,7 @@ pub use app::App;
 pub(super) use app::merge_wiring;
 use endpoint::Version;
 pub(super) use mqtt_broker::share_broker;
+pub(super) use program::EACH_CORE;
 pub(super) use schedule::read_zone_file;
 pub(super) use time::{KIND as TIME_KIND, TimeSettings};
 
@@ -104,6 +106,8 @@ pub struct Specification {
     /// The ingresses and egresses of all other kinds.
     pub(super) others: Vec<Declared<dyn ConnectorConfig>>,
     pub endpoints: Vec<Declared<EndpointConfig>>,
+    /// Where the programs run, if this node does not start them.
+    pub replicas: Option<Arc<ReplicaSettings>>,
     /// The gateway to Flink, which follows `others` among the connectors.
     pub gateway: Option<Declared<dyn ConnectorConfig>>,
     pub metrics: Option<Declared<MetricsConfig>>,
@@ -145,6 +149,7 @@ impl Specification {
     /// Whether all records travel over MQTT, and no function is behind a URL.
     pub fn is_mqtt_only(&self) -> bool {
         self.endpoints.iter().all(|endpoint| endpoint.is_program())
+            && self.replicas.is_none()
             && self.others.is_empty()
             && self.gateway.is_none()
     }

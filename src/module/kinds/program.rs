@@ -4,14 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fogfun_core::remote::config::UrlTemplate;
-use fogfun_core::remote::program::Program;
+use fogfun_core::remote::program::{PROCESSES_MAX, Program};
 
 use crate::error::Report;
 use crate::fields;
 use crate::yaml::{Value, Yaml};
 
 /// Reads a command line. No shell is involved: a string is split at whitespace, and a list is used as it is.
-pub(super) fn read(node: &Yaml, report: &mut Report) -> Option<UrlTemplate> {
+pub(super) fn read(node: &Yaml, processes: Option<&Yaml>, report: &mut Report) -> Option<UrlTemplate> {
+    let processes = processes.map_or(Some(1), |node| read_processes(node, report));
     let words = match &node.value {
         Value::Sequence(items) => {
             let words: Vec<_> =
@@ -38,8 +39,21 @@ pub(super) fn read(node: &Yaml, report: &mut Report) -> Option<UrlTemplate> {
     }
     let directory = report.beside("");
     let directory = if directory == Path::new("") { ".".into() } else { directory };
-    Some(UrlTemplate::Program(Arc::new(Program { words, directory })))
+    Some(UrlTemplate::Program(Arc::new(Program { words, directory, processes: processes? })))
 }
+
+/// [`EACH_CORE`] counts as one, until the caller says how many cores the machine has.
+fn read_processes(node: &Yaml, report: &mut Report) -> Option<usize> {
+    let count = match node.text() {
+        Some(EACH_CORE) => Some(1),
+        text => text.and_then(|text| text.parse().ok()).filter(|count| (1..=PROCESSES_MAX).contains(count)),
+    };
+    let expected = format!("a number of processes from 1 to {PROCESSES_MAX}, or `{EACH_CORE}`");
+    count.or_else(|| fields::expected(node.place, &expected, &node.value, report))
+}
+
+/// The value of `processes` that asks for one process for each core.
+pub(crate) const EACH_CORE: &str = "cores";
 
 const EXAMPLE: &str = "for example `python3 functions.py`";
 /// Shell metacharacters, which suggest that the command expects a shell.

@@ -549,3 +549,19 @@ proptest! {
         let _ = parse(&text).map(|specification| specification.with_board(&BoardProfile::default()));
     }
 }
+
+#[test]
+fn a_program_has_one_process_unless_it_asks_for_more() {
+    let module = |more: &str| {
+        format!("kind: io.statefun.endpoints.v2/http\nspec: {{functions: a/*, program: f{more}}}")
+    };
+    let on_four_cores = |yaml: &str| parse(yaml).map(|it| it.with_cores(4).endpoints[0].url.processes());
+    for (more, count) in [("", 1), (", processes: 3", 3), (", processes: cores", 4)] {
+        assert_eq!(on_four_cores(&module(more)), Ok(count));
+    }
+    for wrong in [", processes: 0", ", processes: 33", ", processes: all"] {
+        assert!(on_four_cores(&module(wrong)).unwrap_err().contains("from 1 to 32, or `cores`"));
+    }
+    let two = format!("{}\n---\n{}", module(", processes: cores"), module("").replace("a/*", "b/*"));
+    assert!(on_four_cores(&two).unwrap_err().contains("give both the same `processes`"));
+}

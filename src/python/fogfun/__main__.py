@@ -1,6 +1,7 @@
-"""`python3 -m fogfun [--wiring] app.py` serves the application in a file, or prints its wiring.
+"""`python3 -m fogfun app.py` serves the application in a file.
 
-The node runs both commands.
+A node runs this command with a socket, and with `--wiring` to learn the wiring. Without a socket, the command
+becomes `fogfun replica`, which listens on a port and starts the processes as a node does.
 """
 
 from __future__ import annotations
@@ -25,12 +26,25 @@ def main(arguments: list[str]) -> None:
             _print_wiring(arguments[1])
         elif len(arguments) == 1 and "FOGFUN_SOCKET" in os.environ:
             serve(_load(arguments[0]))
+        elif arguments:
+            _become_replica(arguments)
         else:
-            _fail("FogFun starts an application by itself: run `fogfun dev` in the folder of app.py.")
+            _fail("To try an application, run `fogfun dev`. To serve it at a URL, name its file: app.py")
     except DeclarationError as error:
         _fail(str(error))
     except Exception as error:
         _fail(explain(error)[1] + _remedy(error))
+
+
+def _become_replica(arguments: list[str]) -> NoReturn:
+    from ._command import find_command, search_path
+
+    try:
+        # With this path, the replica's `python3` is this one.
+        environment = {**os.environ, "PATH": search_path()}
+        os.execvpe(find_command(), ["fogfun", "replica", *arguments], environment)
+    except OSError as error:
+        _fail(f"a replica cannot start: {error}")
 
 
 def _print_wiring(file: str) -> NoReturn:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Mapping
+from typing import Any, Literal, Mapping
 
 from statefun import StatefulFunctions
 
@@ -17,6 +17,7 @@ class App(StatefulFunctions):
     `zone` is a time zone such as `"Europe/Berlin"`. Schedules by the sun need `latitude` and `longitude`.
     Methods with `@on_request` are served at `port`. `retry` has the keys of an endpoint's `retry`.
     `ingress` is the id of the MQTT ingress, with which a converted application keeps its queued records.
+    `processes` is the number of processes that run the classes, or `"cores"` for one on each core.
     """
 
     def __init__(
@@ -29,6 +30,7 @@ class App(StatefulFunctions):
         port: int = 8090,
         retry: Mapping[str, Any] | None = None,
         ingress: str | None = None,
+        processes: int | Literal["cores"] | None = None,
     ) -> None:
         super().__init__()
         self.name = name
@@ -37,6 +39,7 @@ class App(StatefulFunctions):
         self._position = {"latitude": latitude, "longitude": longitude}
         self._port = port
         self._retry = retry
+        self._processes = processes
         self._ingress = ingress if ingress and "/" in ingress else f"{name}/{ingress or 'mqtt'}"
         self._classes: dict[str, Members] = {}
 

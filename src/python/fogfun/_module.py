@@ -7,7 +7,6 @@ import inspect
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 import warnings
@@ -19,6 +18,7 @@ from typing import Any
 from statefun import StatefulFunctions
 
 from ._app import App
+from ._command import find_command
 from ._topics import match_topic
 from ._wiring import wiring
 from ._zones import Zone, in_zone
@@ -143,11 +143,7 @@ def _modules_above(code: Any) -> list[Path]:
 
 @lru_cache(maxsize=16)
 def _describe(path: str, _modified: int, documents: str, *options: str) -> Any:
-    search_path = os.pathsep.join([os.path.dirname(sys.executable), *os.get_exec_path()])
-    command = os.environ.get("FOGFUN") or shutil.which("fogfun", path=search_path)
-    if not command:
-        raise FileNotFoundError("the command `fogfun` is not in PATH; the variable FOGFUN can name it")
-    words = [command, "check", "--describe", *options, path]
+    words = [find_command(), "check", "--describe", *options, path]
     environment = {**os.environ, "FOGFUN_WIRING": documents} if documents else None
     result = subprocess.run(words, capture_output=True, encoding="utf-8", env=environment)
     if result.returncode:

@@ -32,7 +32,7 @@ def _settings(app: App, file: str) -> Iterator[str]:
     program = ["python3", "-m", "fogfun", file]
     others = [name for name in app._functions if not name.startswith(f"{app.name}/")]
     for functions in [f"{app.name}/*", *others]:
-        spec = {"functions": functions, "program": program, "retry": app._retry}
+        spec = {"functions": functions, "program": program, "processes": app._processes, "retry": app._retry}
         yield _document("io.statefun.endpoints.v2/http", spec, app._place)
     if app._zone:
         yield _document("fogfun.time.v1/settings", {"timeZone": app._zone}, app._place)

@@ -4,6 +4,7 @@ use embassy_time::Duration;
 use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, EndpointIndex, Trial};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::hangs::{Finding, Hangs, Sent};
+use fogfun_core::remote::program::ProcessIndex;
 use fogfun_engine::Delivery;
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
@@ -50,7 +51,10 @@ impl Simulation {
         match event {
             ProgramEvent::Serves => {
                 program.is_starting = false;
-                self.send(board, Delivery::EveryWorker(Broadcast::Serving(EndpointIndex(0))));
+                self.send(
+                    board,
+                    Delivery::EveryWorker(Broadcast::Serving(EndpointIndex(0), ProcessIndex(0))),
+                );
             }
             ProgramEvent::Runs(attempt) => {
                 let (Some(at), Some(endpoint), false) =

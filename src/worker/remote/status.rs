@@ -23,7 +23,7 @@ impl Remote {
             EndpointStatus {
                 url: url.url.to_string(),
                 program: match &url.url.server {
-                    Server::Program(program) => Some(program.to_string()),
+                    Server::Program(process) => Some(process.to_string()),
                     Server::Tcp { .. } | Server::Unix { .. } => None,
                 },
                 in_flight: url.breaker.in_flight() as u64,

@@ -3,8 +3,9 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::call::EndpointIndex;
+use fogfun_core::remote::program::ProcessIndex;
 
-use super::{Batch, Learning, Remote};
+use super::{Batch, Learning, Remote, RemoteType};
 use crate::instances::Instances;
 use crate::outputs::Outputs;
 
@@ -20,12 +21,19 @@ impl Remote {
         }
     }
 
-    /// Ends the backoff of an endpoint's addresses and begins their quarantine, because it now serves.
-    pub(crate) fn hasten(&mut self, now: Instant, endpoint: EndpointIndex, instances: &mut Instances) {
-        let endpoint_of = |index| self.calls.get(index).map(|batch| self.types[batch.function.0].endpoint);
-        instances.retry(Instant::MAX, |index| endpoint_of(index) == Some(endpoint));
+    /// Ends the backoff of a process's addresses and begins their quarantine, because it now serves.
+    pub(crate) fn hasten(
+        &mut self,
+        now: Instant,
+        endpoint: EndpointIndex,
+        process: ProcessIndex,
+        instances: &mut Instances,
+    ) {
+        let is_served = |function: &RemoteType| function.endpoint == endpoint && function.process == process;
+        let function_of = |index| self.calls.get(index).map(|batch| &self.types[batch.function.0]);
+        instances.retry(Instant::MAX, |index| function_of(index).is_some_and(is_served));
         for function in 0..self.types.len() {
-            if self.types[function].endpoint == endpoint {
+            if is_served(&self.types[function]) {
                 self.types[function].serving_since = now;
                 self.types[function].permits.quarantine.on_serving(now);
                 let breaker = self.types[function].breaker;

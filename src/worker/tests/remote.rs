@@ -8,6 +8,7 @@ use fogfun_core::fake::endpoint::{Endpoint, answered};
 use fogfun_core::function::{Context, FunctionError, PersistedValue, StatefulFunction};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::remote::call::{CallFailure, CallOutcome};
+use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::value::TypedValue;
 use fogfun_module::Module;
 

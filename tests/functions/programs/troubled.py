@@ -1,6 +1,7 @@
 """A counter for the tests of programs. Its messages slow, hang or end it, or start other processes."""
 
 import asyncio
+import ctypes
 import gc
 import os
 import signal
@@ -19,7 +20,19 @@ COUNT = [ValueSpec("count", LongType)]
 @functions.bind("home/counter", specs=COUNT)
 def counter(context: Context, message: Message) -> None:
     word, _, argument = fogfun.value(message).partition(" ")
-    if word == "block":
+    if os.environ.get("SICK"):
+        raise OSError("this board is sick")
+    if word in ("note", "hold"):
+        with Path(f"note-{context.address.id}").open("a") as notes:
+            print(os.getpid(), file=notes)
+    if word == "hold":
+        # This kind of library keeps the interpreter's lock during a call.
+        ctypes.PyDLL(None).sleep(int(argument))
+    elif word == "raise":
+        raise ValueError("as asked")
+    elif word == "spin":
+        sum(range(int(argument)))
+    elif word == "block":
         time.sleep(float(argument))
     elif word == "exit":
         sys.exit(3)

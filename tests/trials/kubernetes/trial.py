@@ -2,8 +2,8 @@
 
 The greeter runs as docs/guide/kubernetes.md says, and the commands are read from that page and its reference.
 Guests knock over MQTT and HTTP while the events happen. In the end every visit must be counted once, and
-every greeting must have arrived once and in order. `guide`, `broker` and `functions` are trials with an
-application of their own: the guide's example, and the two overlays. By default everything runs.
+every greeting must have arrived once and in order. `guide`, `broker`, `replicas` and `functions` are trials
+with an application of their own: the guide's example, and the overlays. By default everything runs.
 """
 
 import argparse
@@ -121,6 +121,29 @@ def start_mosquitto(application: Application) -> None:
     application.type("mosquitto -c mosquitto.conf &>mosquitto.log &")
 
 
+def replicas(cluster: Cluster) -> None:
+    home = Application(cluster, "replicas")
+    home.write("kustomization.yaml", block(REFERENCE, "Replicas", "yaml", 1))
+    home.type("fogfun cluster key replica.key")
+    home.start()
+    home.follow(GUIDE, "Start", 3)
+    home.follow(REFERENCE, "Replicas", 1)
+    home.edit("app.py", "°C", "degrees")
+    home.roll_out()
+    home.type("kubectl rollout status deployment fogfun-replicas")
+
+    def serving() -> int:
+        found = home.status(home.await_active()).get("node", {}).get("replicas", [])
+        return sum(not replica["trouble"] for replica in found)
+
+    wait_until("three replicas serve", lambda: serving() == 3, PATIENCE_SECONDS)
+    publish, subscribe = commands(GUIDE, "Start", 3)
+    home.check(publish)
+    home.check(Command(subscribe.line, ["reading 2: 21.5 degrees"]))
+    home.remove()
+    claim("the guide's classes run as replicas, which grow and change with the boards")
+
+
 def functions(cluster: Cluster) -> None:
     greeter = Greeter(cluster, "functions")
     greeter.write("functions.py", SERVER)
@@ -150,6 +173,7 @@ def functions(cluster: Cluster) -> None:
 APPLICATIONS: dict[str, Callable[[Cluster], None]] = {
     "guide": guide,
     "broker": broker,
+    "replicas": replicas,
     "functions": functions,
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn open(shared: &Shared, route: &Route, url: &Url) -> Result<Co
     let tls = async { if url.tls { tls_config(route).await.map(Some) } else { Ok(None) } };
     let connect = route.transport.connect;
     let opened = match &url.server {
-        Server::Program(program) => shared.programs.connect(program, connect).await,
+        Server::Program(process) => shared.programs.connect(process, connect).await,
         server => dial::open(server, tls, connect).await,
     };
     let stream = opened.map_err(|error| failure::unreachable(&error))?;

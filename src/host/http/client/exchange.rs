@@ -28,15 +28,14 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> CallOutcome {
     let Some(endpoint) = shared.endpoints.get(call.endpoint.0) else {
         unreachable!("a worker knows only endpoints of the module")
     };
-    let exchange =
-        Exchange { shared, route: &endpoint.route, is_connected: Cell::new(false), tapped: Cell::new(None) };
+    let exchange = Exchange::new(shared, &endpoint.route);
     let headers = endpoint.headers().await;
     let answered = match &*headers {
         Ok(headers) => match &call.url.server {
-            Server::Program(program) => {
+            Server::Program(process) => {
                 let attempt = async || exchange.attempt(call, headers).await;
                 // Boxed, so that a call to a URL does not carry this future too.
-                Box::pin(shared.programs.call(program, call, exchange.transport(), attempt)).await
+                Box::pin(shared.programs.call(process, call, exchange.transport(), attempt)).await
             }
             _ => exchange.attempt(call, headers).await,
         },
@@ -53,7 +52,7 @@ pub(super) async fn send(
     deadline: Instant,
     body_time_max: Duration,
 ) -> Result<Response<Bytes>, Failure> {
-    let exchange = Exchange { shared, route, is_connected: Cell::new(false), tapped: Cell::new(None) };
+    let exchange = Exchange::new(shared, route);
     let asked = timeout(deadline.saturating_duration_since(Instant::now()), exchange.ask(url, request)).await;
     let (response, lease) = match asked.unwrap_or_else(|| Err(exchange.late())) {
         Ok(answered) => answered,
@@ -72,11 +71,31 @@ pub(super) async fn send(
     Ok(Response::from_parts(head, body.into()))
 }
 
+/// Sends a request, and returns the whole response. It follows no redirect, and the caller limits its time.
+pub(super) async fn fetch(
+    shared: &Rc<Shared>,
+    route: &Route,
+    url: &Url,
+    request: MakeRequest<'_>,
+    bytes_max: usize,
+) -> Result<Response<Bytes>, Failure> {
+    let exchange = Exchange::new(shared, route);
+    let (response, lease) = exchange.ask(url, request).await.map_err(|failure| match failure.kind {
+        // The server has gone since it got the request, which may be the cause.
+        CallFailure::Unreachable if exchange.was_sent.get() => {
+            Failure { kind: CallFailure::Broken, ..failure }
+        }
+        _ => failure,
+    })?;
+    exchange.read_whole(response, lease, bytes_max).await
+}
+
 struct Exchange<'a> {
     shared: &'a Rc<Shared>,
     route: &'a Route,
     /// Whether the call has a connection. Without one, a timeout is `Unreachable` instead of `TimedOut`.
     is_connected: Cell<bool>,
+    was_sent: Cell<bool>,
     /// The traffic of the last connection that has got a tap.
     tapped: Cell<Option<Rc<Traffic>>>,
 }
@@ -87,7 +106,17 @@ struct Lease {
     connection: Connection,
 }
 
-impl Exchange<'_> {
+impl<'a> Exchange<'a> {
+    fn new(shared: &'a Rc<Shared>, route: &'a Route) -> Self {
+        Self {
+            shared,
+            route,
+            is_connected: Cell::new(false),
+            was_sent: Cell::new(false),
+            tapped: Cell::new(None),
+        }
+    }
+
     fn transport(&self) -> &Transport {
         &self.route.transport
     }
@@ -166,6 +195,7 @@ impl Exchange<'_> {
         let request = request()?;
         let traffic = Rc::clone(&connection.traffic);
         traffic.begin();
+        self.was_sent.set(true);
         unless_quiet(self.transport(), &traffic, async {
             connection.ready().await?;
             if let Some(names) = &self.route.header_names {
@@ -183,13 +213,8 @@ impl Exchange<'_> {
         response: Response<Incoming>,
         lease: Lease,
     ) -> Result<CallOutcome, Failure> {
-        let (head, mut incoming) = response.into_parts();
         let bytes_max = call.reply_bytes_max.unwrap_or(self.transport().payload_bytes_max);
-        let body = Partial::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
-        let read = read(&mut incoming, body);
-        let body = unless_quiet(self.transport(), &lease.connection.traffic, read).await?;
-        drop(incoming);
-        self.keep(lease);
+        let (head, body) = self.read_whole(response, lease, bytes_max).await?.into_parts();
         let content_type = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         Ok(CallOutcome::Answered {
             status: head.status.as_u16(),
@@ -197,6 +222,21 @@ impl Exchange<'_> {
             body,
             unix_us: None,
         })
+    }
+
+    async fn read_whole(
+        &self,
+        response: Response<Incoming>,
+        lease: Lease,
+        bytes_max: usize,
+    ) -> Result<Response<Bytes>, Failure> {
+        let (head, mut incoming) = response.into_parts();
+        let body = Partial::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
+        let read = read(&mut incoming, body);
+        let body = unless_quiet(self.transport(), &lease.connection.traffic, read).await?;
+        drop(incoming);
+        self.keep(lease);
+        Ok(Response::from_parts(head, body))
     }
 
     fn keep(&self, lease: Lease) {

@@ -7,7 +7,8 @@
 //! ```
 //! Invariants:
 //! - Every call is answered by exactly one [`WorkerInput::Called`] within the transport's `call` time. A call
-//!   to a program may wait before that time starts: see [`Programs`].
+//!   to a program may wait before that time starts: see [`Programs`], and `replicas` for one that runs
+//!   elsewhere.
 //! - Whatever a server does, a call holds at most its request, the longest reply that it allows, one read
 //!   buffer and one response head.
 //! - A connection belongs either to one call or to the pool. Dropping it closes its socket at once.
@@ -25,6 +26,7 @@ mod exchange;
 mod failure;
 mod once;
 mod pool;
+mod replicas;
 mod socket;
 
 use std::cell::{Cell, RefCell};
@@ -33,10 +35,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fogfun_core::admin::ReplicaStatus;
 use fogfun_core::admin::status::HttpStatus;
 use fogfun_core::remote::call::{Call, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::{EndpointConfig, Transport};
-use fogfun_core::remote::url::Url;
+use fogfun_core::remote::url::{Server, Url};
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_engine::Delivery;
 use fogfun_http::Whole;
@@ -50,6 +53,7 @@ use smol::{LocalExecutor, Timer};
 
 pub(crate) use self::once::ask_once;
 use self::pool::Pool;
+use self::replicas::Replicas;
 pub(crate) use self::socket::{READ_BYTES, Scratch, Socket};
 use crate::event::Event;
 use crate::programs::Programs;
@@ -61,6 +65,7 @@ pub const TLS_FILES_AGE_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct HttpClient {
     shared: Rc<Shared>,
+    replicas: Option<Rc<Replicas>>,
 }
 
 impl HttpClient {
@@ -80,10 +85,10 @@ impl HttpClient {
             is_sweeping: Cell::new(false),
             programs: Programs::default(),
         };
-        Self { shared: Rc::new(shared) }
+        Self { shared: Rc::new(shared), replicas: None }
     }
 
-    /// Lets the client also call the module's local programs, and reread its secret files after
+    /// Lets the client also call the module's programs or their replicas, and reread its secret files after
     /// [`TLS_FILES_AGE_MAX`], to pick up corrections.
     #[must_use]
     pub fn with_module(mut self, module: &Specification, programs: Programs) -> Self {
@@ -93,22 +98,27 @@ impl HttpClient {
             }
             shared.programs = programs;
         }
+        self.replicas = Replicas::start(&self.shared, module);
         self
     }
 
     pub fn call(&mut self, worker: WorkerIndex, call: Call) {
-        let shared = Rc::clone(&self.shared);
-        shared.calls.borrow_mut().calls += 1;
+        let client = self.clone();
+        self.shared.calls.borrow_mut().calls += 1;
         self.shared.spawn(async move {
-            let outcome = exchange::perform(&shared, &call).await;
+            let outcome = client.perform(&call).await;
             let input = WorkerInput::Called { call: call.number, outcome };
-            shared.inbox.push(Event::Deliver(Delivery::Worker(worker, input)));
+            client.shared.inbox.push(Event::Deliver(Delivery::Worker(worker, input)));
         });
     }
 
-    /// Performs a call for the caller itself instead of a worker.
+    /// Performs a call, and returns its outcome to the caller instead of a worker.
     pub async fn perform(&self, call: &Call) -> CallOutcome {
-        exchange::perform(&self.shared, call).await
+        match (&self.replicas, &call.url.server) {
+            // Boxed, so that other calls do not carry this future too.
+            (Some(replicas), Server::Program(_)) => Box::pin(replicas.call(call)).await,
+            _ => exchange::perform(&self.shared, call).await,
+        }
     }
 
     /// Sends a request whose status matters more than its answer, and follows no redirect. The response has
@@ -127,6 +137,10 @@ impl HttpClient {
     /// Closes the idle connections, so that the next request looks its host's name up again.
     pub(crate) fn close_idle(&self) {
         self.shared.pool.close_idle();
+    }
+
+    pub fn replica_status(&self) -> Vec<ReplicaStatus> {
+        self.replicas.as_ref().map(|replicas| replicas.status()).unwrap_or_default()
     }
 
     pub fn status(&self) -> HttpStatus {

@@ -144,6 +144,7 @@ impl Shell {
             former_sessions: self.session_cleanup.status(),
             http: self.http.status(),
             programs: self.programs.status(),
+            replicas: self.http.replica_status(),
             journal: self.config.journal.status(),
             events: self.alarms.counts().iter().map(|(&kind, &count)| (kind.to_string(), count)).collect(),
             ..common_status(&self.config.about, &self.config.snapshots, self.config.compute.as_ref())

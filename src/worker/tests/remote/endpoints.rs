@@ -253,7 +253,7 @@ fn when_functions_begin_to_serve_the_backoff_ends() {
     let called = bench.calls.len();
     for index in 0..3 {
         let endpoint = fogfun_core::remote::call::EndpointIndex(index);
-        bench.tell(0, WorkerInput::Broadcast(Broadcast::Serving(endpoint)));
+        bench.tell(0, WorkerInput::Broadcast(Broadcast::Serving(endpoint, ProcessIndex(0))));
     }
     bench.settle();
     assert_eq!((called, bench.calls.is_empty()), (0, false), "without any time having passed");

@@ -94,7 +94,7 @@ fn a_slow_call_is_remembered_unless_it_has_waited_for_a_start() {
         bench.pass_time(Duration::from_secs(40));
         if name == "restarted" {
             let endpoint = bench.calls[0].1.endpoint;
-            bench.tell(0, WorkerInput::Broadcast(Broadcast::Serving(endpoint)));
+            bench.tell(0, WorkerInput::Broadcast(Broadcast::Serving(endpoint, ProcessIndex(0))));
         }
         reply_with(&mut bench, b"");
     }

@@ -128,7 +128,7 @@ fn a_message_that_has_hung_its_program_rests_after_the_restart_while_others_go_o
     answer_for(&mut bench, Duration::from_secs(1), |body| endpoint.answer(body));
     bench.send(&address("program/a", "bad"), "hangs");
     bench.settle();
-    let serving = Broadcast::Serving(bench.calls[0].1.endpoint);
+    let serving = Broadcast::Serving(bench.calls[0].1.endpoint, ProcessIndex(0));
     let mut attempts_in = |bench: &mut Bench, seconds: u64| {
         let mut attempts = 0;
         bench.send(&address("program/a", "good"), "count");

@@ -1,0 +1,55 @@
+//! Describes where a node's programs run, in the same words for `status`, `top` and the page.
+
+use fogfun_core::admin::status::{HostStatus, ProgramStatus};
+use fogfun_core::admin::{ProgramState, ReplicaStatus};
+use serde::Serialize;
+
+/// A process of a program, or a replica.
+#[derive(Serialize, Debug, PartialEq, Eq)]
+pub struct Server {
+    pub name: String,
+    /// What it does now, as the end of a sentence.
+    pub state: String,
+}
+
+pub fn servers(node: &HostStatus) -> Vec<Server> {
+    node.programs.iter().map(of_process).chain(node.replicas.iter().map(of_replica)).collect()
+}
+
+fn of_process(process: &ProgramStatus) -> Server {
+    let state = match (&process.state, process.cpu_percent) {
+        (ProgramState::Serving, Some(percent)) => format!("uses {percent} % of a core"),
+        (ProgramState::Serving, None) => "serves".to_owned(),
+        (ProgramState::Starting, _) => "is starting".to_owned(),
+        _ => "has ended".to_owned(),
+    };
+    Server { name: process.program.clone(), state }
+}
+
+fn of_replica(replica: &ReplicaStatus) -> Server {
+    let state = match &replica.trouble {
+        Some(trouble) => format!("is left out: {trouble}"),
+        None => format!("has had {} calls, and has {} now", replica.calls, replica.in_flight),
+    };
+    Server { name: replica.url.clone(), state }
+}
+
+/// Sums the processes up in one line, if there are several.
+pub fn of_processes(node: &HostStatus) -> Option<String> {
+    let all = node.programs.len();
+    let serving = node.programs.iter().filter(|process| process.state == ProgramState::Serving);
+    let shares: Vec<String> =
+        serving.map(|process| format!("{} %", process.cpu_percent.unwrap_or(0))).collect();
+    match (all, shares.len()) {
+        (0 | 1, _) => None,
+        (_, 0) => Some(format!("none of {all} serves")),
+        (_, serving) => Some(format!("{serving} of {all} serve, and use {} of a core", shares.join(", "))),
+    }
+}
+
+/// Sums the replicas up in one line, if there are any.
+pub fn of_replicas(node: &HostStatus) -> Option<String> {
+    let all = node.replicas.len();
+    let serving = node.replicas.iter().filter(|replica| replica.trouble.is_none()).count();
+    (all > 0).then(|| format!("{serving} of {all} serve"))
+}

@@ -1,0 +1,60 @@
+//! The finding of `doctor` on whether the core of a program limits its functions.
+
+use std::ops::RangeInclusive;
+
+use fogfun_core::admin::Status;
+use fogfun_core::admin::status::ProgramStatus;
+
+use crate::cli::finding::Finding;
+
+/// Judges the busiest process. Returns `None` if the node has started none.
+pub(super) fn finding(status: &Status, cores: usize) -> Option<Finding> {
+    let processes = &status.node.programs;
+    let measured = processes.iter().filter_map(|process| Some((process.cpu_percent?, process)));
+    let (percent, busiest) = measured.max_by_key(|(percent, _)| *percent)?;
+    let text = format!("`{}` uses {percent} % of a core", busiest.program);
+    if !ONE_CORE_PERCENT.contains(&percent) {
+        return Some(Finding::ok(CHECK, text));
+    }
+    let advice = match ids_at(status, busiest) {
+        0 => return Some(Finding::ok(CHECK, text)),
+        1 => "one id takes its messages in turn, so only a faster function or more ids help",
+        _ if processes.len() < cores => {
+            "to use all cores, write `App(…, processes=\"cores\")`, or `processes: cores` beside `program` in module.yaml"
+        }
+        _ => "each core has a process. To use other boards too, run replicas (docs/guide/cores.md)",
+    };
+    Some(Finding::warn(CHECK, format!("{text}, which limits its functions"), advice))
+}
+
+/// Counts the ids that call a process, or wait to call it.
+fn ids_at(status: &Status, process: &ProgramStatus) -> u64 {
+    let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
+    let own = endpoints.filter(|endpoint| endpoint.program.as_ref() == Some(&process.program));
+    own.map(|endpoint| endpoint.in_flight + endpoint.waiting).sum()
+}
+
+const CHECK: &str = "processes";
+/// A program that uses more has threads that run at the same time, as in Go or Java.
+const ONE_CORE_PERCENT: RangeInclusive<u64> = 80..=120;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn advice(percent: u64, ids: u64, cores: usize) -> Option<String> {
+        let node = json!({ "programs": [{ "program": "f.py", "cpu_percent": percent }] });
+        let worker = json!({ "endpoints": [{ "program": "f.py", "in_flight": ids }] });
+        finding(&json!({ "node": node, "workers": [worker] }).into(), cores).unwrap().advice
+    }
+
+    #[test]
+    fn a_full_core_for_which_ids_wait_names_the_setting_that_helps() {
+        assert!(advice(98, 9, 4).unwrap().contains("processes: cores"));
+        assert!(advice(98, 9, 1).unwrap().contains("replicas"));
+        assert!(advice(98, 1, 4).unwrap().contains("one id"));
+        assert_eq!([advice(40, 9, 4), advice(300, 9, 4), advice(98, 0, 4)], [None, None, None]);
+    }
+}

@@ -1,0 +1,72 @@
+//! What `serve` and `replica` share: a process without a node, which runs until SIGTERM or SIGINT.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::net::{SocketAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+
+use fogfun_host::event::Event;
+use fogfun_host::operator::alarms::Alarms;
+use fogfun_process::inbox::Inbox;
+use fogfun_process::notify::Supervisor;
+use fogfun_process::{clock, signals};
+use smol::{Async, LocalExecutor, Task};
+
+use super::Failure;
+
+/// Binds the port of `--listen`.
+pub(super) fn listen(address: SocketAddr) -> Result<Async<TcpListener>, Failure> {
+    let listener = Async::<TcpListener>::bind(address);
+    listener.map_err(|error| format!("cannot listen at {address}: {error}; see `--listen`").into())
+}
+
+/// Runs `start`, and keeps the server's task that it returns. Logs the events in `inbox` until a signal.
+pub(super) fn run(
+    executor: &Rc<LocalExecutor<'static>>,
+    inbox: &Arc<Inbox<Event>>,
+    start: impl Future<Output = Result<Task<()>, Failure>>,
+) -> Result<(), Failure> {
+    let supervisor = Supervisor::from_environment();
+    let stopped = Arc::clone(inbox);
+    let watching = signals::watch(executor, move || stopped.push(Event::Stop), &supervisor, None);
+    watching.map_err(|error| format!("cannot handle signals: {error}"))?;
+    let serve = async {
+        let _listening = start.await?;
+        supervisor.ready();
+        std::future::pending().await
+    };
+    let log = async {
+        log_until_stop(inbox).await;
+        Ok(())
+    };
+    smol::block_on(executor.run(smol::future::or(log, serve)))
+}
+
+/// `swarm.sh` waits for these words.
+pub(super) fn announce(listener: &Async<TcpListener>) {
+    if let Ok(address) = listener.get_ref().local_addr() {
+        log::info!("serving the functions at http://{address}");
+    }
+}
+
+async fn log_until_stop(inbox: &Inbox<Event>) {
+    let mut alarms = Alarms::default();
+    let mut events = VecDeque::new();
+    loop {
+        poll_fn(|context| if inbox.is_ready(context.waker()) { Poll::Ready(()) } else { Poll::Pending })
+            .await;
+        inbox.take(&mut events);
+        alarms.handle_timeout(clock::now()).iter().for_each(|line| log::warn!("{line}"));
+        for event in events.drain(..) {
+            match event {
+                Event::Stop => return,
+                Event::Alarm { kind, text } if alarms.count_event(clock::now(), kind, &text) => {
+                    log::warn!("{kind}: {text}");
+                }
+                _ => {}
+            }
+        }
+    }
+}

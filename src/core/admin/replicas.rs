@@ -1,0 +1,16 @@
+//! The replicas among which a node spreads its calls.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct ReplicaStatus {
+    pub url: String,
+    /// The calls that the replica has got since the node found it.
+    pub calls: u64,
+    pub in_flight: u64,
+    /// Why the replica gets no calls, or why its failures are not believed.
+    pub trouble: Option<String>,
+    /// How long the trouble has lasted.
+    pub trouble_ms: u64,
+}

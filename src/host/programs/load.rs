@@ -1,0 +1,85 @@
+//! Measures the share of a core that a process uses.
+//!
+//! Answers and requests for the status take the samples, so an idle node does not wake up for them.
+
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt::socket_peercred;
+
+#[derive(Default)]
+pub(super) struct Load(Option<Samples>);
+
+/// Under load, `earlier` is one to two periods old.
+struct Samples {
+    pid: i32,
+    earlier: Sample,
+    latest: Sample,
+}
+
+#[derive(Clone, Copy)]
+struct Sample {
+    at: Instant,
+    cpu_ms: u64,
+}
+
+impl Load {
+    /// Watches the process that listens at the other end, which a script may have started.
+    pub(super) fn of_peer(socket: &UnixStream) -> Self {
+        let samples = socket_peercred(socket).ok().and_then(|peer| {
+            let pid = peer.pid.as_raw_pid();
+            let first = Sample::read(pid, Instant::now())?;
+            Some(Samples { pid, earlier: first, latest: first })
+        });
+        Self(samples)
+    }
+
+    pub(super) fn sample(&mut self, now: Instant) {
+        if let Some(samples) = &mut self.0
+            && now >= samples.latest.at + PERIOD
+        {
+            samples.earlier = samples.latest;
+            samples.latest = Sample::read(samples.pid, now).unwrap_or(Sample { at: now, ..samples.latest });
+        }
+    }
+
+    pub(super) fn percent(&mut self, now: Instant) -> Option<u64> {
+        self.sample(now);
+        let Samples { pid, earlier, latest } = self.0.as_ref()?;
+        // After a rest, the earlier sample would dilute the load that has begun since.
+        let since = if now >= latest.at + SPAN_MIN { latest } else { earlier };
+        let span_ms = u64::try_from((now - since.at).max(SPAN_MIN).as_millis()).ok()?;
+        Some(Sample::read(*pid, now)?.cpu_ms.saturating_sub(since.cpu_ms) * 100 / span_ms)
+    }
+}
+
+impl Sample {
+    fn read(pid: i32, at: Instant) -> Option<Self> {
+        let cpu_ms = cpu_ms_in(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
+        Some(Self { at, cpu_ms })
+    }
+}
+
+/// Adds `utime` and `stime` of proc_pid_stat(5). The name before them may contain blanks and parentheses.
+fn cpu_ms_in(stat: &str) -> Option<u64> {
+    let (_, after_name) = stat.rsplit_once(") ")?;
+    let ticks = after_name.split(' ').skip(11).take(2).map(|field| field.parse::<u64>().ok());
+    Some(ticks.sum::<Option<u64>>()? * TICK_MS)
+}
+
+const PERIOD: Duration = Duration::from_secs(3);
+/// A shorter span has too few ticks.
+const SPAN_MIN: Duration = Duration::from_secs(1);
+/// Linux reports 100 ticks a second on ARM and x86.
+const TICK_MS: u64 = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cpu_time_follows_any_name() {
+        assert_eq!(cpu_ms_in("7 (a) b 1) S 1 7 7 0 -1 4194560 90 0 0 0 12 3 5 5 20 0"), Some(150));
+        assert_eq!(cpu_ms_in(""), None);
+    }
+}

@@ -1,0 +1,177 @@
+//! The requests of a node to a replica, and their responses.
+//!
+//! | header | of | content |
+//! |---|---|---|
+//! | `authorization` | each request | `Bearer` and the secret, if there is one |
+//! | `fogfun-version` | each request | the fingerprint of the code |
+//! | `fogfun-endpoint`, `fogfun-trial`, `fogfun-reply-bytes` | a call | those of the [`Call`] |
+//! | `fogfun-outcome` | a response | the program's status, or the name of a [`CallFailure`] |
+//! | `fogfun-time` | a response | the Unix microseconds that the function was told |
+//!
+//! A call is a POST of the `ToFunction`, and a probe is a GET. A replica that has passed a call on answers
+//! with the status 200 whatever the outcome is, so that no proxy repeats the call. A response without
+//! `fogfun-outcome` is a refusal, or comes from a proxy. It says nothing about the messages.
+
+use bytes::Bytes;
+use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::outcome::printable;
+use fogfun_core::remote::url::Url;
+use fogfun_core::value::credentials::is_same;
+use hyper::header::{HOST, HeaderMap, HeaderValue};
+use hyper::{Method, Request, Response, StatusCode};
+
+use super::Credentials;
+use crate::Whole;
+use crate::client::Failure;
+use crate::server::answer;
+use crate::server::request::Refusal;
+
+/// Builds the request for a call, or without one a probe. `url` is the one that the user has named.
+pub fn request(credentials: &Credentials, url: &Url, call: Option<&Call>) -> Result<Request<Whole>, Failure> {
+    let mut request =
+        Request::get(&url.path).header(HOST, url.host_header()).header(VERSION, credentials.version);
+    if let Some(secret) = &credentials.secret {
+        request = request.header(AUTHORIZATION, format!("{BEARER}{}", secret.0));
+    }
+    if let Some(call) = call {
+        request = request
+            .method(Method::POST)
+            .header(ENDPOINT, call.endpoint.0)
+            .header(TRIAL, name_of(&TRIALS, call.trial));
+        if let Some(bytes) = call.reply_bytes_max {
+            request = request.header(REPLY_BYTES, bytes);
+        }
+    }
+    let body = Whole(call.map(|call| call.body.clone()));
+    request.body(body).map_err(|error| Failure::new(CallFailure::Unreachable, error.to_string()))
+}
+
+/// What a node asks of a replica.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Asked {
+    Probe,
+    Call { endpoint: EndpointIndex, trial: Trial, reply_bytes_max: Option<usize> },
+}
+
+/// Reads the head of a request. Only a node with the replica's own credentials gets through.
+pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Result<Asked, Refusal> {
+    let headers = request.headers();
+    // A page can send the header `fogfun-version` after DNS rebinding, but not without one of these.
+    if headers.contains_key("origin") || headers.contains_key("sec-fetch-site") {
+        return Err(Refusal::new(StatusCode::FORBIDDEN, NOT_A_NODE));
+    }
+    let Some(version) = number::<u64>(headers, VERSION) else {
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
+    };
+    let sent = text(headers, AUTHORIZATION).and_then(|value| value.strip_prefix(BEARER)).unwrap_or_default();
+    if credentials.secret.as_ref().is_some_and(|secret| !is_same(secret.0.as_bytes(), sent.as_bytes())) {
+        return Err(Refusal::new(StatusCode::UNAUTHORIZED, OTHER_SECRET));
+    }
+    if version != credentials.version {
+        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, OTHER_VERSION));
+    }
+    if request.method() == Method::GET {
+        return Ok(Asked::Probe);
+    }
+    let endpoint = number(headers, ENDPOINT).map(EndpointIndex);
+    let trial = text(headers, TRIAL).and_then(|name| named(&TRIALS, name));
+    let (Some(endpoint), Some(trial)) = (endpoint, trial) else {
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
+    };
+    Ok(Asked::Call { endpoint, trial, reply_bytes_max: number(headers, REPLY_BYTES) })
+}
+
+/// The response of a replica whose programs serve.
+pub fn probe_response() -> Response<Whole> {
+    let mut response = answer::text(StatusCode::OK, "the replica serves");
+    response.headers_mut().insert(OUTCOME, StatusCode::OK.as_u16().into());
+    response
+}
+
+pub fn response(outcome: CallOutcome) -> Response<Whole> {
+    match outcome {
+        CallOutcome::Answered { status, content_type, body, unix_us } => {
+            let mut response = Response::new(Whole(Some(body)));
+            let headers = response.headers_mut();
+            headers.insert(OUTCOME, status.into());
+            if let Some(content_type) = content_type.and_then(|text| text.try_into().ok()) {
+                headers.insert(CONTENT_TYPE, content_type);
+            }
+            if let Some(unix_us) = unix_us {
+                headers.insert(TIME, unix_us.into());
+            }
+            response
+        }
+        CallOutcome::Failed { failure, text } => {
+            let mut response = Response::new(Whole(Some(text.into())));
+            response.headers_mut().insert(OUTCOME, HeaderValue::from_static(name_of(&FAILURES, failure)));
+            response
+        }
+    }
+}
+
+/// Returns the outcome of the call at the replica's program, or why the replica has not made the call.
+pub fn read_response(response: &Response<Bytes>) -> Result<CallOutcome, String> {
+    let headers = response.headers();
+    let body = response.body();
+    if let Some(status) = number(headers, OUTCOME) {
+        let content_type = text(headers, CONTENT_TYPE).map(str::to_owned);
+        let unix_us = number(headers, TIME);
+        return Ok(CallOutcome::Answered { status, content_type, body: body.clone(), unix_us });
+    }
+    match text(headers, OUTCOME).and_then(|name| named(&FAILURES, name)) {
+        Some(CallFailure::Unreachable) => Err(printable(body)),
+        Some(failure) => Ok(CallOutcome::Failed { failure, text: printable(body) }),
+        None if response.status().is_success() => Err("the server there is no replica".to_owned()),
+        None => Err(format!("{} (status {})", printable(body), response.status().as_u16())),
+    }
+}
+
+fn text<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
+    headers.get(name)?.to_str().ok()
+}
+
+fn number<T: std::str::FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {
+    text(headers, name)?.parse().ok()
+}
+
+fn name_of<T: PartialEq + Copy>(names: &[(&'static str, T)], value: T) -> &'static str {
+    let Some((name, _)) = names.iter().find(|(_, known)| *known == value) else {
+        unreachable!("each variant has a name")
+    };
+    name
+}
+
+fn named<T: Copy>(names: &[(&'static str, T)], name: &str) -> Option<T> {
+    names.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
+}
+
+pub(super) const TRIALS: [(&str, Trial); 4] = [
+    ("ordinary", Trial::Ordinary),
+    ("probe", Trial::Probe),
+    ("suspects", Trial::Suspects),
+    ("suspect", Trial::Suspect),
+];
+pub(super) const FAILURES: [(&str, CallFailure); 6] = [
+    ("unreachable", CallFailure::Unreachable),
+    ("timed-out", CallFailure::TimedOut),
+    ("hung", CallFailure::Hung),
+    ("broken", CallFailure::Broken),
+    ("too-large", CallFailure::TooLarge),
+    ("malformed", CallFailure::Malformed),
+];
+
+const VERSION: &str = "fogfun-version";
+const ENDPOINT: &str = "fogfun-endpoint";
+const TRIAL: &str = "fogfun-trial";
+const REPLY_BYTES: &str = "fogfun-reply-bytes";
+const OUTCOME: &str = "fogfun-outcome";
+const TIME: &str = "fogfun-time";
+const AUTHORIZATION: &str = "authorization";
+const CONTENT_TYPE: &str = "content-type";
+const BEARER: &str = "Bearer ";
+
+const NOT_A_NODE: &str =
+    "this is a replica, which only answers a node that was started with `--replicas URL`";
+const OTHER_SECRET: &str = "the replica has another secret than the node's `--replica-secret`";
+const OTHER_VERSION: &str = "the replica runs other code than the node";

@@ -1,0 +1,247 @@
+//! Promise: a node spreads its calls over replicas, and no replica's trouble costs a message.
+
+use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, Command};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use super::stage::{Stage, python};
+use crate::support::mosquitto::free_port;
+use crate::support::node::PATIENCE;
+use crate::support::{scratch, wait_until};
+
+const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
+const SECRET: &str = "a-secret-of-the-replicas";
+const APP: &str = "
+import os
+from fogfun import App, Function, Reject, on_request
+app = App('home', processes=2)
+class Till(Function, app=app):
+    total: int = 0
+    @on_request
+    def add(self, text: str) -> str:
+        Till.of(self.id).book(int(text))
+        Till.of(self.id).book(-1)
+        Till.of(self.id).book(int(text))
+        return os.environ['NAME']
+    def book(self, cents: int):
+        if cents < 0:
+            raise Reject('no refunds')
+        self.total += cents
+    @on_request
+    def sum(self) -> str:
+        return str(self.total)
+";
+
+/// A replica with its own copy of the stage's folder.
+struct Replica {
+    folder: tempfile::TempDir,
+    port: u16,
+    process: Option<Child>,
+}
+
+impl Replica {
+    fn new(stage: &Stage) -> Self {
+        let folder = scratch("replica");
+        stage.node.write_file("secret", SECRET);
+        for name in ["module.yaml", "functions.py", "app.py", "secret"] {
+            let _absent = fs::copy(stage.node.module_path().with_file_name(name), folder.path().join(name));
+        }
+        Self { folder, port: free_port(), process: None }
+    }
+
+    fn start(&mut self, environment: &[(&str, &str)]) {
+        self.start_as(Command::new(FOGFUN).arg("replica").envs(environment.iter().copied()));
+    }
+
+    fn start_as(&mut self, command: &mut Command) {
+        let log = fs::File::create(self.folder.path().join("log")).unwrap();
+        command
+            .args(["--listen", &self.port.to_string(), "--secret", "secret"])
+            .current_dir(self.folder.path())
+            .env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python"))
+            .env("TMPDIR", self.folder.path())
+            .env_remove("SUDO_UID")
+            .stderr(log);
+        self.process = Some(command.spawn().unwrap());
+        wait_until("the replica listens", PATIENCE, || {
+            assert!(self.process.as_mut().unwrap().try_wait().unwrap().is_none(), "{}", self.read("log"));
+            TcpStream::connect(("127.0.0.1", self.port)).is_ok()
+        });
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.process.as_ref().unwrap()), signal).unwrap();
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.folder.path().join(name)).unwrap_or_default()
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+fn start_node(stage: &mut Stage, replicas: &[Replica]) {
+    let urls: Vec<String> = replicas.iter().map(|it| format!("http://localhost:{}", it.port)).collect();
+    let secret = stage.node.module_path().with_file_name("secret");
+    stage.node.add_arguments(&["--replicas", &urls.join(","), "--replica-secret", secret.to_str().unwrap()]);
+    stage.start(&[]);
+}
+
+/// A stage whose node has found all its sound replicas. `more` has further keys of the endpoint.
+fn with_replicas<const COUNT: usize>(more: &str) -> Option<(Stage, [Replica; COUNT])> {
+    let mut stage = Stage::with_python(more)?;
+    let mut replicas = [(); COUNT].map(|()| Replica::new(&stage));
+    replicas.iter_mut().for_each(|replica| replica.start(&[]));
+    start_node(&mut stage, &replicas);
+    ask_until(&stage, "each replica has had a call", || {
+        replicas.iter().all(|it| status_of(&stage, it)["calls"] != 0)
+    });
+    Some((stage, replicas))
+}
+
+fn status_of(stage: &Stage, replica: &Replica) -> Value {
+    let url = format!("http://127.0.0.1:{}/", replica.port);
+    let all = stage.node.status().0["node"]["replicas"].as_array().cloned().unwrap_or_default();
+    all.into_iter().find(|status| status["url"] == url).unwrap_or_else(|| serde_json::json!({ "calls": 0 }))
+}
+
+fn has_trouble(stage: &Stage, replica: &Replica, words: &str) -> bool {
+    status_of(stage, replica)["trouble"].as_str().is_some_and(|trouble| trouble.contains(words))
+}
+
+/// Keeps calling, and checks that each call counts once.
+fn ask_until(stage: &Stage, what: &str, holds: impl Fn() -> bool) {
+    let mut count: u64 = stage.ask("counter/steady", "count").parse().unwrap();
+    wait_until(what, PATIENCE, || {
+        count += 1;
+        assert_eq!(stage.ask("counter/steady", "count"), count.to_string());
+        holds()
+    });
+}
+
+#[test]
+fn classes_at_a_url_keep_their_methods_and_the_effects_of_each_message() {
+    let Some((mut stage, python)) = Stage::with_app(APP).zip(python()) else { return };
+    let mut replicas = [Replica::new(&stage)];
+    let mut command = Command::new(python);
+    replicas[0].start_as(command.args(["-m", "fogfun", "app.py"]).env("FOGFUN", FOGFUN).env("NAME", "attic"));
+    start_node(&mut stage, &replicas);
+    for _ in 0..5 {
+        assert_eq!(stage.ask("till/a/add", "7"), "attic");
+    }
+    wait_until("all is booked", PATIENCE, || stage.ask("till/a/sum", "") == "70");
+    assert_eq!(stage.node.dead_letters().len(), 5);
+    let why = stage.says(&["why", "home/till", "a"]);
+    assert!(why.contains("book(7)") && why.contains("63") && why.contains("70"), "{why}");
+    assert!(stage.node.status().0["node"]["programs"].is_null());
+    assert!(stage.says(&["status"]).contains("Replicas 1 of 1 serve"));
+}
+
+#[test]
+fn all_records_count_once_while_a_replica_is_killed_twice() {
+    let Some((stage, mut replicas)) = with_replicas::<3>("retry: {attempts: 1}") else { return };
+    for round in 0..30 {
+        (0..10).for_each(|id| stage.send(&format!("counter/{id}"), "block 0.02"));
+        if round % 10 == 9 && round < 29 {
+            replicas[0].kill();
+            replicas[0].start(&[]);
+        }
+    }
+    (0..10).for_each(|id| assert_eq!(stage.ask(&format!("counter/{id}"), "count"), "31"));
+    assert!(stage.node.dead_letters().is_empty());
+}
+
+#[test]
+fn the_call_of_a_silent_replica_moves_long_before_its_timeout() {
+    let Some((stage, replicas)) = with_replicas::<2>("transport: {call: 10min}") else { return };
+    replicas[0].signal(Signal::STOP);
+    ask_until(&stage, "the silence is reported", || has_trouble(&stage, &replicas[0], "no answer"));
+    replicas[0].signal(Signal::CONT);
+    let calls = status_of(&stage, &replicas[0])["calls"].clone();
+    ask_until(&stage, "the replica is back", || status_of(&stage, &replicas[0])["calls"] != calls);
+}
+
+#[test]
+fn a_call_that_holds_the_interpreter_stays_with_its_replica() {
+    let Some((stage, replicas)) = with_replicas::<2>("") else { return };
+    assert_eq!(stage.ask("counter/slow", "hold 4"), "1");
+    let runs: usize = replicas.iter().map(|replica| replica.read("note-slow").lines().count()).sum();
+    assert_eq!(runs, 1, "{}", stage.node.log_tail());
+}
+
+#[test]
+fn a_sick_replica_makes_no_dead_letter_and_a_bad_message_still_does() {
+    let Some((stage, mut replicas)) = with_replicas::<3>("retry: {attempts: 1}") else { return };
+    replicas[0].kill();
+    replicas[0].start(&[("SICK", "1")]);
+    ask_until(&stage, "the sickness is reported", || has_trouble(&stage, &replicas[0], "this board is sick"));
+    stage.send("counter/bad", "raise");
+    assert_eq!(stage.ask("counter/bad", "count"), "1");
+    let letters = stage.node.dead_letters();
+    assert!(letters.len() == 1 && letters[0].reason.contains("as asked"), "{letters:?}");
+}
+
+#[test]
+fn a_message_that_ends_or_hangs_each_replica_is_the_only_dead_letter() {
+    for (text, reason) in [("end", "the program ended"), ("block 1000", "the program hung")] {
+        let more = "transport: {call: 2s}, retry: {attempts: 2, backoffMax: 200ms}";
+        let Some((stage, _replicas)) = with_replicas::<2>(more) else { return };
+        stage.send("counter/bad", text);
+        let mut count = 0;
+        wait_until("a message is given up", 4 * PATIENCE, || {
+            count += 1;
+            assert_eq!(stage.ask("counter/good", "count"), count.to_string());
+            !stage.node.dead_letters().is_empty()
+        });
+        let letters = stage.node.dead_letters();
+        assert!(letters.len() == 1 && letters[0].id == "bad", "{letters:?}");
+        assert!(letters[0].reason.contains(reason), "{letters:?}");
+    }
+}
+
+#[test]
+fn messages_wait_for_a_replica_with_the_code_and_the_secret_of_the_node() {
+    let Some(mut stage) = Stage::with_python("retry: {attempts: 1, backoff: 1h}") else { return };
+    let mut replicas = [(); 3].map(|()| Replica::new(&stage));
+    fs::write(replicas[0].folder.path().join("older.py"), "").unwrap();
+    fs::write(replicas[1].folder.path().join("secret"), "another-secret-of-replicas").unwrap();
+    replicas[..2].iter_mut().for_each(|replica| replica.start(&[]));
+    start_node(&mut stage, &replicas);
+    stage.send("counter/a", "count");
+    wait_until("both are named", PATIENCE, || {
+        let said = stage.says(&["status", "--all"]);
+        said.contains("leaves out") && said.contains("other code") && said.contains("another secret")
+    });
+    replicas[2].start(&[]);
+    assert_eq!(stage.ask("counter/a", "count"), "2");
+    assert!(replicas[..2].iter().all(|replica| status_of(&stage, replica)["calls"] == 0));
+}
+
+#[test]
+fn a_replica_beyond_loopback_needs_a_secret_and_one_whose_program_fails_ends() {
+    let stage = Stage::new("program: [sh, -c, 'echo broken; exit 3']");
+    let said = |arguments: &[&str]| {
+        let mut command = Command::new(Path::new(FOGFUN));
+        let output = command.arg("replica").arg(stage.node.module_path()).args(arguments).output().unwrap();
+        (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
+    };
+    let (code, text) = said(&["--listen", "192.0.2.1:8000"]);
+    assert!(code == 2 && text.contains("needs --secret"), "{text}");
+    let (code, text) = said(&["--listen", &free_port().to_string()]);
+    assert!(code == 1 && text.contains("does not start: broken"), "{text}");
+}
