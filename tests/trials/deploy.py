@@ -13,9 +13,10 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from deploy_replicas import bandits_as_replicas
 from deploy_user import PATIENCE_SECONDS, User, claim
 from engines import wait_until
-from logins import NAMES, PASSWORD, Booted, Site, WithDocker, three_boards
+from logins import NAMES, PASSWORD, Booted, Site, WithDocker, boards
 from pages import commands
 
 OF_STACK = '-h 10.99.0.1 -u devices -P "$(cat devices-password)"'
@@ -184,6 +185,10 @@ def classes(site: Site, release: Release) -> None:
     with user.books("°C", "a Swarm of three new cards gets the snapshot"):
         assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
     assert_password_is_nowhere(user)
+
+
+def replicas(site: Site, release: Release) -> None:
+    bandits_as_replicas(User(site, "laptop", release.environment), release.files)
 
 
 def upgraded_services(site: Site, release: Release, earlier: Release) -> None:
@@ -369,6 +374,7 @@ TRIALS = {
     "services": (services, Booted),
     "swarm": (swarm, WithDocker),
     "classes": (classes, WithDocker),
+    "replicas": (replicas, WithDocker),
     "upgraded-services": (upgraded_services, Booted),
     "upgraded-swarm": (upgraded_swarm, WithDocker),
     "aarch64": (aarch64, Booted),
@@ -383,7 +389,8 @@ def main() -> None:
     releases = map(Release, folders[::2], folders[1::2])
     if trial is aarch64:
         pose_as_arm64(root)
-    with three_boards(kind, root) as site:
+    names = (*NAMES, "garage", "shed") if trial is replicas else NAMES
+    with boards(kind, root, names) as site:
         trial(site, *releases)
 
 

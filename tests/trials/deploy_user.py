@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from engines import wait_until
-from logins import LAPTOP, NAMES, Laptop, Site
+from logins import LAPTOP, Laptop, Site
 from pages import commands
 
 PATIENCE_SECONDS = 180
@@ -84,7 +84,8 @@ class User:
         def serves(name: str) -> bool:
             return self.laptop.succeeds(f"fogfun status --serves --on root@{name}")
 
-        return wait_until("a board is active", lambda: next(filter(serves, NAMES), None))
+        names = [board.name for board in self.site.lan.engines]
+        return wait_until("a board is active", lambda: next(filter(serves, names), None))
 
     def interrupt(self) -> None:
         """Presses Ctrl-C while the second board gets the new version."""

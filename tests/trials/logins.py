@@ -1,4 +1,4 @@
-"""Three machines with SSH logins on the network of engines.py, whose switch runs the user's laptops.
+"""Machines with SSH logins on the network of engines.py, whose switch runs the user's laptops.
 
 Each machine has a copy of a Debian root, with a user `pi` whose sudo asks for a password. A trial looks
 behind the scenes as root. A machine either boots its root with systemd, or runs the root's SSH server beside
@@ -183,16 +183,16 @@ class Site:
 
 
 @contextlib.contextmanager
-def three_boards(kind: type[Engine], root: Path) -> Iterator[Site]:
+def boards(kind: type[Engine], root: Path, names: tuple[str, ...]) -> Iterator[Site]:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     lan = Lan(tempfile.mkdtemp(prefix="fogfun-boards-"), 0)
     try:
-        lan.engines = [kind(lan, number) for number in (1, 2, 3)]
-        for board, name in zip(lan.engines, NAMES, strict=True):
+        lan.engines = [kind(lan, number) for number, _ in enumerate(names, 1)]
+        for board, name in zip(lan.engines, names, strict=True):
             board.name = name
         site = Site(lan, root)
         site.start_broker()
-        site.insert_new_cards(*NAMES)
+        site.insert_new_cards(*names)
         yield site
     finally:
         lan.end()

@@ -18,13 +18,16 @@ pub(in crate::cli) struct Deploy {
     /// run a Docker Swarm on three or five boards, instead of services
     #[argh(switch)]
     pub(in crate::cli) swarm: bool,
+    /// in a Swarm, run the functions on every board instead of only the active one
+    #[argh(switch)]
+    pub(in crate::cli) replicas: bool,
     /// the folder with FogFun's packages or images (default: those built in the clone of this FogFun)
     #[argh(option)]
     pub(in crate::cli) release: Option<String>,
     /// write hourly snapshots below this directory of the boards, or to s3://BUCKET/PREFIX
     #[argh(option)]
     pub(in crate::cli) snapshots: Option<String>,
-    /// remove a variable, a secret file or `snapshots` from the boards, which otherwise keep them
+    /// remove a variable, a secret file, `snapshots` or `replicas` from the boards, which otherwise keep them
     #[argh(option, arg_name = "name")]
     pub(in crate::cli) unset: Vec<String>,
     /// return to the previous application and its variables

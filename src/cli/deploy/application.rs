@@ -43,6 +43,8 @@ pub(super) struct Application {
     pub(super) snapshots: Option<String>,
     /// The `--peers` of a cluster of services.
     pub(super) peers: Option<String>,
+    /// Whether the stack runs the functions on every board.
+    pub(super) has_replicas: bool,
     /// The files in the folder that the module names: passwords, keys, users and access lists.
     pub(super) secrets: Vec<PathBuf>,
     /// The port of a broker that the module expects on the node's own machine.
@@ -74,6 +76,7 @@ impl Application {
             needs: needs(),
             variables: kept.variables.clone().into_iter().chain(own).collect(),
             peers: placement::peers(settings, kept.peers.as_deref(), boards),
+            has_replicas: settings.has_replicas || kept.has_replicas,
             ..Self::default()
         };
         let source = ModuleFile::read(None, None)?;
@@ -87,6 +90,9 @@ impl Application {
         application.name = if settings.name.is_empty() { name_of(&module) } else { settings.name.clone() };
         application.snapshots = settings.place_of_snapshots(&application.name).or(kept.snapshots.clone());
         application.note_addresses(&module);
+        if application.has_replicas && !module.endpoints.iter().any(|endpoint| endpoint.is_program()) {
+            return Err(NO_PROGRAM.into());
+        }
         let needs_mosquitto =
             may_bring_broker && module.at_brokers.iter().any(|it| it.broker.host == OF_STACK);
         if needs_mosquitto && lacks_login(&module) {
@@ -224,6 +230,8 @@ impl Application {
     }
 }
 
+const NO_PROGRAM: &str = "Replicas run Python classes or an endpoint's `program`, and this application has neither.\n\
+                          Add `--unset replicas`. Functions in Rust use all boards without them.";
 /// Stands for the address of the stack's Mosquitto while the module is examined.
 const OF_STACK: &str = "mosquitto.invalid";
 

@@ -71,6 +71,7 @@ impl Previous {
             variables: old.variables,
             snapshots: remembered.snapshots.clone(),
             peers: placement::peers(settings, remembered.peers.as_deref(), boards),
+            has_replicas: self.path(stack::REPLICA_SECRET).exists(),
             ..Application::default()
         };
         if settings.mode == Mode::Swarm {

@@ -66,6 +66,7 @@ impl Bundle {
             snapshots: application.snapshots.clone(),
             broker: application.mosquitto.clone(),
             peers: application.peers.clone(),
+            has_replicas: application.has_replicas,
             ..Values::default()
         };
         let directory = TemporaryDirectory::guarded()?;
@@ -160,6 +161,9 @@ impl Bundle {
     ) -> Result<(), Failure> {
         // This password is also the salt of every digest, so that none gives a weak password away.
         let password = self.add_secret("mqtt-password", &random_password()?, boards)?;
+        if application.has_replicas {
+            self.add_secret(stack::REPLICA_SECRET, &random_password()?, boards)?;
+        }
         let mut stack = Stack { secrets: self.move_secrets(application)?, ..Stack::default() };
         self.complete_context(application)?;
         if application.mosquitto.is_some() {
@@ -199,6 +203,9 @@ impl Bundle {
                 self.values.files.insert(name, fs::read(&path)?);
                 fs::rename(&path, self.path(&file))?;
             }
+        }
+        if application.has_replicas {
+            secrets.push((stack::REPLICA_SECRET.to_owned(), stack::REPLICA_SECRET_TARGET.to_owned()));
         }
         let line = |(file, target): &(String, String)| format!("{file} {target}\n");
         self.write("mounts", &secrets.iter().map(line).collect::<String>())?;

@@ -79,6 +79,8 @@ pub(super) struct Deployed {
     pub(super) files: Vec<(String, Vec<u8>)>,
     pub(super) snapshots: Option<String>,
     pub(super) peers: Option<String>,
+    /// Whether the stack runs the functions on every board.
+    pub(super) has_replicas: bool,
     /// Whether the stack has Mosquitto.
     pub(super) has_mosquitto: bool,
     pub(super) module: Option<String>,
@@ -269,6 +271,7 @@ impl Deployed {
             "snapshots" => self.snapshots = Some(value.to_owned()),
             "peers" => self.peers = Some(value.to_owned()),
             "mosquitto" => self.has_mosquitto = true,
+            "replicas" => self.has_replicas = true,
             "module" => self.module = text(),
             "declarations" => self.declarations = text(),
             "kept" => self.kept.extend(Kept::parse(value)),

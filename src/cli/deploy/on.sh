@@ -22,11 +22,16 @@ in_container() {
 
 container() { docker ps --quiet --filter 'name=_fogfun\.' --filter volume=/var/lib/fogfun 2>/dev/null | sed -n 1p; }
 latest_container() { docker ps --latest --quiet --filter 'name=_fogfun\.' 2>/dev/null; }
+replica() { docker ps --quiet --filter label=fogfun.replica 2>/dev/null | sed -n 1p; }
+latest_replica() { docker ps --latest --quiet --filter label=fogfun.replica 2>/dev/null; }
 
 # logs LINES FOLLOW: FOLLOW is --follow, or empty.
 logs() {
     if [ "$(container)" ] || { [ "$(latest_container)" ] && ! systemctl --quiet is-active fogfun 2>/dev/null; }; then
-        container_log "$@"
+        [ -z "$(latest_replica)" ] || container_log replica "$@" | sed -u 's/^/replica: /' &
+        # Without a follow, the two logs come one after the other.
+        [ "$2" ] || wait
+        container_log container "$@"
     elif systemctl cat fogfun >/dev/null 2>&1; then
         service_log "$@"
     else
@@ -44,17 +49,17 @@ service_log() {
     journalctl --no-pager --no-hostname --lines="$1" ${2:+"$2"} SYSLOG_IDENTIFIER=fogfun + UNIT=fogfun.service
 }
 
-# An update replaces the container. Its successor gets five minutes to appear.
+# container_log container|replica LINES FOLLOW: an update replaces it. Its successor gets five minutes to appear.
 container_log() {
-    shown=$(container)
-    [ "$shown" ] || shown=$(latest_container)
-    docker logs --tail "$1" ${2:+"$2"} "$shown" 2>&1 || return
-    [ "$2" ] || return 0
+    shown=$($1)
+    [ "$shown" ] || shown=$("latest_$1")
+    docker logs --tail "$2" ${3:+"$3"} "$shown" 2>&1 || return
+    [ "$3" ] || return 0
     for _ in {1..300}; do
         sleep 1
-        running=$(container)
+        running=$($1)
         if [ "$running" ] && [ "$running" != "$shown" ]; then
-            container_log all "$2"
+            container_log "$1" all "$3"
             return
         fi
     done

@@ -13,6 +13,8 @@ use crate::cli::arguments::Deploy;
 pub(super) const SETTINGS_FILE: &str = "deploy.conf";
 /// The key in that file, and the name for `--unset`.
 pub(super) const SNAPSHOTS: &str = "snapshots";
+/// The key in that file, and the name for `--unset`.
+pub(super) const REPLICAS: &str = "replicas";
 
 #[derive(Clone, Default)]
 pub(super) struct Settings {
@@ -22,6 +24,8 @@ pub(super) struct Settings {
     pub(super) mode: Mode,
     pub(super) release: Option<String>,
     pub(super) snapshots: Option<String>,
+    /// Whether the user asks for replicas. Otherwise the boards keep what they have.
+    pub(super) has_replicas: bool,
 
     /// Those of `boards` that this run leaves out.
     pub(super) absent: Vec<String>,
@@ -49,8 +53,9 @@ impl Settings {
                 ("swarm", "false") => settings.mode = Mode::Service,
                 ("release", _) => settings.release = Some(value),
                 (SNAPSHOTS, _) => settings.snapshots = Some(value),
+                (REPLICAS, "true") => settings.has_replicas = true,
                 _ => {
-                    let keys = "name, boards, swarm (true or false), release and snapshots";
+                    let keys = "name, boards, swarm (true or false), release, snapshots and replicas (true)";
                     return Err(format!("{SETTINGS_FILE}: `{key}={value}` is no setting; there are {keys}"));
                 }
             }
@@ -74,6 +79,7 @@ impl Settings {
         if self.unset.iter().any(|name| name == SNAPSHOTS) {
             self.snapshots = None;
         }
+        self.has_replicas = (self.has_replicas || arguments.replicas) && !self.unsets_replicas();
         self.release = arguments.release.clone().or(self.release).filter(|folder| !folder.is_empty());
         self.snapshots = arguments.snapshots.clone().or(self.snapshots).filter(|place| !place.is_empty());
         self.restore.clone_from(&arguments.restore);
@@ -101,6 +107,9 @@ impl Settings {
                 "name one board, or 3, 5 or 7: a cluster needs a majority when one fails"
             }
             (Mode::Swarm, 1 | 2 | 4 | 6..) => "name three or five boards for a Swarm",
+            (Mode::Service, _) if self.has_replicas => {
+                "--replicas needs --swarm. To use all cores of the active board, set `processes`"
+            }
             (_, count) if self.absent.len() > count / 2 => {
                 "--without: most of the boards must take part, since a cluster needs a majority"
             }
@@ -120,10 +129,13 @@ impl Settings {
         let is_swarm = self.mode == Mode::Swarm;
         let release = self.release.as_deref().unwrap_or_default();
         let snapshots = self.snapshots.as_deref().unwrap_or_default();
-        let text = format!(
+        let mut text = format!(
             "# `fogfun deploy` remembers its arguments here. Variables and secrets belong in deploy.env.\n\
              name={name}\nboards={boards}\nswarm={is_swarm}\nrelease={release}\nsnapshots={snapshots}\n"
         );
+        if self.has_replicas {
+            text += "replicas=true\n";
+        }
         fs::write(SETTINGS_FILE, text).map_err(|error| format!("{SETTINGS_FILE}: {error}"))
     }
 
@@ -135,6 +147,10 @@ impl Settings {
     /// Whether the user decides about snapshots in this run. Otherwise the boards keep what they have.
     pub(super) fn sets_snapshots(&self) -> bool {
         self.snapshots.is_some() || self.unset.iter().any(|name| name == SNAPSHOTS)
+    }
+
+    pub(super) fn unsets_replicas(&self) -> bool {
+        self.unset.iter().any(|name| name == REPLICAS)
     }
 
     /// The place of the snapshots. In a directory, the application `name` gets one of its own.
@@ -153,15 +169,20 @@ fn conflict(arguments: &Deploy, mode: Mode) -> Option<&'static str> {
     let changes_more = arguments.snapshots.is_some()
         || arguments.release.is_some()
         || arguments.restore.is_some()
+        || arguments.replicas
         || !arguments.unset.is_empty();
     if arguments.print_stack && mode == Mode::Service {
         Some("there is no stack, because this folder was not deployed with --swarm")
     } else if arguments.back && changes_more {
-        Some("--back changes only the application: leave out --snapshots, --release, --restore and --unset")
+        Some(
+            "--back changes only the application: leave out --snapshots, --replicas, --release, --restore and --unset",
+        )
     } else if arguments.restore.is_some() && !arguments.without.is_empty() {
         Some("--restore needs all boards, because a missing one may still have the old state")
     } else if arguments.snapshots.is_some() && arguments.unset.iter().any(|name| name == SNAPSHOTS) {
         Some("give either --snapshots or --unset snapshots")
+    } else if arguments.replicas && arguments.unset.iter().any(|name| name == REPLICAS) {
+        Some("give either --replicas or --unset replicas")
     } else {
         None
     }

@@ -17,6 +17,11 @@ pub(super) const MOSQUITTO_CONFIGS: [(&str, &str, &str); 3] = [
     ("mosquitto-access", "mosquitto/access.conf", include_str!("../../../cross/mosquitto/access.conf")),
 ];
 pub(super) const ACCESS_FILE: &str = "mosquitto/access.acl";
+/// The service `functions` of a stack with replicas.
+const REPLICAS: &str = include_str!("replicas.yaml");
+/// The file in the bundle, and its path in the containers.
+pub(super) const REPLICA_SECRET: &str = "replica-secret";
+pub(super) const REPLICA_SECRET_TARGET: &str = "/run/secrets/replica-secret";
 const PAGE_PORT: u16 = 8094;
 const OWNER: &str = r#"uid: "10001", gid: "10001", mode: 0400"#;
 
@@ -58,6 +63,12 @@ impl Stack {
             options.push(r#""--page", "0.0.0.0", "#.to_owned());
             ports.push(PAGE_PORT);
         }
+        let mut replicas = Vec::new();
+        if application.has_replicas {
+            options.push(r#""--replicas", "http://tasks.functions:8000", "#.to_owned());
+            options.push(format!(r#""--replica-secret", "{REPLICA_SECRET_TARGET}", "#));
+            replicas.extend(REPLICAS.lines().map(|line| line.replace("IMAGE", &self.image(settings))));
+        }
         let boards = settings.boards.len();
         let shipped = if application.mosquitto.is_some() { WITH_MOSQUITTO } else { WITHOUT_MOSQUITTO };
         let mut text = shipped
@@ -75,7 +86,7 @@ impl Stack {
         );
         let publish = |port| format!("- {{ target: {port}, published: {port}, protocol: tcp, mode: host }}");
         let labels = [format!("fogfun.stack: \"{}\"", self.digest()), format!("fogfun.boards: \"{boards}\"")];
-        file.set("services/functions", &[]);
+        file.set("services/functions", &replicas);
         file.set("services/fogfun/configs", &[]);
         file.set("services/fogfun/environment", &[]);
         file.set("services/fogfun/env_file", &["- variables".to_owned()]);
@@ -83,16 +94,19 @@ impl Stack {
         file.set("services/fogfun/volumes", &volumes);
         file.set("services/fogfun/deploy/labels", &labels);
         self.name_files(settings, &mut file);
+        if application.has_replicas {
+            // The functions may read any secret of the folder.
+            file.set("services/functions/secrets", &self.mounts(|target| target != PAGE_USERS_TARGET));
+        }
         file.0.join("\n") + "\n"
     }
 
     fn name_files(&self, settings: &Settings, file: &mut Yaml) {
         let mut mounts = vec![format!("- {{ source: cluster-key, {OWNER} }}")];
+        mounts.extend(self.mounts(|_| true));
         let mut secrets = vec!["cluster-key: { external: true }".to_owned()];
         let mut configs = Vec::new();
-        for (number, (path, target)) in self.secrets.iter().enumerate() {
-            let target = Value::from(target.replace('$', "$$"));
-            mounts.push(format!("- {{ source: file-{number}, target: {target}, {OWNER} }}"));
+        for (number, (path, _)) in self.secrets.iter().enumerate() {
             secrets.push(format!(
                 "file-{number}: {{ name: {:.30}-{number}-{}, file: {path} }}",
                 settings.name, self.node
@@ -110,6 +124,16 @@ impl Stack {
         file.set("services/fogfun/secrets", &mounts);
         file.set("secrets", &secrets);
         file.set("configs", &configs);
+    }
+
+    /// Returns the lines that give a service those secrets whose target `is_needed`.
+    fn mounts(&self, is_needed: fn(&str) -> bool) -> Vec<String> {
+        let needed = self.secrets.iter().enumerate().filter(|(_, (_, target))| is_needed(target));
+        let mount = |(number, (_, target)): (usize, &(String, String))| {
+            let target = Value::from(target.replace('$', "$$"));
+            format!("- {{ source: file-{number}, target: {target}, {OWNER} }}")
+        };
+        needed.map(mount).collect()
     }
 }
 

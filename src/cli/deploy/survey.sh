@@ -152,7 +152,7 @@ survey_swarm() {
     fact build "$(content $home/build)"
     [ ! -e $home/build ] || [ -z "$(docker images --quiet fogfun-python:latest)" ] || fact has fogfun
     [ -e $home/restoring ] || docker volume ls --quiet | sed 's/^/volume /'
-    for secret in mqtt-password devices-password; do
+    for secret in mqtt-password devices-password replica-secret; do
         fact secret "$secret=$(content $home/{current,new}/$secret | sed -n 1p)"
     done
     name=$(content $home/current/deployed | sed -n 's/^name //p')
@@ -173,6 +173,7 @@ survey_current() {
     fact snapshots "$(setting_of current snapshots)"
     fact deployed-variables "$(encoded "$1/variables")"
     fact mosquitto "$(setting_of current mosquitto)"
+    [ ! -e "$1/replica-secret" ] || fact replicas yes
     while read -r file target; do file_fact "$target" "$1/$file"; done <"$1/mounts"
     file_fact access.acl "$1/mosquitto/access.acl"
     survey_kept "$1"

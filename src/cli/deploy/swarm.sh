@@ -2,9 +2,11 @@
 #
 # Each board builds its own image, and the stack names it by a tag that changes only with the node's settings.
 # So for new code, a board moves the tag and stops its container, and `deploy` chooses the order of the boards.
+# A board's replica has the same image, and follows its node.
 
 quietly() { output=$("$@" 2>&1) || { tail -n 40 <<<"$output"; return 1; }; }
 of_container() { docker inspect --format "{{$1}}" "$(container)" 2>/dev/null || true; }
+of_replica() { docker inspect --format "{{$1}}" "$(replica)" 2>/dev/null || true; }
 stop() { quietly docker stop --time 100 "$(container)"; }
 update_node() { quietly docker node update "$@" "$(docker info --format '{{.Swarm.NodeID}}')"; }
 
@@ -63,6 +65,23 @@ start() {
     docker tag "$(cat "$home/$1/image")" "$image"
     running=$(of_container .Image)
     [ -z "$running" ] || [ "$running" = "$(cat "$home/$1/image")" ] || stop
+    running=$(of_replica .Image)
+    [ -z "$running" ] || [ "$running" = "$(cat "$home/$1/image")" ] || restart_replica
+}
+
+# Fails if two successors have ended, or if none serves after five minutes.
+restart_replica() {
+    stopped=$(replica)
+    quietly docker stop "$stopped"
+    for _ in {1..300}; do
+        sleep 1
+        [[ $(docker logs "$(replica)" 2>&1) != *'serving the functions'* ]] || return 0
+        ended=$(docker ps --quiet --filter label=fogfun.replica --filter "since=$stopped" --filter status=exited | wc -l)
+        [ "$ended" -lt 2 ] || break
+    done
+    docker logs --tail 30 "$(latest_replica)" 2>&1
+    echo 'The replica of this board does not serve.'
+    return 1
 }
 
 # copy BUNDLE NAME
@@ -161,8 +180,11 @@ stack() {
     [ -z "$(container)" ] || pause
     quietly docker stack deploy --prune --resolve-image never --compose-file stack.yaml "$name"
     await_update fogfun
+    [ ! -e replica-secret ] || await_update functions
     running=$(of_container .Config.Image)
     [ -z "$running" ] || [ "$running" = "$image" ] || stop
+    running=$(of_replica .Config.Image)
+    [ -z "$running" ] || [ "$running" = "$image" ] || quietly docker stop "$(replica)"
 }
 
 # The Swarm leaves a paused board out of an update. After a power cut, the next `stage` resumes the board.

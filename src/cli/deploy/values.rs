@@ -7,7 +7,7 @@ use std::path::{Component, Path};
 
 use super::env_file::{self, VARIABLES_FILE, Variables};
 use super::facts::{Facts, newest};
-use super::settings::{Mode, SNAPSHOTS, Settings};
+use super::settings::{Mode, REPLICAS, SNAPSHOTS, Settings};
 
 pub(super) const DEVICES_PASSWORD: &str = "devices-password";
 pub(super) const ACCESS_LIST: &str = "access.acl";
@@ -32,6 +32,8 @@ pub(super) struct Values {
     pub(super) broker: Option<String>,
     /// The `--peers` of services.
     pub(super) peers: Option<String>,
+    /// Whether the stack runs the functions on every board.
+    pub(super) has_replicas: bool,
 }
 
 impl Values {
@@ -57,6 +59,7 @@ impl Values {
         }
         values.snapshots.clone_from(&deployed.snapshots);
         values.peers.clone_from(&deployed.peers);
+        values.has_replicas = deployed.has_replicas;
         Ok(values)
     }
 
@@ -92,6 +95,9 @@ impl Values {
         if settings.sets_snapshots() {
             kept.snapshots = None;
         }
+        if settings.has_replicas || settings.unsets_replicas() {
+            kept.has_replicas = false;
+        }
         kept
     }
 
@@ -99,6 +105,7 @@ impl Values {
         self.variables.contains_key(name)
             || self.files.contains_key(name)
             || name == SNAPSHOTS && self.snapshots.is_some()
+            || name == REPLICAS && self.has_replicas
     }
 
     /// Lists each value that is `kept`, or differs `after` the run. Variables and files may be secret, so
@@ -113,6 +120,12 @@ impl Values {
             (None, Some(place)) => Some(format!("add     snapshots: {place}")),
             (Some(place), None) => Some(format!("remove  snapshots: {place}")),
             (old, new) => difference(SNAPSHOTS, old.as_deref(), new.as_deref()),
+        });
+        lines.extend(match (self.has_replicas, after.has_replicas) {
+            _ if kept.has_replicas => Some(format!("keep    {REPLICAS} {ONLY_THERE}")),
+            (false, true) => Some(format!("add     {REPLICAS}")),
+            (true, false) => Some(format!("remove  {REPLICAS}")),
+            _ => None,
         });
         lines.extend(difference("boards", self.peers.as_deref(), after.peers.as_deref()));
         lines.extend(match (&self.broker, &after.broker) {

@@ -212,6 +212,22 @@ fn both_stacks_are_fitted_to_the_application() {
 }
 
 #[test]
+fn replicas_have_the_image_and_the_secrets_of_the_node_but_not_its_key() {
+    for broker in [None, Some("b".to_owned())] {
+        let application = Application { mosquitto: broker.clone(), has_replicas: true, ..home() };
+        let secrets =
+            [PAGE_USERS_TARGET, stack::REPLICA_SECRET_TARGET].map(|it| ("f".to_owned(), it.to_owned()));
+        let stack = Stack { secrets: secrets.into(), node: "n".to_owned(), broker };
+        let text = stack.text(&settings(Mode::Swarm, &boards(&[""; 3])), &application);
+        let (node, rest) = text.split_once("\n  functions:").unwrap();
+        let replicas = rest.split("\nnetworks:").next().unwrap().split("\n  mosquitto:").next().unwrap();
+        assert!(node.contains(r#""--replicas", "http://tasks.functions:8000""#), "{text}");
+        assert!(replicas.contains("invalid/home:n") && replicas.contains("source: file-1"), "{text}");
+        assert!(!replicas.contains("source: file-0") && !replicas.contains("cluster-key"), "{text}");
+    }
+}
+
+#[test]
 fn only_the_broker_of_the_stack_gets_its_login() {
     let module =
         with_login("  address: mqtt://${BROKER}\nspec: {address: '${BROKER}'}\n  address: mqtt://nas\n");
