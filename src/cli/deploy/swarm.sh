@@ -71,15 +71,19 @@ start() {
 
 # Fails if two successors have ended, or if none serves after five minutes.
 restart_replica() {
-    stopped=$(replica)
-    quietly docker stop "$stopped"
+    earlier=$(docker ps --all --quiet --filter label=fogfun.replica) successors='' words=''
+    quietly docker stop "$(replica)"
     for _ in {1..300}; do
         sleep 1
-        [[ $(docker logs "$(replica)" 2>&1) != *'serving the functions'* ]] || return 0
-        ended=$(docker ps --quiet --filter label=fogfun.replica --filter "since=$stopped" --filter status=exited | wc -l)
-        [ "$ended" -lt 2 ] || break
+        latest=$(latest_replica)
+        [[ $earlier != *$latest* ]] || continue
+        [[ $successors = *$latest* ]] || successors+=" $latest"
+        [ "$(wc -w <<<"$successors")" -le 2 ] || break
+        # The Swarm may remove a container that has ended.
+        words=$(docker logs "$latest" 2>&1) || continue
+        [[ $words != *'serving the functions'* ]] || return 0
     done
-    docker logs --tail 30 "$(latest_replica)" 2>&1
+    tail -n 30 <<<"$words"
     echo 'The replica of this board does not serve.'
     return 1
 }
