@@ -111,22 +111,47 @@ fn serve_listens_on_loopback_and_bounds_what_it_takes() {
     assert!(!node.data().exists());
 }
 
-/// With pauses that double before each restart, the answer would take five minutes.
-#[test]
-fn serve_gives_up_several_messages_that_end_its_program() {
-    let Some(python) = python() else { return };
+/// A node that has not been started, and whose functions are in a program.
+fn with_program() -> Option<Node> {
     let node = node(false);
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
     node.write_file("functions.py", include_str!("../trials/flink/functions.py"));
     let module = std::fs::read_to_string(node.module_path()).unwrap();
     node.set_module(&format!(
         "{module}---\nkind: io.statefun.endpoints.v2/http\n\
          spec: {{functions: counting/*, program: {} functions.py}}\n",
-        python.display()
+        python()?.display()
     ));
+    Some(node)
+}
+
+fn with_python_module() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fogfun"));
-    command.env("PYTHONPATH", sources.join("src/python"));
-    let serve = Serve::start(command, &node.module_path(), &[]);
+    command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python"));
+    command
+}
+
+#[test]
+fn serve_calls_a_replica_instead_of_starting_its_program() {
+    let Some(node) = with_program() else { return };
+    let port = free_port();
+    let mut replica = with_python_module();
+    replica.arg("replica").arg(node.module_path()).args(["--listen", &port.to_string()]);
+    let replica = Running(replica.env("TMPDIR", node.module_path().with_file_name("")).spawn().unwrap());
+    wait_until("the replica listens", PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok());
+    let options = ["--replicas", &format!("http://127.0.0.1:{port}")];
+    let serve = Serve::start(with_python_module(), &node.module_path(), &options);
+    let answer = serve.call(&["hello", "hello"]);
+    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("2 hello"), "{answer}");
+    drop(replica);
+    let answer = serve.call(&["hello"]);
+    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("no replica serves"), "{answer}");
+}
+
+/// With pauses that double before each restart, the answer would take five minutes.
+#[test]
+fn serve_gives_up_several_messages_that_end_its_program() {
+    let Some(node) = with_program() else { return };
+    let serve = Serve::start(with_python_module(), &node.module_path(), &[]);
     let answer = serve.call(&["exit", "exit", "exit", "exit", "exit", "hello"]);
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("1 hello"), "{answer}");
     assert_eq!(answer.matches("\"reason\"").count(), 5, "{answer}");

@@ -17,7 +17,10 @@ pub(super) fn of_states(status: &Status) -> Vec<Need> {
         }
     }
     let has_classes = status.node.programs.iter().any(|program| serves_classes(&program.program));
-    needs.extend(status.node.unused_states.iter().map(|unused| of_unused(unused, has_classes)));
+    for unused in &status.node.unused_states {
+        // A node with replicas has no process of its own.
+        needs.push(of_unused(unused, has_classes || unused.program.as_deref().is_some_and(serves_classes)));
+    }
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let attributes: BTreeSet<_> = endpoints.flat_map(|endpoint| &endpoint.unused_attributes).collect();
     needs.extend(attributes.into_iter().map(of_unused_attribute));
