@@ -30,15 +30,17 @@ def on(
     id: str | None = None,
     qos: Literal[0, 1, 2] | None = None,
     retained: Literal["taken", "ignored"] | None = None,
+    broker: str | None = None,
 ) -> Callable[[F], F]:
     """Calls the method for each record on an MQTT topic, in which `{id}` chooses the object.
 
     A parameter takes the whole payload. Parameters after `*` take JSON fields, or the topic's captures.
     `id` chooses the object in another way: `"hall"`, `"{floor}-{room}"`, or `"{/device}"` for a JSON field.
+    `broker` is the name of a broker in module.yaml.
     """
     if not isinstance(topic, str):
         raise Place().error('`on` needs a topic, as in `@on("door/{id}")`')
-    return _marker("topic", topic=topic, id=id, qos=qos, retained=retained)
+    return _marker("topic", topic=topic, id=id, qos=qos, retained=retained, broker=broker)
 
 
 def on_kafka(topic: str, *, ignore_tombstones: bool | None = None) -> Callable[[F], F]:

@@ -32,7 +32,8 @@ class Output(Generic[T]):
         alert = Output("alert/{id}", str, retain=True)
 
     `self.alert("open")` sends a value, and `self.alert(None)` an empty payload. Keyword arguments fill any
-    other placeholders of a topic. `name` is the name of the egress within the application.
+    other placeholders of a topic. `name` is the name of the egress within the application, and `broker`
+    that of a broker in module.yaml.
     """
 
     def __init__(
@@ -51,6 +52,7 @@ class Output(Generic[T]):
         give_up_after: str | None = None,
         rate: str | None = None,
         name: str | None = None,
+        broker: str | None = None,
     ) -> None:
         self._place = Place()
         self._to = to
@@ -59,11 +61,13 @@ class Output(Generic[T]):
         self._entities = home_assistant
         self._keys: dict[str, Any] = {"retain": retain, "qos": qos, "format": format, "method": method}
         self._keys.update(headers=headers, delivered=delivered, refused=refused)
-        self._keys.update(giveUpAfter=give_up_after, rate=rate)
+        self._keys.update(giveUpAfter=give_up_after, rate=rate, broker=broker)
         self._is_http = "://" in to
         self._levels = set() if self._is_http else set(placeholders(to)) - {"id"}
         if self._levels and (home_assistant or format):
             raise self._place.error("with `home_assistant` or `format`, the only placeholder is `{id}`")
+        if broker and self._is_http:
+            raise self._place.error("an output to a URL has no `broker`")
         if not to and not name:
             raise self._place.error("the topic or URL of this output is empty")
 
@@ -85,7 +89,8 @@ class Output(Generic[T]):
 
     def _bind(self, namespace: str, attribute: str, codec: Codec) -> None:
         # A URL may hold a secret, and its results must outlast a correction of it.
-        name = self._name or (attribute if self._is_http else _name_of_topic(self._to))
+        topic = f"{self._keys['broker']}/{self._to}" if self._keys["broker"] else self._to
+        name = self._name or (attribute if self._is_http else _name_of_topic(topic))
         self._id = name if "/" in name else f"{namespace}/{name}"
         self._attribute = attribute
         self._codec = codec

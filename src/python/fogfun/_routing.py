@@ -31,6 +31,8 @@ class Published(Tuple[str, Any]):
     """For an HTTP egress, which has no topics, this is the id of the egress."""
     value: Any
     time: datetime
+    broker: str | None
+    """The name of the egress's broker, if that has one."""
 
 
 class Delivery(NamedTuple):
@@ -53,6 +55,7 @@ def published(
     result.topic = topic
     result.value = value
     result.time = time
+    result.broker = known.get("broker") if known else None
     return result
 
 
@@ -65,16 +68,19 @@ class Incoming(NamedTuple):
     properties: Sequence[tuple[str, str]]
 
 
-def route(module: Module, record: Incoming) -> Iterator[Delivery]:
+def route(module: Module, record: Incoming, broker: str | None = None) -> Iterator[Delivery]:
     """Raises `ValueError` if no ingress has the topic, or if the ingress would make a dead letter."""
     found = [(entry, match_topic(entry["topic"], record.topic)) for entry in module.topics]
     matching = [(entry, captures) for entry, captures in found if captures is not None]
     if not matching:
         filters = [entry["topic"] for entry in module.topics]
         raise ValueError(f"no ingress takes the topic `{record.topic}`; the application has {filters}")
+    brokers = [entry.get("broker") for entry, _ in matching]
+    if broker not in brokers:
+        raise ValueError(f"`{record.topic}` comes from another broker: pass `broker={brokers[0]!r}`")
     payload = _to_bytes(record.payload)
     for entry, captures in matching:
-        if record.retained and not entry.get("retained", True):
+        if entry.get("broker") != broker or (record.retained and not entry.get("retained", True)):
             continue
         if not payload and entry["format"] in ("number", "json"):
             continue

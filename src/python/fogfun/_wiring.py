@@ -40,8 +40,7 @@ def _settings(app: App, file: str) -> Iterator[str]:
 
 def _ingresses(app: App, has_exact_numbers: bool) -> Iterator[str]:
     _entries(app, "message", _check_message)
-    if topics := _entries(app, "topic", partial(_topic, has_exact_numbers)):
-        yield _document("fogfun.mqtt.v1/ingress", {"id": app._ingress}, app._place) + _list("topics", topics)
+    yield from _mqtt_ingresses(app, _entries(app, "topic", partial(_topic, has_exact_numbers)))
     if topics := _entries(app, "kafka", partial(_kafka_topic, has_exact_numbers)):
         kafka = {"id": f"{app.name}/kafka", "address": "${KAFKA:-localhost:9092}"}
         yield _document("io.statefun.kafka.v1/ingress", kafka, app._place) + _list("topics", _merged(topics))
@@ -52,6 +51,17 @@ def _ingresses(app: App, has_exact_numbers: bool) -> Iterator[str]:
         targets = sorted({path.rpartition("/")[0] for path, _ in methods})
         spec = {"id": f"{app.name}/http", "port": app._port, "targets": targets}
         yield _document("fogfun.http.v1/ingress", spec, app._place) + _list("methods", methods)
+
+
+def _mqtt_ingresses(app: App, topics: _Entries) -> Iterator[str]:
+    """Each broker has one ingress."""
+    by_broker: dict[str | None, _Entries] = {}
+    for entry, place in topics:
+        by_broker.setdefault(entry.pop("broker"), []).append((entry, place))
+    for broker, entries in by_broker.items():
+        spec = {"id": f"{app.name}/{broker}" if broker else app._ingress, "broker": broker}
+        place = entries[0][1] if broker else app._place
+        yield _document("fogfun.mqtt.v1/ingress", spec, place) + _list("topics", entries)
 
 
 def _egresses(app: App) -> Iterator[str]:

@@ -130,16 +130,18 @@ class Harness:
         retained: bool = False,
         properties: Sequence[Tuple[str, str]] = (),
         key: Optional[str] = None,
+        broker: Optional[str] = None,
     ) -> Effects:
         """Routes a record as the node does, and delivers the messages that follow from it.
 
         A text or bytes are the payload as they are, and any other value is sent as JSON. `key` is for Kafka.
+        `broker` is the name of the broker from which the record comes, if that has one.
         """
         if not self._module:
             raise ValueError("without module.yaml the harness knows no topic: pass `module=`, or use `send`")
         record = Incoming(topic, payload, key, retained, self._is_catching_up, properties)
         total = Effects()
-        for function, id, captures, method, value in route(self._module, record):
+        for function, id, captures, method, value in route(self._module, record, broker):
             headers = encode_headers([("method", method)] if method else [])
             headers += self._headers(topic, captures, time, retained, properties)
             _extend(total, self._call(LazyMessage(function, id, value), None, headers))
