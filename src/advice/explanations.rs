@@ -138,6 +138,9 @@ explain! {
         ListenerSessionsFull =>
             "A persistent session was refused. Raise `connectionsMax`, lower `sessionExpiry`, or find the \
              device that keeps changing its client id.";
+        ClientQueueFilling =>
+            "The queue of a [declared session](listener.md#declared-sessions) is half full. Bring its client \
+             back, or raise its `queueBytesMax`.";
         ClientQueueFull =>
             "A subscriber's queue has reached `queueBytesMax`, and has lost its oldest records.";
         PacketTooLarge =>
@@ -280,7 +283,8 @@ explain! {
             "A result was answered with 303, and counts as delivered. If the target is a login page, it is \
              lost.";
         LoginRefused, TlsFailed =>
-            "A client of the listener has failed its login or its TLS handshake.";
+            "A client of the listener has failed its login or its TLS handshake, or is a [foreign web \
+             page](listener.md#websocket).";
         ClientRevoked =>
             "A client was disconnected, because its user was removed or has a new password.";
         RecordForbidden =>
@@ -320,7 +324,7 @@ explain! {
             "Another client uses the node's `clientId`, perhaps from a copied data directory.";
         ClientIdShared => "Two clients of the listener have the same client id.";
         ClientRefused =>
-            "A client has sent something that MQTT forbids or the listener lacks, such as WebSocket.";
+            "A client has sent something that MQTT or WebSocket forbids, or that the listener lacks.";
         TopicRefused, FilterRefused =>
             "A topic is invalid or begins with `$`, or a filter is invalid or shared.";
         ConnectLate, ClientSilent =>

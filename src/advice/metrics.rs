@@ -18,7 +18,8 @@ use fogfun_core::admin::BUCKET_BOUNDS_US;
 use fogfun_core::admin::Histogram;
 use fogfun_core::admin::status::{HostStatus, StoreSummary};
 use fogfun_core::admin::{
-    ConnectorStatus, EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, Status, WorkerStatus,
+    ConnectorStatus, DeclaredStatus, EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, Status,
+    WorkerStatus,
 };
 
 use super::copies::{BoardCopy, copies};
@@ -45,6 +46,7 @@ fn export(status: &Status, board: &HostSensors, sink: &mut dyn Sink) {
     exporter.board(board);
     exporter.workers(&status.workers);
     exporter.rows(LISTENER, status.listener().map(|listener| (Vec::new(), listener)).as_slice());
+    exporter.declared(status.listener().map_or(&[], |listener| &listener.declared), status.node.runtime_ms);
 }
 
 /// The board's sensors. A reading that the operating system does not offer is `None`.
@@ -158,6 +160,15 @@ const LISTENER: &[Row<ListenerStatus>] = &[
     ("fogfun_listener_unheard_total", |of| of.unheard, "Results that reached no subscriber with QoS 1 or 2."),
     ("fogfun_listener_retained", |of| of.retained, "Retained values."),
     ("fogfun_listener_memory_bytes", |of| of.memory_bytes, "Memory in use by the listener."),
+];
+
+#[rustfmt::skip]
+const DECLARED: &[Row<DeclaredStatus>] = &[
+    ("fogfun_declared_connected", |of| of.away_since_ms.is_none().into(), "1 if the client of a declared session is connected."),
+    ("fogfun_declared_queued", |of| of.queued, "Records that wait for the client."),
+    ("fogfun_declared_queued_bytes", |of| of.queued_bytes, "Storage that the client's queue takes."),
+    ("fogfun_declared_queued_bytes_max", |of| of.queued_bytes_max, "The size at which that queue loses records."),
+    ("fogfun_declared_dropped_total", |of| of.dropped, "Records that the client's queue has lost."),
 ];
 
 #[rustfmt::skip]
@@ -314,6 +325,15 @@ impl Exporter<'_> {
         self.histogram("functions_remote_invocation_latency_seconds", help, latencies);
     }
 
+    fn declared(&mut self, all: &[DeclaredStatus], runtime_ms: u64) {
+        let sessions: Vec<_> = all.iter().map(|of| (vec![("client", of.id.clone())], of)).collect();
+        self.rows(DECLARED, &sessions);
+        let away_s =
+            |of: &DeclaredStatus| of.away_since_ms.map_or(0, |ms| runtime_ms.saturating_sub(ms) / 1000);
+        let mut away = sessions.iter().map(|(labels, of)| (labels.clone(), away_s(of) as f64));
+        self.family("fogfun_declared_away_seconds", "How long the client has been away.", &mut away);
+    }
+
     fn rows<T>(&mut self, rows: &[Row<T>], items: &[(Labels, &T)]) {
         for (name, value, help) in rows {
             let mut samples = items.iter().map(|(labels, item)| (labels.clone(), value(item) as f64));
@@ -457,6 +477,17 @@ mod tests {
         ] {
             assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
         }
+    }
+
+    #[test]
+    fn each_declared_session_has_its_absence_and_its_queue() {
+        let declared = json!([{ "id": "north", "away_since_ms": 1_000, "queued": 3 }, { "id": "south" }]);
+        let workers = json!([{ "sessions": [{ "listener": { "declared": declared } }] }]);
+        let status = json!({ "node": { "runtime_ms": 61_000 }, "workers": workers }).into();
+        let values = values(&status, &HostSensors::default());
+        let of = |name: &str| values[&format!("fogfun_declared_{name}")];
+        assert_eq!(["away_seconds/north", "queued/north", "connected/north"].map(of), [60.0, 3.0, 0.0]);
+        assert_eq!(["away_seconds/south", "connected/south"].map(of), [0.0, 1.0]);
     }
 
     #[test]

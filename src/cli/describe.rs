@@ -32,13 +32,20 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
     let mut subscriptions = Vec::new();
     let mut publishers = Vec::new();
     for session in module.mqtt() {
+        let at_broker = |mut entry: Value| {
+            if let Some(name) = session.broker_name() {
+                entry["broker"] = name.into();
+            }
+            entry
+        };
         match &session.role {
             Role::Ingress { subscriptions: own } => {
-                subscriptions.extend(own.iter().map(|subscription| mqtt_topic(&session.name, subscription)))
+                let topics = own.iter().map(|subscription| mqtt_topic(&session.name, subscription));
+                subscriptions.extend(topics.map(at_broker));
             }
             Role::Egress(egress) => {
                 let topic = egress.topic.as_ref().map(|topic| topic.text.as_str());
-                publishers.push(topic_out(&session.name, topic, egress.format));
+                publishers.push(at_broker(topic_out(&session.name, topic, egress.format)));
             }
         }
     }

@@ -1,9 +1,11 @@
 //! What `status` and `doctor` say about the listener.
 
-use fogfun_core::admin::{AlarmKind, ListenerStatus, Status};
+use std::cmp::Reverse;
+
+use fogfun_core::admin::{AlarmKind, DeclaredStatus, ListenerStatus, Status};
 
 use super::finding::Finding;
-use super::words::{bytes, count, grouped};
+use super::words::{bytes, count, duration, grouped};
 
 /// The rows of `status`: the clients, and each kind of trouble of the last minutes.
 pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
@@ -30,6 +32,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
             ),
         ),
     ];
+    rows.extend(declared_rows(&listener.declared, status.node.runtime_ms).into_iter().map(|text| ("", text)));
     if listener.expected > 0 && listener.kept_results > 0 {
         let results = count(listener.kept_results, "result");
         let clients = count(listener.expected, "client");
@@ -65,6 +68,30 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
         recent
             .map(|trouble| ("", format!("{} × {}: {}", grouped(trouble.count), trouble.kind, trouble.text))),
     );
+    rows
+}
+
+/// One row for each declared session: first those with the fullest queues, then those that are away.
+fn declared_rows(sessions: &[DeclaredStatus], runtime_ms: u64) -> Vec<String> {
+    let row = |session: &&DeclaredStatus| {
+        let away = session.away_since_ms.map(|since_ms| duration(runtime_ms.saturating_sub(since_ms)));
+        let presence = match away {
+            None => "is connected".to_owned(),
+            Some(away) if session.has_connected => format!("has been away for {away}"),
+            Some(away) => format!("was declared {away} ago, and has never connected"),
+        };
+        let queue = match session.queued {
+            0 => "nothing queued".to_owned(),
+            queued => format!("{} queued, {} % full", count(queued, "record"), session.percent()),
+        };
+        format!("`{}` {presence}: {queue}", session.id.escape_debug())
+    };
+    let mut ranked: Vec<_> = sessions.iter().collect();
+    ranked.sort_by_key(|session| (Reverse(session.percent()), session.away_since_ms.is_none()));
+    let mut rows: Vec<_> = ranked.iter().take(DECLARED_ROWS_MAX).map(row).collect();
+    if sessions.len() > rows.len() {
+        rows.push(format!("`status --json` lists all {} declared sessions", sessions.len()));
+    }
     rows
 }
 
@@ -119,6 +146,8 @@ fn letters_dropped(status: &Status) -> Option<String> {
     Some(format!("{} × {kind}: {why}", grouped(*status.node.events.get(kind)?)))
 }
 
+/// Chosen: they fit on a screen beside the other rows.
+const DECLARED_ROWS_MAX: usize = 20;
 const CHECK: &str = "listener";
 /// A longer invocation delays a lamp noticeably.
 const SLOW_US: u64 = 100_000;
@@ -140,6 +169,20 @@ mod tests {
         );
         assert_eq!(findings(&status)[0].text, rows[3].1);
         assert!(rows[1].1.contains("160 dropped"));
+    }
+
+    #[test]
+    fn each_declared_session_shows_its_absence_and_its_queue() {
+        let declared = json!([
+            { "id": "east", "has_connected": true },
+            { "id": "west", "away_since_ms": 7_200_000 },
+            { "id": "north", "has_connected": true, "away_since_ms": 0, "queued": 3, "queued_bytes": 60, "queued_bytes_max": 200 },
+        ]);
+        let workers = json!([{ "sessions": [{ "listener": { "declared": declared } }] }]);
+        let rows = rows(&json!({ "node": { "runtime_ms": 7_260_000 }, "workers": workers }).into());
+        assert_eq!(rows[2].1, "`north` has been away for 2 hours: 3 records queued, 30 % full");
+        assert_eq!(rows[3].1, "`west` was declared 1 minute ago, and has never connected: nothing queued");
+        assert_eq!(rows[4].1, "`east` is connected: nothing queued");
     }
 
     #[test]

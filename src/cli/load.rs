@@ -19,6 +19,7 @@ use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
 use fogfun_module::{Application, BoardProfile, Specification, parse_duration};
+use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::NoThread;
 use fogfun_process::clock::wall_ms;
 use fogfun_process::signals::Reload;
@@ -60,6 +61,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     }
     if is_under_dev() {
         application.specification.allow_breakpoints();
+        application.specification.use_own_client_ids();
     }
     if arguments.for_dry_run {
         dry_run::prepare(&mut application)?;
@@ -257,6 +259,14 @@ fn print_contents(application: &Application) {
     let namespaces = application.namespaces().map(|namespace| format!("{namespace}/*"));
     let functions = application.function_types().map(ToString::to_string).chain(namespaces).collect();
     print(&format!("Functions: {}", list(functions)));
+    for session in application.at_brokers.iter().filter(|session| !session.client_id.contains(IDENTITY)) {
+        if let Some(broker) = session.broker_name() {
+            print(&format!(
+                "At the broker `{broker}`, {} has the client id {}",
+                session.name, session.client_id
+            ));
+        }
+    }
 }
 
 /// Prints the next three times of each schedule.

@@ -70,6 +70,11 @@ impl<T: ?Sized> Declared<T> {
         self.explicit("clientId").is_some()
     }
 
+    /// The name of the broker, unless that is the module's unnamed one.
+    pub fn broker_name(&self) -> Option<&str> {
+        self.explicit("broker")?.text()
+    }
+
     /// The file with the password of a broker.
     pub fn password_file(&self) -> Option<&Path> {
         self.files.iter().find(|file| file.used_as == FileUse::Password).map(|file| &*file.path)

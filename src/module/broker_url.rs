@@ -1,10 +1,13 @@
-//! The URL of a broker: `mqtt://host`, `mqtts://host:port`, `mqtt://[::1]:1883`, `mqtt://[fe80::1%eth0]`.
+//! The URL of a broker: `mqtt://host`, `mqtts://host:port`, `mqtt://[::1]:1883`, `mqtt://[fe80::1%eth0]`,
+//! `wss://host/path`.
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct BrokerUrl {
     pub(crate) host: String,
     pub(crate) port: u16,
     pub(crate) tls: bool,
+    /// The path and query of a URL with `ws://` or `wss://`.
+    pub(crate) web_socket_path: Option<String>,
 }
 
 impl BrokerUrl {
@@ -18,16 +21,16 @@ impl BrokerUrl {
             );
         };
         let unknown = |help: &str| wrong(&format!("unknown scheme `{scheme}://`"), help);
-        let tls = match scheme {
-            "mqtt" => false,
-            "mqtts" => true,
+        let (tls, default_port) = match scheme {
+            "mqtt" => (false, 1883),
+            "mqtts" => (true, 8883),
+            "ws" => (false, 80),
+            "wss" => (true, 443),
             "tcp" => return unknown(&format!("did you mean `mqtt://{rest}`?")),
             "ssl" | "tls" => return unknown(&format!("did you mean `mqtts://{rest}`?")),
-            "ws" | "wss" => {
-                return unknown("MQTT over WebSocket is not supported; use `mqtt://` or `mqtts://`");
-            }
-            _ => return unknown("use `mqtt://` or `mqtts://`"),
+            _ => return unknown("use `mqtt://`, `mqtts://`, `ws://` or `wss://`"),
         };
+        let (rest, web_socket_path) = if scheme.starts_with("ws") { split_path(rest)? } else { (rest, None) };
         if rest.contains('@') {
             return wrong(
                 "a broker URL must not contain a user",
@@ -40,8 +43,7 @@ impl BrokerUrl {
         }
         let (host, port) = split_port(authority)?;
         let port = match port {
-            None if tls => PORT_TLS,
-            None => PORT,
+            None => default_port,
             Some(text) => text
                 .parse()
                 .ok()
@@ -55,8 +57,20 @@ impl BrokerUrl {
         if !named {
             return wrong(&format!("`{host}` is not a valid host"), "write a host name or an IP address");
         }
-        Ok(Self { host: host.to_owned(), port, tls })
+        Ok(Self { host: host.to_owned(), port, tls, web_socket_path })
     }
+}
+
+/// The path goes into an HTTP request as it is.
+fn split_path(rest: &str) -> Result<(&str, Option<String>), (String, String)> {
+    let (authority, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
+    if path.contains(|letter: char| !letter.is_ascii_graphic() || letter == '#') {
+        return wrong(
+            "the path has a character that a URL must encode",
+            "write a blank as `%20`, and `#` as `%23`",
+        );
+    }
+    Ok((authority, Some(path.to_owned())))
 }
 
 fn split_port(authority: &str) -> Result<(&str, Option<&str>), (String, String)> {
@@ -95,9 +109,6 @@ fn wrong<T>(message: &str, help: &str) -> Result<T, (String, String)> {
     Err((message.to_owned(), help.to_owned()))
 }
 
-const PORT: u16 = 1883;
-const PORT_TLS: u16 = 8883;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -115,14 +126,27 @@ mod tests {
             ("mqtt://[fe80::1%wlan0]", "fe80::1%wlan0", 1883, false),
         ] {
             let host = host.to_owned();
-            assert_eq!(BrokerUrl::parse(text), Ok(BrokerUrl { host, port, tls }), "{text}");
+            assert_eq!(
+                BrokerUrl::parse(text),
+                Ok(BrokerUrl { host, port, tls, web_socket_path: None }),
+                "{text}"
+            );
+        }
+        for (text, port, tls, path) in [
+            ("ws://hub", 80, false, "/"),
+            ("ws://hub:9001/mqtt", 9001, false, "/mqtt"),
+            ("wss://hub/a/b?c=d@e", 443, true, "/a/b?c=d@e"),
+        ] {
+            let url = BrokerUrl { host: "hub".to_owned(), port, tls, web_socket_path: Some(path.to_owned()) };
+            assert_eq!(BrokerUrl::parse(text), Ok(url), "{text}");
         }
         for (text, message) in [
             ("localhost", "`localhost` is not a broker URL"),
             ("http://a", "unknown scheme `http://`"),
             ("tcp://a", "unknown scheme `tcp://`"),
             ("ssl://a", "unknown scheme `ssl://`"),
-            ("ws://a", "unknown scheme `ws://`"),
+            ("ws://a/b c", "the path has a character that a URL must encode"),
+            ("ws://u@a/b", "a broker URL must not contain a user"),
             ("mqtt://u:p@a", "a broker URL must not contain a user"),
             ("mqtt://a/b", "a broker URL must end after the host and port"),
             ("mqtt://a:0", "`0` is not a valid port"),

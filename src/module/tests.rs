@@ -23,6 +23,7 @@ mod kafka_offsets;
 mod pasted;
 mod plug_ins;
 mod schedules;
+mod sites;
 
 fn environment(name: &str) -> Option<String> {
     (name == "BROKER").then(|| "broker.example".to_owned())
@@ -139,6 +140,7 @@ fn every_key_means_what_it_says() {
                 ca: Some("/etc/ca.pem".into()),
                 client: Some(("etc/c.pem".into(), "etc/k.pem".into())),
             }),
+            web_socket_path: None,
         },
         client_id: "fridges".into(),
         session_expiry: Duration::from_secs(7200),
@@ -192,6 +194,7 @@ fn every_key_means_what_it_says() {
             retain: true,
             format: Format::Text,
             home_assistant: Vec::new(),
+            give_up_after: None
         })
     );
 }
@@ -437,6 +440,7 @@ fn every_key_of_the_metrics_means_what_it_says() {
             port: 8883,
             protocol: Protocol::V311,
             tls: Some(TlsFiles { ca: Some("/etc/ca.pem".into()), client: None, key_password: None }),
+            web_socket_path: None,
         },
         node: Some("kitchen".into()),
         client_id: Some("watcher".into()),

@@ -44,6 +44,14 @@ impl SessionConfig {
         if let Role::Ingress { subscriptions } = &self.role { subscriptions } else { &[] }
     }
 
+    /// Returns `None` at the listener, where no result waits for a link.
+    pub fn give_up_after(&self) -> Option<Duration> {
+        match &self.role {
+            Role::Egress(egress) if !self.broker.is_listener() => egress.give_up_after,
+            _ => None,
+        }
+    }
+
     pub fn client_id_of(&self, identity: u64) -> String {
         self.client_id.replace(IDENTITY, &format!("{identity:016x}"))
     }
@@ -80,11 +88,13 @@ pub enum MetricsRoot {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
     pub host: String,
-    /// TCP port; 1883 for `mqtt://`, 8883 for `mqtts://` unless the URL says otherwise.
+    /// The TCP port: that of the URL, or the default of its scheme.
     pub port: u16,
     pub protocol: Protocol,
-    /// TLS; `None` for `mqtt://`.
+    /// TLS; `None` for `mqtt://` and `ws://`.
     pub tls: Option<TlsFiles>,
+    /// The path of a URL with `ws://` or `wss://`.
+    pub web_socket_path: Option<String>,
 }
 
 impl Broker {
@@ -229,6 +239,8 @@ pub struct EgressConfig {
     pub home_assistant: Vec<Entity>,
     /// A Kafka record for one of these topics is published to `<topic>/<key>`.
     pub keyed_topics: Vec<String>,
+    /// The age at which a result that waits for the broker becomes a dead letter.
+    pub give_up_after: Option<Duration>,
 }
 
 /// A Home Assistant entity that is announced for each topic of an egress.

@@ -1,10 +1,15 @@
 //! An MQTT ingress or egress as a [`Connector`]: a session, with the conversion of its records and the
 //! announcements for Home Assistant.
+//!
+//! With `giveUpAfter`, results wait in the worker's backlog while the session cannot publish, and expire only
+//! there. A result in the outbox may have reached the broker, so giving it up could count it twice.
 
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::ConnectorStatus;
+use fogfun_core::backoff::ticks;
+use fogfun_core::connector::expiry::{Expiry, SentAt};
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SocketRequest};
 use fogfun_core::connector::{
     BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, NOT_AN_EGRESS, Opening,
@@ -72,6 +77,8 @@ impl ConnectorConfig for SessionConfig {
         session.start(now);
         Box::new(MqttConnector {
             announcer: Announcer::of(&config, session.incarnation(), module),
+            expiry: config.give_up_after().map(|age| Expiry::new(now, ticks(age))),
+            now,
             config,
             session,
             current: CurrentSessions::of(module, identity),
@@ -79,6 +86,14 @@ impl ConnectorConfig for SessionConfig {
             reached_since: None,
             is_stopped: false,
         })
+    }
+
+    fn follows_clock(&self) -> bool {
+        self.has_expiring_backlog()
+    }
+
+    fn has_expiring_backlog(&self) -> bool {
+        self.give_up_after().is_some()
     }
 
     fn pattern_of(&self, topic: &str) -> Option<&str> {
@@ -112,11 +127,22 @@ struct MqttConnector {
     session: Session,
     current: CurrentSessions,
     announcer: Option<Box<Announcer>>,
+    /// `None` without `giveUpAfter`.
+    expiry: Option<Expiry>,
+    /// The time of the last flush.
+    now: Instant,
     /// Whether the shell reads the session's sockets.
     is_read: bool,
     /// Since when the session reaches its broker, as last reported to the shell.
     reached_since: Option<Instant>,
     is_stopped: bool,
+}
+
+impl MqttConnector {
+    /// Until when the backlog waits for a trusted clock, which may show that its results have expired.
+    fn held_until(&self) -> Option<Instant> {
+        self.expiry.as_ref().map(Expiry::held_until).filter(|until| self.now < *until)
+    }
 }
 
 impl Connector for MqttConnector {
@@ -127,13 +153,20 @@ impl Connector for MqttConnector {
                     announcer.move_availability();
                 }
             }
+            ConnectorInput::Notice(Notice::Clock(clock)) => {
+                if let Some(expiry) = &mut self.expiry {
+                    expiry.handle_clock(clock);
+                }
+            }
             input => self.session.handle_input(now, input),
         }
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
         let announcer = if self.reached_since.is_some() { self.announcer.as_ref() } else { None };
-        self.session.poll_timeout().into_iter().chain(announcer.and_then(|it| it.poll_timeout())).min()
+        let due =
+            [self.session.poll_timeout(), announcer.and_then(|it| it.poll_timeout()), self.held_until()];
+        due.into_iter().flatten().min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
@@ -141,6 +174,7 @@ impl Connector for MqttConnector {
     }
 
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
+        self.now = now;
         while let Some(output) = self.session.poll_output() {
             match output {
                 SessionOutput::Publish(publish) | SessionOutput::Oversized { publish, .. }
@@ -200,6 +234,18 @@ impl Connector for MqttConnector {
         }
     }
 
+    fn stamp(&self, now: Instant, envelope: &mut Envelope) {
+        if let Some(expiry) = &self.expiry {
+            // A dead letter that is retried is a new result.
+            envelope.headers = None;
+            expiry.sent_at(now).write(envelope);
+        }
+    }
+
+    fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+        self.expiry.as_mut().is_some_and(|expiry| expiry.sweep(now, SentAt::read(waiting)))
+    }
+
     fn handle_outgoing(
         &mut self,
         now: Instant,
@@ -251,7 +297,7 @@ impl Connector for MqttConnector {
             bytes: MemoryUse { all, held, outbox },
             is_dirty: session.is_dirty(),
             is_away: self.reached_since.is_none(),
-            is_closed: false,
+            is_closed: self.expiry.is_some() && (!session.is_ready() || self.held_until().is_some()),
             delays_stop: !self.is_stopped,
         }
     }
@@ -273,7 +319,8 @@ impl Connector for MqttConnector {
     }
 
     fn status(&self, _: ConnectorStatus) -> Option<ConnectorStatus> {
-        Some(self.session.status())
+        let unmoved_since_ms = self.held_until().map(|until| until.as_millis());
+        Some(ConnectorStatus { unmoved_since_ms, ..self.session.status() })
     }
 }
 

@@ -5,6 +5,7 @@
 //! | [`client`] | the sessions at a broker |
 //! | [`listener`] | the node's own MQTT server |
 //! | [`codec`] | the packets |
+//! | [`web_socket`] | the handshake and the frames of WebSocket, for both sides |
 //! | [`connector`] | an ingress or egress, which joins its worker to a session or to the listener |
 //! | [`config`], [`topic`] | the settings from `module.yaml`, and their topic patterns |
 //! | [`publish`] | the records that leave an egress and reach an ingress |
@@ -27,6 +28,7 @@ pub mod publish;
 pub mod record;
 pub mod routes;
 pub mod topic;
+pub mod web_socket;
 
 #[cfg(test)]
 #[path = "../../tests/support/effort.rs"]

@@ -9,6 +9,7 @@ import tempfile
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from fogfun import Reject
 from fogfun._wiring import wiring
@@ -191,6 +192,11 @@ class Applications(unittest.TestCase):
     def test_the_billing_example_passes_its_tests(self) -> None:
         result = python(HERE.parents[1] / "examples/billing", "-m", "unittest")
         self.assertRegex(result.stderr, r"Ran 3 tests.*\s+OK")
+
+    def test_the_shops_example_passes_its_tests(self) -> None:
+        with mock.patch.dict(os.environ, SHOP="north"):
+            result = python(HERE.parents[1] / "examples/shops/shop", "-m", "unittest")
+        self.assertRegex(result.stderr, r"Ran 2 tests.*\s+OK")
 
     def test_publish_routes_to_functions_of_the_sdk(self) -> None:
         templates = HERE.parent / "cli/templates"

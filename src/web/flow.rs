@@ -44,12 +44,15 @@ fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
     boxes
 }
 
-/// Returns a command that publishes a first message; `None` if every ingress needs TLS or a login.
+/// Returns a command that publishes a first message; `None` if every ingress needs TLS, WebSocket or a login.
 pub fn first_message(application: &Application) -> Option<String> {
     let listener = application.listener.as_ref().filter(|it| it.users_file.is_none() || it.is_login_optional);
     let in_clear = |connector: &SessionConfig| match connector.broker.is_listener() {
         true => listener.is_some_and(|it| it.has_plain_port()),
-        false => connector.broker.tls.is_none() && connector.user.is_none(),
+        false => {
+            let broker = &connector.broker;
+            broker.tls.is_none() && broker.web_socket_path.is_none() && connector.user.is_none()
+        }
     };
     let mut sessions = application.mqtt().filter(|connector| in_clear(connector));
     sessions.find_map(|connector| {

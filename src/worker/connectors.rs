@@ -33,6 +33,7 @@ use super::io::ConnectorIndex;
 mod backlog;
 mod discard;
 mod drive;
+mod expired;
 mod growth;
 mod held;
 mod listings;
@@ -70,16 +71,17 @@ pub(super) struct Connectors {
     moving: Moving,
     /// Whether the module has a listener, on any worker.
     has_listener: bool,
-    /// Set if a read of a backlog has moved no record, so that no commit prompts the next read.
+    /// Set if a backlog must be read again although no commit prompts that.
     next_read: Option<Instant>,
 }
 
 /// One connector of the module, and what the worker keeps for it.
 struct Slot {
     config: Arc<dyn ConnectorConfig>,
-    /// The config's role, order and posted types, copied because each record needs them.
+    /// The config's answers, copied because each record needs them.
     role: ConnectorRole,
     orders_by_sender: bool,
+    has_expiring_backlog: bool,
     posted_types: &'static [&'static str],
     /// `None` if the connector runs on every worker.
     home: Option<Home>,
@@ -114,6 +116,7 @@ impl Connectors {
                 config: Arc::clone(config),
                 role: config.role(),
                 orders_by_sender: config.orders_by_sender(),
+                has_expiring_backlog: config.has_expiring_backlog(),
                 posted_types: config.posted_types(),
                 home: address.map(|address| Home { group: address.key_group(), address }),
                 flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
@@ -366,6 +369,12 @@ impl Slot {
         self.role == ConnectorRole::Ingress
     }
 
+    /// Whether values beyond the outbox's share of memory wait in the backlog, without pausing the functions.
+    #[inline]
+    fn overflows_to_backlog(&self) -> bool {
+        self.condition.is_away || self.has_expiring_backlog
+    }
+
     /// Whether another connector has posted this value. It may have crossed a channel or a backlog since.
     #[inline]
     fn is_posted(&self, Envelope { caller, value: argument, .. }: &Envelope) -> bool {
@@ -407,7 +416,7 @@ impl Slot {
         let excused_until_ms = status.unmoved_since_ms.unwrap_or(0);
         status.unmoved_since_ms =
             self.outflow.unmoved_since().map(|since| since.as_millis().max(excused_until_ms));
-        if self.role == ConnectorRole::Egress && self.condition.is_away && !self.backlog.is_empty() {
+        if self.role == ConnectorRole::Egress && self.overflows_to_backlog() && !self.backlog.is_empty() {
             status.backlog_percent = self.backlog.growth.percent();
             status.backlog_full_in_ms = self.backlog.growth.full_in_ms();
         }

@@ -11,6 +11,7 @@ mod downtime;
 mod epochs;
 mod expiry;
 mod failures;
+mod give_up;
 mod http;
 mod http_egress;
 mod journal;

@@ -36,7 +36,7 @@ const RECORDS: usize = 2000;
 fn config(name: &'static str, protocol: Protocol, role: Role) -> Arc<SessionConfig> {
     Arc::new(SessionConfig {
         name: TypeName::from_static(name),
-        broker: Broker { host: "127.0.0.1".into(), port: 0, protocol, tls: None },
+        broker: Broker { host: "127.0.0.1".into(), port: 0, protocol, tls: None, web_socket_path: None },
         client_id: name.replace('/', "-"),
         session_expiry: Duration::from_secs(3600),
         user: None,
@@ -290,6 +290,7 @@ fn relay(protocol: Protocol) {
         retain: false,
         format: Format::Raw,
         home_assistant: Vec::new(),
+        give_up_after: None,
     });
     let mut relay = Relay {
         started: Clock::now(),

@@ -20,6 +20,8 @@ pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Need> {
     let text = format!("The results that wait for {name} fill {percent} % of its storage{outlook}");
     let advice = if egress.is_on_demand {
         "Bring the server back, drop the results, set `giveUpAfter` in the egress, or raise `base_bytes` in the board file."
+    } else if egress.peer.is_none() {
+        "Bring the broker back, drop the results, set or lower `giveUpAfter` in the egress, or raise `base_bytes` in the board file."
     } else {
         "Bring the broker back, drop the results, or raise `base_bytes` in the board file."
     };

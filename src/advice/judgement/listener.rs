@@ -1,6 +1,7 @@
 //! Problems of the listener: limits that have recently cost records or kept clients out, and boards that
 //! admit no client.
 
+use fogfun_core::admin::DeclaredStatus;
 use fogfun_core::admin::status::ClusterStatus;
 
 use super::{AlarmKind, Need, Status, THIS_BOARD, because};
@@ -23,6 +24,8 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
             needs.push(Need::new(kind, format!("At the listener, {}", trouble.text), advice));
         }
     }
+    needs.extend(of_full_queues(&listener.declared));
+    needs.extend(of_unreadable_topics(&listener.declared));
     let above =
         |micros| status.node.control.as_ref().map_or(0, |control| control.commit_latency.count_from(micros));
     if above(1_000_001) >= SLOW_COMMITS_MIN && above(0) < 100 * above(1_000_001) {
@@ -32,6 +35,32 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
         needs.push(Need::new(AlarmKind::ListenerSlow, text, advice).with_command("fogfun doctor"));
     }
     needs
+}
+
+/// Warns of the fullest queue of a declared session, before it loses records.
+fn of_full_queues(sessions: &[DeclaredStatus]) -> Option<Need> {
+    let filling = sessions.iter().filter(|session| session.percent() >= FILLING_PERCENT);
+    let fullest = filling.clone().max_by_key(|session| session.percent())?;
+    let others = match filling.count() - 1 {
+        0 => String::new(),
+        others => format!(". Other queues that are half full: {others}"),
+    };
+    let id = fullest.id.escape_debug();
+    let percent = fullest.percent();
+    let text = format!("At the listener, the queue of `{id}` is {percent} % full{others}");
+    let advice = "A full queue loses its oldest records. Bring the client back, or raise the session's `queueBytesMax`. All queues share a quarter of `base_bytes`.";
+    Some(Need::new(AlarmKind::ClientQueueFilling, text, advice))
+}
+
+fn of_unreadable_topics(sessions: &[DeclaredStatus]) -> Option<Need> {
+    let (session, topic) =
+        sessions.iter().find_map(|session| Some((session, session.unreadable.first()?)))?;
+    let id = session.id.escape_debug();
+    let topic = topic.escape_debug();
+    let text =
+        format!("At the listener, the access list does not let `{id}` read its declared topic `{topic}`");
+    let advice = "Records that it may not read are not queued for it. Allow the topic in the access list, or narrow it under `sessions`.";
+    Some(Need::new(AlarmKind::RecordForbidden, text, advice))
 }
 
 /// Adds to each need that stops all input that the listener's clients are spared.
@@ -109,6 +138,8 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
     Some(advice)
 }
 
+/// The warning leaves as much time as the queue has taken to get there.
+const FILLING_PERCENT: u64 = 50;
 /// Fewer slow commits may be one stall of the disk.
 const SLOW_COMMITS_MIN: u64 = 5;
 
@@ -133,6 +164,14 @@ mod tests {
     fn a_record_that_was_dropped_for_its_size_needs_the_operator() {
         let listener = json!({ "troubles": [{ "kind": "packet-too-large" }] });
         assert_eq!(headline(&listener), "Running, but one thing needs you");
+    }
+
+    #[test]
+    fn a_declared_session_needs_the_operator_before_it_loses_records() {
+        let listener = |bytes, unreadable: &[&str]| json!({ "declared": [{ "queued_bytes": bytes, "queued_bytes_max": 1_000, "unreadable": unreadable }] });
+        assert_eq!(headline(&listener(499, &[])), headline(&json!({})));
+        assert_eq!(headline(&listener(500, &[])), "Running, but one thing needs you");
+        assert_eq!(headline(&listener(0, &["to/north/#"])), "Running, but one thing needs you");
     }
 
     #[test]

@@ -167,9 +167,7 @@ impl Application {
         self.local_broker = module.brokers().iter().find(|it| is_this_machine(&it.host)).map(|it| it.port);
         if let Some(listener) = &module.listener {
             self.has_local_listener = listener.is_loopback();
-            self.ports.push(listener.port);
-            self.ports
-                .extend(listener.tls.as_ref().map(|tls| tls.port).filter(|port| *port != listener.port));
+            self.ports.extend(listener.ports());
         }
         let open = module.http_ports().into_iter().filter(|(_, address)| !address.ip().is_loopback());
         self.ports.extend(open.map(|(_, address)| address.port()));

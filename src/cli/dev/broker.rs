@@ -20,7 +20,8 @@ impl TemporaryBroker {
         let port = address.port();
         let file = directory.path.join("module.yaml");
         let failed = |error| format!("{}: {error}", file.display());
-        let spec = format!("{{address: '{}', port: {port}, sessionExpiry: 3650 d}}", address.ip());
+        let spec =
+            format!("{{address: '{}', port: {port}, sessionExpiry: 3650 d, webSocket: true}}", address.ip());
         fs::write(&file, format!("kind: fogfun.mqtt.v1/listener\nspec: {spec}\n")).map_err(failed)?;
         // The developer would take this node's progress, and a warning about its data, for the application's.
         let level = log::max_level();

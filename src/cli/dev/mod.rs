@@ -57,7 +57,8 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
         let review = file.review(&arguments.data)?;
         let (name, text) = file.with(&review.wiring);
-        let specification = loading::specification(&name, &text, &board)?;
+        let mut specification = loading::specification(&name, &text, &board)?;
+        specification.use_own_client_ids();
         Ok((without_origins(&text), specification, review))
     };
     let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());

@@ -10,10 +10,10 @@ use std::time::Instant;
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter};
 use fogfun_core::value::TypeName;
 use fogfun_host::connections::mqtt_client::as_client_of;
-use fogfun_host::dry_run::typed_record;
+use fogfun_host::dry_run::{shown_topic, typed_record};
 use fogfun_module::{Declared, Specification};
 use fogfun_mqtt::codec::Publish;
-use fogfun_mqtt::config::{Broker, Role, SessionConfig, Subscription};
+use fogfun_mqtt::config::{Broker, SessionConfig, Subscription};
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_mqtt::topic::check_topic_name;
 use fogfun_process::{NoThread, spawn_thread};
@@ -35,8 +35,8 @@ const NO_LOGIN: &str = "the listener wants a login; give an ingress `user` and `
 
 #[derive(Default)]
 pub(super) struct Records {
-    /// Each topic of a dry run, with its ingress.
-    dry_topics: Vec<(TypeName, Subscription)>,
+    /// The ingresses of a dry run.
+    dry_ingresses: Vec<Declared<SessionConfig>>,
     connections: Vec<Connection>,
     brokers: Vec<TemporaryBroker>,
     /// The port of the module's listener, which no broker may take.
@@ -50,6 +50,8 @@ pub(super) struct Records {
 
 /// A client at the listener, or at one of the module's brokers. Dropping this value ends the client.
 struct Connection {
+    /// The name of the broker, if it has one.
+    name: Option<String>,
     subscriptions: Vec<Subscription>,
     records: Sender<(String, String)>,
 }
@@ -116,7 +118,7 @@ impl Records {
         while let Some(&first) = rest.first() {
             let sessions: Vec<_>;
             (sessions, rest) =
-                rest.into_iter().partition(|session| session.broker.place() == first.broker.place());
+                rest.into_iter().partition(|session| place_and_name(session) == place_and_name(first));
             let place = if self.provide(&first.broker)? { Place::Temporary } else { Place::Broker };
             self.connect_to(first.clone(), &sessions, place)?;
         }
@@ -130,11 +132,7 @@ impl Records {
     fn prepare_dry_run(&mut self, specification: &Specification) {
         // This command would reach the service.
         self.webhook = None;
-        self.dry_topics.clear();
-        for session in specification.mqtt() {
-            let Role::Ingress { subscriptions } = &session.role else { continue };
-            self.dry_topics.extend(subscriptions.iter().map(|topic| (session.name.clone(), topic.clone())));
-        }
+        self.dry_ingresses = specification.mqtt().filter(|session| !session.is_egress()).cloned().collect();
     }
 
     pub(super) fn is_temporary(&self, broker: &Broker) -> bool {
@@ -145,7 +143,7 @@ impl Records {
     pub(super) fn publish_until(&mut self, end: Instant, lines: &mpsc::Receiver<String>, data: &Path) {
         if std::mem::take(&mut self.is_prompt_due) {
             print("\nSave a file to reload it. Press Ctrl-C to stop.");
-            if let Some(example) = self.subscriptions().next().map(examples::record) {
+            if let Some(example) = self.subscriptions().next().map(|(_, first)| examples::record(first)) {
                 print(&format!("To send a record, type a topic and a payload, for example:\n    {example}"));
             }
             if let Some(command) = &self.webhook {
@@ -222,15 +220,17 @@ impl Records {
     }
 
     fn publish(&self, line: &str, data: &Path) -> Result<(), String> {
+        let (broker, line) = self.split_broker(line);
         let quoted = line.strip_prefix('"').and_then(|rest| rest.split_once('"'));
         let (topic, payload) =
             quoted.or_else(|| line.split_once(' ')).ok_or("type a topic, a space and a payload")?;
         check_topic_name(topic).map_err(|error| error.to_string())?;
-        if self.pass_to_dry_run(topic, payload.trim(), data).map_err(|Failure(_, text)| text)? {
+        if self.pass_to_dry_run(broker, topic, payload.trim(), data).map_err(|Failure(_, text)| text)? {
             return Ok(());
         }
         let subscribes = |connection: &&Connection| {
-            connection.subscriptions.iter().any(|subscription| subscription.pattern.captures(topic).is_some())
+            broker.is_none_or(|name| connection.name.as_deref() == Some(name))
+                && takes(&connection.subscriptions, topic)
         };
         let Some(connection) = self.connections.iter().find(subscribes) else {
             if self.kafka.topics.iter().any(|known| known == topic) {
@@ -238,7 +238,8 @@ impl Records {
                     "`{topic}` is a Kafka topic; write to it with a Kafka client, such as kcat"
                 ));
             }
-            let topics: Vec<_> = self.subscriptions().map(|known| known.pattern.text.as_str()).collect();
+            let topics = self.subscriptions().map(|(broker, known)| shown_topic(broker, &known.pattern.text));
+            let topics: Vec<_> = topics.collect();
             return Err(format!("no ingress subscribes to `{topic}`; the module has {topics:?}"));
         };
         connection
@@ -247,21 +248,42 @@ impl Records {
             .map_err(|error| if error.is_closed() { NO_LOGIN.to_owned() } else { error.to_string() })
     }
 
-    /// Returns whether an ingress of a dry run subscribes to `topic`.
-    fn pass_to_dry_run(&self, topic: &str, payload: &str, data: &Path) -> Result<bool, Failure> {
-        let matching = self.dry_topics.iter().filter(|(_, known)| known.pattern.captures(topic).is_some());
-        let mut ingresses: Vec<_> = matching.map(|(ingress, _)| ingress).collect();
-        ingresses.dedup();
-        for ingress in &ingresses {
-            let name = typed_record(topic, payload);
-            ask::reply(data, &AdminRequest::Trigger { ingress: ingress.to_string(), name })?;
+    /// Takes the name of a broker off a line such as `hub: a/b 1`. Without one, any broker will do.
+    fn split_broker<'a>(&self, line: &'a str) -> (Option<&'a str>, &'a str) {
+        match line.split_once(": ") {
+            Some((name, rest)) if self.subscriptions().any(|(broker, _)| broker == Some(name)) => {
+                (Some(name), rest.trim_start())
+            }
+            _ => (None, line),
         }
-        Ok(!ingresses.is_empty())
     }
 
-    fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
-        let live = self.connections.iter().flat_map(|connection| &connection.subscriptions);
-        live.chain(self.dry_topics.iter().map(|(_, subscription)| subscription))
+    /// Returns whether an ingress of a dry run subscribes to `topic`.
+    fn pass_to_dry_run(
+        &self,
+        broker: Option<&str>,
+        topic: &str,
+        payload: &str,
+        data: &Path,
+    ) -> Result<bool, Failure> {
+        let mut is_taken = false;
+        for ingress in &self.dry_ingresses {
+            if broker.is_none_or(|name| ingress.broker_name() == Some(name))
+                && takes(ingress.subscriptions(), topic)
+            {
+                let name = typed_record(topic, payload);
+                ask::reply(data, &AdminRequest::Trigger { ingress: ingress.name.to_string(), name })?;
+                is_taken = true;
+            }
+        }
+        Ok(is_taken)
+    }
+
+    /// Each topic of an ingress, with the name of its broker.
+    fn subscriptions(&self) -> impl Iterator<Item = (Option<&str>, &Subscription)> {
+        let live = self.connections.iter().map(|it| (it.name.as_deref(), &it.subscriptions[..]));
+        let dry = self.dry_ingresses.iter().map(|it| (it.broker_name(), it.subscriptions()));
+        live.chain(dry).flat_map(|(broker, topics)| topics.iter().map(move |topic| (broker, topic)))
     }
 
     fn connect_to_listener(
@@ -276,7 +298,7 @@ impl Records {
             let mut watched = Watched::default();
             sessions.iter().for_each(|session| watched.add(&session.role));
             let (records, _closed) = smol::channel::bounded(WAITING_MAX);
-            self.connections.push(Connection { subscriptions: watched.subscriptions, records });
+            self.connections.push(Connection { name: None, subscriptions: watched.subscriptions, records });
             return Ok(());
         }
         self.connect_to(as_client_of(listener, login), sessions, Place::Listener)
@@ -297,11 +319,14 @@ impl Records {
             return Ok(());
         }
         let subscriptions = watched.subscriptions.clone();
+        let name = session.broker_name().map(str::to_owned);
+        let shown_name = name.clone();
         let on_record = Box::new(move |record: &Publish| {
             let topic = String::from_utf8_lossy(&record.topic);
             // A temporary broker has no `$` topics. The node's metrics move here, and would fill the screen.
             let is_shown = shows_all && !topic.starts_with("fogfun/");
             let Some(label) = watched.label(&topic).or(is_shown.then_some("mqtt")) else { return };
+            let topic = shown_topic(shown_name.as_deref(), &topic);
             print(&format!(
                 "{label:<4} {topic} {}",
                 String::from_utf8_lossy(&record.payload).replace('\n', " ")
@@ -309,7 +334,7 @@ impl Records {
         });
         let (sender, records) = smol::channel::bounded(WAITING_MAX);
         let console = Console { session, is_at_node: place == Place::Listener, filters, records, on_record };
-        self.connections.push(Connection { subscriptions, records: sender });
+        self.connections.push(Connection { name, subscriptions, records: sender });
         spawn_thread("console", move || console.run()).map(drop).map_err(|error| NoThread(error).to_string())
     }
 
@@ -331,6 +356,14 @@ impl Records {
         }
         Ok(self.is_temporary(broker))
     }
+}
+
+fn place_and_name(session: &Declared<SessionConfig>) -> (String, Option<&str>) {
+    (session.broker.place(), session.broker_name())
+}
+
+fn takes(subscriptions: &[Subscription], topic: &str) -> bool {
+    subscriptions.iter().any(|subscription| subscription.pattern.captures(topic).is_some())
 }
 
 fn can_provide(broker: &Broker) -> bool {

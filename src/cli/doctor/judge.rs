@@ -440,7 +440,13 @@ mod tests {
         use fogfun_mqtt::config::{Broker, EgressConfig, Format};
         SessionConfig {
             name: crate::TypeName::parse("shop/out").unwrap(),
-            broker: Broker { host: "b".to_owned(), port: 1883, protocol: Protocol::V5, tls: None },
+            broker: Broker {
+                host: "b".to_owned(),
+                port: 1883,
+                protocol: Protocol::V5,
+                tls: None,
+                web_socket_path: None,
+            },
             client_id: "c".to_owned(),
             session_expiry: Duration::from_secs(3600),
             user: None,
@@ -455,6 +461,7 @@ mod tests {
                 retain: false,
                 format: Format::Raw,
                 home_assistant: Vec::new(),
+                give_up_after: None,
             }),
         }
     }

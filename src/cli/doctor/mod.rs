@@ -11,7 +11,9 @@ use std::path::Path;
 use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{AdminRequest, AlarmKind, FlinkStatus, Status, WorkerStatus};
 use fogfun_core::connector::probe::Purpose;
-use fogfun_host::connections::listener::{files_needed, lack_of_files, remedy, remedy_for_tls};
+use fogfun_host::connections::listener::{
+    files_needed, lack_of_files, remedy, remedy_for_tls, remedy_for_web_socket,
+};
 use fogfun_host::connections::{broker_probe, probe};
 use fogfun_host::drivers::DRIVERS;
 use fogfun_host::node::start;
@@ -316,7 +318,9 @@ fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
         let ip = listener.addresses()[0].ip();
         let with_tls = listener.tls.as_ref().map(|tls| of("listener", (ip, tls.port).into(), remedy_for_tls));
         let plain = listener.has_plain_port().then(|| of("listener", (ip, listener.port).into(), remedy));
-        plain.into_iter().chain(with_tls)
+        let further =
+            listener.web_socket_port().map(|port| of("listener", (ip, port).into(), remedy_for_web_socket));
+        plain.into_iter().chain(with_tls).chain(further)
     });
     let advice = |_, _: &_| {
         let how = platform().unless_contained(" (see `ss -ltnp`)");

@@ -49,6 +49,7 @@ catalogue! {
         ListenerFull = "listener-full",
         AcceptFailed = "accept-failed",
         ListenerSessionsFull = "listener-sessions-full",
+        ClientQueueFilling = "client-queue-filling",
         ClientQueueFull = "client-queue-full",
         PacketTooLarge = "packet-too-large",
         CatchUpIncomplete = "catch-up-incomplete",

@@ -58,6 +58,9 @@ pub struct ListenerStatus {
     pub memory_bytes_max: u64,
     /// Up to 100 clients, those with losses or queues first.
     pub clients: Vec<ClientStatus>,
+    /// The sessions that module.yaml declares, in its order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub declared: Vec<DeclaredStatus>,
     /// The latest event of each kind, the oldest first.
     pub troubles: Vec<ListenerTrouble>,
 }
@@ -77,12 +80,37 @@ pub struct ClientStatus {
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
+pub struct DeclaredStatus {
+    pub id: String,
+    pub user: Option<String>,
+    /// Whether the client has connected since the session began.
+    pub has_connected: bool,
+    /// When the client left or the session began, in milliseconds of runtime time. `None` while connected.
+    pub away_since_ms: Option<u64>,
+    pub queued: u64,
+    pub queued_bytes: u64,
+    /// The session's `queueBytesMax`, or less if all queues together would fill their storage earlier.
+    pub queued_bytes_max: u64,
+    pub dropped: u64,
+    /// The declared topics that the access list does not let the client read.
+    pub unreadable: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
 pub struct ListenerTrouble {
     pub kind: AlarmKeyword,
     pub text: String,
     pub count: u64,
     /// In milliseconds of runtime time.
     pub last_ms: u64,
+}
+
+impl DeclaredStatus {
+    /// How full the queue is.
+    pub fn percent(&self) -> u64 {
+        self.queued_bytes.saturating_mul(100) / self.queued_bytes_max.max(1)
+    }
 }
 
 impl ListenerStatus {

@@ -15,7 +15,7 @@ pub use ids::{
     CallEntry, CallQuery, ChangeEntry, DeadLetterGroup, ExpiryEntry, FieldChange, GapEntry, IdCalls, IdEntry,
     IdState, Period, Point, SentEntry, Series, StateFilter, TimerEntry, WaitingEntry,
 };
-pub use listener::{ClientStatus, ListenerStatus, ListenerTrouble};
+pub use listener::{ClientStatus, DeclaredStatus, ListenerStatus, ListenerTrouble};
 pub use methods::{MethodStatus, UnusedAttribute};
 pub use migration::{
     Action, MIGRATION_ID, Migration, MigrationCounts, MigrationStatus, NameCheck, Rename, RenameStatus,

@@ -103,6 +103,8 @@ pub struct Peer {
     pub host: String,
     pub port: u16,
     pub tls: Option<TlsFiles>,
+    /// The path of the request, if the connection carries MQTT over WebSocket.
+    pub web_socket_path: Option<String>,
     /// Read for each connection, and passed on as [`ConnectorInput::Password`].
     pub password_file: Option<PathBuf>,
 }

@@ -22,6 +22,7 @@
 
 pub mod addressed;
 mod answers;
+pub mod expiry;
 pub mod format;
 pub mod id;
 pub mod io;
@@ -101,6 +102,12 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     /// Whether the egress keeps only the order of each sender. The worker then bounds each sender's
     /// [part of the outbox](Connector::queue_of), and lets other senders pass one that has reached the bound.
     fn orders_by_sender(&self) -> bool {
+        false
+    }
+
+    /// Whether values [expire](Connector::has_expired) in the egress's backlog. The worker then bounds the
+    /// outbox even while the peer is connected, and lets the backlog grow instead of pausing the functions.
+    fn has_expiring_backlog(&self) -> bool {
         false
     }
 
@@ -262,6 +269,12 @@ pub trait Connector {
 
     /// Notes in the headers of a new value what must not change while it waits in the backlog.
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {}
+
+    /// Whether the first value of an [expiring backlog](ConnectorConfig::has_expiring_backlog) has waited for
+    /// too long. The worker then makes a dead letter of it.
+    fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+        false
+    }
 
     /// Formats a function's value, and adds it to the outbox in the working epoch.
     fn handle_outgoing(

@@ -18,3 +18,4 @@ pub(super) mod session_cleanup;
 pub(super) mod stream;
 pub mod timeout;
 pub mod tls;
+mod web_socket;

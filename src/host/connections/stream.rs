@@ -1,4 +1,4 @@
-//! A non-blocking TCP or UNIX socket, with or without TLS.
+//! A non-blocking TCP or UNIX socket, with or without TLS. A stream to a broker may also be a WebSocket.
 //!
 //! The `try_…` methods return their progress or `WouldBlock`, so thread 0 can write to brokers directly. The
 //! `poll_…` methods do the same for hyper, and wake the calling task. At most one task may wait to read, and
@@ -14,13 +14,17 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use fogfun_mqtt::web_socket::Offer;
 use rustls::ClientConnection;
 use smol::Async;
 
 use super::tls::TlsError;
+use super::web_socket::{WebSocket, random};
 
 /// Slices given to one `writev`.
 const SLICES_MAX: usize = 64;
+/// Enough for the usual answer to a request for WebSocket.
+const ANSWER_READ_BYTES: usize = 1_024;
 
 /// A connected socket; dropping it closes it.
 pub(crate) struct Stream {
@@ -28,16 +32,17 @@ pub(crate) struct Stream {
     socket: Async<TcpStream>,
     /// Boxed, because it is large, and every future that holds or returns a stream has room for one.
     tls: Option<RefCell<Box<ClientConnection>>>,
+    web_socket: Option<Box<RefCell<WebSocket>>>,
 }
 
 impl Stream {
     pub(crate) fn plain(socket: Async<TcpStream>) -> Self {
-        Self { socket, tls: None }
+        Self { socket, tls: None, web_socket: None }
     }
 
     /// Performs the TLS handshake.
     pub(crate) async fn secured(socket: Async<TcpStream>, tls: Box<ClientConnection>) -> io::Result<Self> {
-        let stream = Self { socket, tls: Some(RefCell::new(tls)) };
+        let stream = Self { socket, tls: Some(RefCell::new(tls)), web_socket: None };
         while stream.tls.as_ref().is_some_and(|tls| tls.borrow().is_handshaking()) {
             if !stream.try_flush()? {
                 stream.socket.writable().await?;
@@ -53,8 +58,39 @@ impl Stream {
         Ok(stream)
     }
 
+    /// Performs the handshake of WebSocket. All later bytes travel in frames, except those of `poll_write`.
+    pub(crate) async fn upgraded(self, host: &str, port: u16, path: &str) -> io::Result<Self> {
+        let offer = Offer::new(random()?);
+        self.write_all(&mut VecDeque::from([offer.request(host, port, path).into()])).await?;
+        let mut answer = Vec::new();
+        let mut buffer = vec![0; ANSWER_READ_BYTES];
+        loop {
+            match self.read(&mut buffer).await? {
+                0 => {
+                    return Err(io::Error::other("the server closed the connection, and may lack WebSocket"));
+                }
+                count => answer.extend_from_slice(&buffer[..count]),
+            }
+            if let Some(length) = offer.read_answer(&answer).map_err(io::Error::other)? {
+                let web_socket = WebSocket::new(&mut answer[length..])?;
+                return Ok(Self { web_socket: Some(Box::new(RefCell::new(web_socket))), ..self });
+            }
+        }
+    }
+
     /// Reads the available bytes. Returns `WouldBlock` if there are none, and zero at the end of the stream.
     pub(crate) fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Some(web_socket) = &self.web_socket else { return self.read_bytes(buffer) };
+        web_socket.borrow_mut().read(buffer, &|into| self.read_bytes(into), &|queue| self.write_bytes(queue))
+    }
+
+    /// Writes as much of `queue` as the socket accepts. Returns whether everything was written.
+    pub(crate) fn try_write(&self, queue: &mut VecDeque<Bytes>) -> io::Result<bool> {
+        let Some(web_socket) = &self.web_socket else { return self.write_bytes(queue) };
+        web_socket.borrow_mut().write(queue, &|frames| self.write_bytes(frames))
+    }
+
+    fn read_bytes(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &self.tls else {
             return self.socket.get_ref().read(buffer);
         };
@@ -68,8 +104,7 @@ impl Stream {
         }
     }
 
-    /// Writes as much of `queue` as the socket accepts. Returns whether everything was written.
-    pub(crate) fn try_write(&self, queue: &mut VecDeque<Bytes>) -> io::Result<bool> {
+    fn write_bytes(&self, queue: &mut VecDeque<Bytes>) -> io::Result<bool> {
         while !queue.is_empty() {
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
             let count = slices
@@ -134,6 +169,10 @@ impl Stream {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     ready!(self.socket.poll_readable(context))?;
                 }
+                Err(error) if error.kind() == ErrorKind::Interrupted => {
+                    context.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
                 done => return Poll::Ready(done),
             }
         }
@@ -184,9 +223,9 @@ impl Stream {
         self.socket.writable().await
     }
 
-    /// Returns whether a short read may have left data buffered in user space.
+    /// Returns whether a short read may have left data, or the end of the stream, in user space.
     pub(crate) fn buffers_input(&self) -> bool {
-        self.tls.is_some()
+        self.tls.is_some() || self.web_socket.is_some()
     }
 
     /// Disables delayed ACKs. A reply that waits for its commit would otherwise delay the ACK by 40 ms, which
@@ -205,8 +244,11 @@ impl Stream {
         let _unsupported = rustix::net::sockopt::set_tcp_user_timeout(self.socket.get_ref(), millis);
     }
 
-    /// Closes the sending side with TLS close_notify and FIN.
+    /// Closes the sending side with a Close frame, TLS close_notify and FIN.
     pub(crate) fn finish(&self) {
+        if let Some(web_socket) = &self.web_socket {
+            let _best_effort = web_socket.borrow_mut().close(&|frames| self.write_bytes(frames));
+        }
         if let Some(tls) = &self.tls {
             tls.borrow_mut().send_close_notify();
             let _best_effort = self.try_flush();

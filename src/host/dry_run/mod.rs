@@ -27,8 +27,8 @@ use fogfun_module::Application;
 use fogfun_process::logger::printable;
 use fogfun_process::{NoThread, spawn_thread};
 
-pub use self::stand_in::typed_record;
 use self::stand_in::{Line, StandInConfig};
+pub use self::stand_in::{shown_topic, typed_record};
 use self::subscriber::Subscriber;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::mqtt_client::as_client_of;

@@ -48,6 +48,11 @@ pub fn typed_record(topic: &str, payload: &str) -> String {
     format!("{topic}{END_OF_TOPIC}{payload}")
 }
 
+/// Returns a topic as `dev` prints it: behind the name of its broker, if that has one.
+pub fn shown_topic(broker: Option<&str>, topic: &str) -> String {
+    broker.map_or_else(|| topic.to_owned(), |name| format!("{name}: {topic}"))
+}
+
 impl ConnectorConfig for StandInConfig {
     fn name(&self) -> &TypeName {
         match self {
@@ -139,7 +144,7 @@ impl Connector for StandIn {
                 let Envelope { caller, value: argument, .. } = value.envelope;
                 let record = outbox_of(egress, caller.as_ref(), argument, value.message_id)
                     .map_err(|error| SendError::Unfit(error.to_string()))?;
-                show("out", &record.topic, &record.payload, worker);
+                show("out", &shown_topic(session.broker_name(), &record.topic), &record.payload, worker);
             }
             StandInConfig::Printer(egress) => {
                 let (topic, record) = egress.show(&value).map_err(SendError::Unfit)?;
@@ -178,7 +183,7 @@ impl StandIn {
             correlation_data: publish.correlation_data,
             subscription_ids: publish.subscription_ids,
         };
-        show("in", &received.topic, &received.payload, worker);
+        show("in", &shown_topic(session.broker_name(), &received.topic), &received.payload, worker);
         records::accept(session, &received, worker);
     }
 }

@@ -12,7 +12,7 @@
 //! | `lanes`, `pace` | which sender has its turn, and how long failures make it wait |
 //! | `batches`, `influx`, `point_times` | the lines of `format: influx`, their times, and their requests |
 //! | `search` | which point of a failed batch is bad |
-//! | `stamp`, `expiry` | what makes a key unique, and when a result is too old |
+//! | `stamp` | what makes a key unique, and when a result was sent |
 //! | `request`, `template` | the URL and the headers of a request |
 //! | `outcome`, `meaning`, `mask` | what an answer means, and which of its words may be shown |
 //!
@@ -28,7 +28,6 @@
 mod batches;
 mod config;
 mod connector;
-mod expiry;
 mod influx;
 mod lanes;
 mod mask;
@@ -48,6 +47,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::sentences::connection_cause;
+use fogfun_core::connector::expiry;
 use fogfun_core::connector::probe::{Grade, Verdict};
 use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, Opening, StandIn};
 use fogfun_core::value::TypeName;

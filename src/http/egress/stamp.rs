@@ -23,8 +23,7 @@ pub(super) struct Stamp {
 impl Stamp {
     pub(super) fn read(envelope: &Envelope) -> Self {
         let number = |name| envelope.headers.as_ref()?.text(name)?.parse().ok();
-        let sent = number(RUNTIME).map(|runtime_ms| SentAt { runtime_ms, unix_ms: number(UNIX) });
-        Self { salt: number(SALT), sent }
+        Self { salt: number(SALT), sent: SentAt::read(envelope) }
     }
 
     /// Replaces the stamp that a retried dead letter may have. A point keeps its time.
@@ -34,13 +33,12 @@ impl Stamp {
         if let Some(time_ms) = time_ms {
             Headers::stamp(&mut envelope.headers, time_ms);
         }
-        let runtime_ms = self.sent.map(|sent| sent.runtime_ms);
-        let unix_ms = self.sent.and_then(|sent| sent.unix_ms);
-        for (name, number) in [(SALT, self.salt), (RUNTIME, runtime_ms), (UNIX, unix_ms)] {
-            if let Some(number) = number {
-                let headers = Arc::make_mut(envelope.headers.get_or_insert_default());
-                headers.push(name, itoa::Buffer::new().format(number).as_bytes());
-            }
+        if let Some(salt) = self.salt {
+            let headers = Arc::make_mut(envelope.headers.get_or_insert_default());
+            headers.push(SALT, itoa::Buffer::new().format(salt).as_bytes());
+        }
+        if let Some(sent) = self.sent {
+            sent.write(envelope);
         }
     }
 
@@ -54,5 +52,3 @@ impl Stamp {
 }
 
 const SALT: &str = "salt";
-const RUNTIME: &str = "sent";
-const UNIX: &str = "sent-unix";

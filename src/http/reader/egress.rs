@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
 use fogfun_core::limits::{ENDPOINT_HEADERS_MAX, HEADER_BYTES_MAX};
 use fogfun_document::declared::{Declared, FileUse, NamedFile};
 use fogfun_document::error::Report;
@@ -150,5 +151,3 @@ const METHODS: [(&str, &Method); 5] = [
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
-const AGE_MIN: Duration = Duration::from_secs(1);
-const AGE_MAX: Duration = Duration::from_secs(365 * 86_400);

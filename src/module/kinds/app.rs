@@ -16,7 +16,7 @@ use crate::yaml::{self, Entry, Value, Yaml};
 pub(super) const KIND: &str = "fogfun.python.v1/app";
 const RENAME: &str = "fogfun.state.v1/rename";
 /// The keys that tell documents of one kind apart.
-const NAMING_KEYS: [&str; 4] = ["id", "functions", "function", "formerly"];
+const NAMING_KEYS: [&str; 5] = ["id", "functions", "function", "formerly", "name"];
 
 /// The Python application that a module names.
 pub struct App {
@@ -24,7 +24,7 @@ pub struct App {
     pub file: String,
     /// The `spec` of each rename in the module, as written. The application compares its edits with them.
     pub renames: Vec<BTreeMap<String, String>>,
-    /// `None` if the module has a broker document.
+    /// `None` if the module has a broker document without a name.
     default_broker: Option<&'static str>,
 }
 
@@ -44,7 +44,7 @@ impl App {
         let documents = yaml::read(text, None, unheard);
         let find = |kind: &str| documents.iter().find(|document| kind_of(document) == kind);
         let file = find(KIND)?.find("spec")?.find("file")?.text()?.to_owned();
-        let default_broker = match (find(mqtt_broker::KIND), find("fogfun.mqtt.v1/listener")) {
+        let default_broker = match (mqtt_broker::find(&documents, None), find("fogfun.mqtt.v1/listener")) {
             (Some(_), _) => None,
             (None, Some(_)) => Some("listener"),
             (None, None) => Some("mqtt://${BROKER:-localhost}"),

@@ -33,6 +33,8 @@ mod mqtt_broker;
 mod mqtt_egress;
 mod mqtt_ingress;
 mod mqtt_listener;
+mod mqtt_sessions;
+mod mqtt_web_socket;
 mod program;
 mod rename;
 mod schedule;
@@ -209,7 +211,7 @@ impl Specification {
 
     /// Whether any connector needs readings of the wall clock.
     pub fn follows_clock(&self) -> bool {
-        self.others.iter().chain(&self.gateway).any(|other| other.follows_clock())
+        self.connectors().iter().any(|config| config.follows_clock())
     }
 
     /// Adds what a protocol has read from a document of this kind.

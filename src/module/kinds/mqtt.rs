@@ -32,7 +32,9 @@ pub(super) fn session(
     let board = BoardProfile::default();
     let receive_maximum = fields.number("receiveMaximum", 1, u16::MAX, report);
     let packet_bytes_max = fields.number("packetBytesMax", PACKET_BYTES_MIN, PACKET_BYTES_MAX, report);
+    let user_at_named_broker = fields.optional("broker").and(user.as_deref());
     let name = id?;
+    let client_id = client_id.or(user_at_named_broker.map(|user| client_id_of_user(user, &name)));
     let config = SessionConfig {
         client_id: client_id.unwrap_or_else(|| default_client_id(&name)),
         name,
@@ -112,10 +114,12 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
     let protocols = [("5", Protocol::V5), ("3.1.1", Protocol::V311)];
     let protocol = fields.one_of("protocol", &protocols, report).unwrap_or(Protocol::V5);
     let tls = url.as_ref().is_some_and(|url| url.tls);
-    let tls_files = keys::tls_files(fields, (url.is_some() && !tls).then_some("mqtt"), files, report);
+    let web_socket_path = url.as_ref().and_then(|url| url.web_socket_path.clone());
+    let scheme = if web_socket_path.is_some() { "ws" } else { "mqtt" };
+    let tls_files = keys::tls_files(fields, (url.is_some() && !tls).then_some(scheme), files, report);
     let without_url = if is_listener { LISTENER } else { "" };
     let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
-    Broker { host, port, protocol, tls: tls.then_some(tls_files) }
+    Broker { host, port, protocol, tls: tls.then_some(tls_files), web_socket_path }
 }
 
 pub(super) fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
@@ -147,9 +151,15 @@ fn session_expiry(fields: &mut Fields<'_>, protocol: Protocol, report: &mut Repo
     Some(expiry)
 }
 
+/// Returns `north-example-fridges` for the user `north` and the id `example/fridges`. The user tells sites
+/// with one module apart, and a new card finds the session of the old one.
+fn client_id_of_user(user: &str, name: &TypeName) -> String {
+    format!("{user}-{}-{}", name.namespace(), name.name())
+}
+
 /// Returns `fogfun-example-fridges-{identity}` for `example/fridges`. Without the identity, boards with the
 /// same module.yaml would take over each other's sessions.
-fn default_client_id(name: &TypeName) -> String {
+pub(super) fn default_client_id(name: &TypeName) -> String {
     format!("fogfun-{}-{}-{IDENTITY}", name.namespace(), name.name())
 }
 

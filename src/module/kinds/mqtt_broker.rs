@@ -1,47 +1,115 @@
-//! `fogfun.mqtt.v1/broker`: the address and login for all MQTT documents that have no `address` of their own.
+//! `fogfun.mqtt.v1/broker`: an address with its login. One with a `name` serves the MQTT documents that have
+//! that name as their `broker`. The one without a name serves those that have no `broker` and no `address`.
 //!
 //! The keys are copied into those documents before they are read. They keep their positions, so an error
 //! points to the line that the user wrote.
 
-use super::mqtt;
+use std::sync::Arc;
+
+use super::{Specification, mqtt, twice};
 use crate::error::Report;
-use crate::fields::Fields;
-use crate::yaml::Yaml;
+use crate::fields::{self, Fields};
+use crate::suggest;
+use crate::yaml::{Entry, Value, Yaml};
 
 pub(super) const KIND: &str = "fogfun.mqtt.v1/broker";
 
-/// Copies the broker's keys into the documents that use it. A document's own keys win. A document with its
+/// Copies each broker's keys into the documents that use it. A document's own keys win. A document with its
 /// own `address` gets none, so that a login never goes to another broker.
 pub(crate) fn share_broker(documents: &mut [Yaml], report: &mut Report) {
-    let mut brokers = documents.iter().filter(|document| kind_of(document) == KIND);
-    let Some(broker) = brokers.next() else { return };
-    for second in brokers {
-        let line = broker.begin().line;
-        let help = format!("the first is in line {line}; an ingress or egress may have its own `address`");
-        report.add(second.begin(), format!("a module may have only one `{KIND}`"), help);
+    let brokers: Vec<_> = documents.iter().filter(|document| kind_of(document) == KIND).cloned().collect();
+    for (index, broker) in brokers.iter().enumerate() {
+        if let Some(first) = find(&brokers[..index], name_of(broker)) {
+            report_second(broker, first, report);
+        }
     }
-    let entries = broker.find("spec").map_or(&[][..], Yaml::entries);
-    let shared: Vec<_> = entries.iter().filter(|entry| KEYS.contains(&entry.key.as_str())).cloned().collect();
     for document in documents.iter_mut().filter(|document| CLIENTS.contains(&kind_of(document))) {
-        if let Some(own) = document.spec_mut()
-            && own.iter().all(|entry| entry.key != "address")
-        {
-            for entry in &shared {
-                if own.iter().all(|other| other.key != entry.key) {
-                    own.push(entry.clone());
-                }
+        let Some(spec) = document.find("spec") else { continue };
+        let shared = shared_with(spec, &brokers, report);
+        let Some(own) = document.spec_mut() else { continue };
+        for entry in shared {
+            if own.iter().all(|other| other.key != entry.key) {
+                own.push(entry);
             }
         }
     }
 }
 
+/// Returns the broker document with this name.
+pub(super) fn find<'n>(documents: &'n [Yaml], name: Option<&str>) -> Option<&'n Yaml> {
+    documents.iter().find(|document| kind_of(document) == KIND && name_of(document) == name)
+}
+
+/// Returns the keys that an ingress or egress gets from its broker.
+fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut Report) -> Vec<Entry> {
+    let has_address = spec.find("address").is_some();
+    let Some(node) = spec.find("broker").filter(|node| node.value != Value::Null) else {
+        return if has_address { Vec::new() } else { find(brokers, None).map(keys_of).unwrap_or_default() };
+    };
+    if has_address {
+        report.add(
+            node.place,
+            "the document has both `broker` and `address`",
+            "remove one of them".to_owned(),
+        );
+    } else if let Some(name) = fields::text(node, report) {
+        if let Some(broker) = find(brokers, Some(name)) {
+            return keys_of(broker);
+        }
+        let add = || format!("add a document of kind `{KIND}` with `name: {name}` and its `address`");
+        let near = suggest::nearest(name, brokers.iter().filter_map(name_of));
+        let help = near.map_or_else(add, |near| format!("did you mean `{near}`?"));
+        report.add(node.place, format!("module.yaml has no broker with the name `{name}`"), help);
+    }
+    // The missing address needs no error of its own.
+    let value = Yaml { value: Value::Broken, place: node.place };
+    vec![Entry { key: "address".to_owned(), key_place: node.place, value }]
+}
+
+fn keys_of(broker: &Yaml) -> Vec<Entry> {
+    let entries = broker.find("spec").map_or(&[][..], Yaml::entries);
+    entries.iter().filter(|entry| KEYS.contains(&entry.key.as_str())).cloned().collect()
+}
+
+fn name_of(broker: &Yaml) -> Option<&str> {
+    broker.find("spec")?.find("name")?.text()
+}
+
+fn report_second(second: &Yaml, first: &Yaml, report: &mut Report) {
+    if let Some(name) = name_of(second) {
+        return twice(second.begin(), "the broker", name, first.begin(), report);
+    }
+    let help = format!("the first is in line {}; give this one a `name`", first.begin().line);
+    report.add(second.begin(), format!("a module may have only one `{KIND}` without a name"), help);
+}
+
 /// Reports the mistakes in the document, even if no other document uses it.
 pub(super) fn check(spec: &Yaml, report: &mut Report) {
     let Some(mut fields) = Fields::of(spec, "`spec` of `fogfun.mqtt.v1/broker`", report) else { return };
+    if let Some(node) = fields.optional("name")
+        && let Some(name) = fields::text(node, report)
+        && !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    {
+        let help = "use letters, digits, `-` and `_`, as in `hub`".to_owned();
+        report.add(node.place, format!("`{name}` is not a valid name for a broker"), help);
+    }
     let files = &mut Vec::new();
     let broker = mqtt::broker(&mut fields, files, report);
     mqtt::login(&mut fields, broker.protocol, files, report);
     fields.finish(report);
+}
+
+impl Specification {
+    /// Gives the sessions at named brokers the client ids of this data directory, as at the unnamed one. A
+    /// node under `dev` would otherwise take the sessions of its site's service, and empty their queues.
+    pub fn use_own_client_ids(&mut self) {
+        for session in
+            self.at_brokers.iter_mut().filter(|it| it.broker_name().is_some() && !it.names_client_id())
+        {
+            let config = Arc::make_mut(&mut session.config);
+            config.client_id = mqtt::default_client_id(&config.name);
+        }
+    }
 }
 
 pub(super) fn kind_of(document: &Yaml) -> &str {

@@ -1,5 +1,6 @@
 //! `fogfun.mqtt.v1/egress`: how records leave over MQTT.
 
+use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
 use fogfun_mqtt::config::{EgressConfig, Format, Role, SessionConfig};
 
 use super::{home_assistant, mqtt};
@@ -47,6 +48,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         retain: retain.unwrap_or(!home_assistant.is_empty()),
         format: format.unwrap_or(Format::Raw),
         home_assistant,
+        give_up_after: fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report),
     });
     let session = mqtt::session(&mut fields, role, report);
     fields.finish(report);

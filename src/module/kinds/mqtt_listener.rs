@@ -8,7 +8,7 @@ use std::time::Duration;
 use fogfun_mqtt::config::Role;
 use fogfun_mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, TlsConfig};
 
-use super::{Specification, WhenFull, mqtt};
+use super::{Specification, WhenFull, mqtt, mqtt_sessions, mqtt_web_socket};
 use crate::board::BoardProfile;
 use crate::declared::{Declared, FileUse, NamedFile};
 use crate::error::Report;
@@ -25,6 +25,8 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     let is_anonymous = fields.optional("anonymous").and_then(|node| fields::boolean(node, report));
     let port_node = fields.optional("port");
     let tls_node = fields.optional("tls");
+    let web_socket_node = fields.optional("webSocket");
+    let sessions_node = fields.optional("sessions");
     let mut config = ListenerConfig {
         address: address_node.and_then(|node| keys::ip_address(node, report)),
         users_file: keys::file(fields.optional("usersFile"), FileUse::Users, &mut files, report),
@@ -40,8 +42,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
         connections_max: fields
             .number("connectionsMax", 1, 100_000, report)
             .unwrap_or(default.connections_max),
-        queue_bytes_max: fields
-            .number("queueBytesMax", 4_096, 1 << 40, report)
+        queue_bytes_max: mqtt_sessions::queue_bytes_max(&mut fields, report)
             .unwrap_or(default.queue_bytes_max),
         ..default
     };
@@ -61,6 +62,9 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
         report.add(node.place, "a login requires `usersFile`", "add `usersFile: users`".to_owned());
     }
     read_port(port_node, tls_node, &mut config, report);
+    config.web_socket = web_socket_node.and_then(|node| mqtt_web_socket::read(node, &config, report));
+    config.sessions =
+        sessions_node.map(|node| mqtt_sessions::read(node, &config, report)).unwrap_or_default();
     if let Some(first) = &module.listener {
         let help = format!("the first is in line {}", first.place(&[]).line);
         report.add(spec.begin(), "a module may have only one listener", help);
@@ -174,9 +178,8 @@ impl Specification {
         }
         let Some(listener) = &mut self.listener else { return };
         Arc::make_mut(&mut listener.config).dead_letters_max.take_if(|_| self.when_full == WhenFull::Wait);
-        let ports = [Some(listener.port), listener.tls.as_ref().map(|tls| tls.port)];
-        if let Some((http, address)) = self.declared_ports().find(|(_, at)| ports.contains(&Some(at.port())))
-        {
+        let ports = listener.ports();
+        if let Some((http, address)) = self.declared_ports().find(|(_, at)| ports.contains(&at.port())) {
             let message = format!("`{}` and the listener have the same port {}", http.name(), address.port());
             report.add(http.place(&["port"]), message, None);
         }

@@ -24,6 +24,7 @@ fn the_broker_is_that_of_the_module_or_its_listener_or_the_variable() {
     for (own, place) in [
         ("kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://attic'}", "attic:1883"),
         ("kind: fogfun.mqtt.v1/listener\nspec: {}", "listener"),
+        ("kind: fogfun.mqtt.v1/broker\nspec: {name: hub, address: 'mqtt://hub'}", "broker.example:1883"),
         ("", "broker.example:1883"),
     ] {
         assert_eq!(joined(own, WIRING).unwrap().mqtt().next().unwrap().broker.place(), place);

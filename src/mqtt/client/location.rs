@@ -18,18 +18,21 @@ pub struct Location {
     pub is_3_1_1: bool,
     #[cbor(n(4), skip_if = "std::ops::Not::not")]
     pub has_tls: bool,
+    #[n(5)]
+    pub web_socket_path: Option<String>,
 }
 
 impl Location {
     /// Returns the location of `config`, whose client id must have its placeholder filled in.
     pub(super) fn of(config: &SessionConfig) -> Self {
-        let Broker { host, port, protocol, tls } = &config.broker;
+        let Broker { host, port, protocol, tls, web_socket_path } = &config.broker;
         Self {
             client_id: config.client_id.clone(),
             host: host.clone(),
             port: *port,
             is_3_1_1: *protocol == Protocol::V311,
             has_tls: tls.is_some(),
+            web_socket_path: web_socket_path.clone(),
         }
     }
 
@@ -37,7 +40,7 @@ impl Location {
         (&self.host, self.port) == (&broker.host, broker.port)
     }
 
-    /// Returns whether both identify the same session, ignoring protocol version and TLS.
+    /// Returns whether both identify the same session, ignoring protocol version, TLS and WebSocket.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         (&self.client_id, &self.host, self.port) == (&other.client_id, &other.host, other.port)
     }

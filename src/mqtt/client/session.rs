@@ -337,6 +337,11 @@ impl Session {
             || self.tenure.has_given_way
     }
 
+    /// Returns whether the session has a connection on which it may publish.
+    pub fn is_ready(&self) -> bool {
+        matches!(self.state, ConnectionState::Ready { .. })
+    }
+
     /// Returns whether the broker may still have records that it has queued before the node's start. A
     /// session that has given way leaves them to the other client.
     pub fn awaits_queue(&self) -> bool {

@@ -314,6 +314,7 @@ mod tests {
             port: 1883,
             is_3_1_1: true,
             has_tls: false,
+            web_socket_path: None,
         };
         let session = SessionValue {
             incarnation: 3,

@@ -94,9 +94,16 @@ impl CurrentSessions {
             let password = session.password.clone().unwrap_or_else(|| Secret(String::new()));
             Some((session.user.clone()?, password))
         });
+        let web_socket_path = location.web_socket_path.clone();
         Some(Former {
             name: name.to_owned(),
-            broker: Broker { host: location.host.clone(), port: location.port, protocol, tls },
+            broker: Broker {
+                host: location.host.clone(),
+                port: location.port,
+                protocol,
+                tls,
+                web_socket_path,
+            },
             client_id: location.client_id.clone(),
             login,
             is_shared,

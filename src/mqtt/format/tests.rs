@@ -202,6 +202,7 @@ fn egress(topic: Option<&str>, format: Format) -> EgressConfig {
         retain: false,
         format,
         home_assistant: Vec::new(),
+        give_up_after: None,
     }
 }
 

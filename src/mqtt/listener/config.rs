@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::value::TypeName;
@@ -13,6 +14,8 @@ pub struct ListenerConfig {
     /// The plain port, or the port of `tls` if the plain one is off. Followers pass their clients to it.
     pub port: u16,
     pub tls: Option<TlsConfig>,
+    /// `None` unless the ports also take MQTT over WebSocket.
+    pub web_socket: Option<WebSocketConfig>,
     /// Without this file, logins are ignored.
     pub users_file: Option<PathBuf>,
     /// Without this file, every client may read and write all topics.
@@ -21,6 +24,8 @@ pub struct ListenerConfig {
     pub is_login_optional: bool,
     /// The longest absence after which a persistent session ends.
     pub session_expiry: Duration,
+    /// Their client ids differ.
+    pub sessions: Vec<Arc<DeclaredSession>>,
     pub connections_max: usize,
     /// The largest packet that a client may send, in bytes.
     pub packet_bytes_max: usize,
@@ -44,6 +49,31 @@ pub struct TlsConfig {
     pub key_file: PathBuf,
 }
 
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct WebSocketConfig {
+    /// A further port. It has TLS only if the listener has no plain port.
+    pub port: Option<u16>,
+    /// The origins of the web pages that need no login, such as `http://pi:8080`.
+    pub origins: Vec<String>,
+}
+
+/// A persistent session that exists from the start, and never expires.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeclaredSession {
+    pub client_id: String,
+    /// `None` if the listener checks no logins.
+    pub user: Option<String>,
+    /// Valid topic filters.
+    pub topics: Vec<String>,
+    pub queue_bytes_max: u64,
+}
+
+impl WebSocketConfig {
+    pub fn lists(&self, origin: &str) -> bool {
+        self.origins.iter().any(|listed| listed.eq_ignore_ascii_case(origin))
+    }
+}
+
 impl TlsConfig {
     /// How long a client may take for its handshake and its CONNECT (chosen: twice Tasmota's timeout).
     pub const CONNECT_TIME_MAX: embassy_time::Duration = embassy_time::Duration::from_secs(20);
@@ -52,6 +82,22 @@ impl TlsConfig {
 impl ListenerConfig {
     pub fn has_plain_port(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| tls.port != self.port)
+    }
+
+    /// All ports, each once.
+    pub fn ports(&self) -> Vec<u16> {
+        let mut ports = vec![self.port];
+        ports.extend(self.tls.as_ref().map(|tls| tls.port).filter(|port| *port != self.port));
+        ports.extend(self.web_socket_port());
+        ports
+    }
+
+    pub fn web_socket_port(&self) -> Option<u16> {
+        self.web_socket.as_ref()?.port
+    }
+
+    pub(super) fn declared(&self, client_id: &str) -> Option<&Arc<DeclaredSession>> {
+        self.sessions.iter().find(|session| session.client_id == client_id)
     }
 
     /// The addresses to listen at. A board may lack any but the first.
@@ -96,10 +142,12 @@ impl Default for ListenerConfig {
             address: None,
             port: 1883,
             tls: None,
+            web_socket: None,
             users_file: None,
             access_file: None,
             is_login_optional: false,
             session_expiry: Duration::from_secs(7 * 86_400),
+            sessions: Vec::new(),
             connections_max: CONNECTIONS_DEFAULT,
             packet_bytes_max: PACKET_BYTES_DEFAULT,
             queue_bytes_max: 16 * 1024 * 1024,
@@ -116,6 +164,9 @@ pub static NAME: TypeName = TypeName::from_static(fogfun_core::admin::LISTENER_N
 pub const HOME_ID: &str = "exchange-53";
 /// The default of `packetBytesMax` (chosen: eight times Zigbee2MQTT's list of devices in a small home).
 pub const PACKET_BYTES_DEFAULT: usize = 1024 * 1024;
+/// The sessions that a module may declare. Each takes about 1 KiB of memory, and as much in `status`.
+pub const DECLARED_SESSIONS_MAX: usize = 1_000;
+const _: () = assert!(DECLARED_SESSIONS_MAX < CONNECTIONS_DEFAULT);
 const CONNECTIONS_DEFAULT: usize = 1_024;
 /// The memory of a connection's TLS, in bytes (measured: 8 KB when idle; the rest is for a record under way).
 pub(super) const TLS_BYTES: usize = 12 * 1024;

@@ -7,6 +7,7 @@ use super::io::Login;
 use super::record::{Parts, Record};
 use super::will::Will;
 use crate::codec::fields::{kind, property};
+use crate::web_socket::is_request;
 
 #[derive(Debug)]
 pub(super) struct Connect {
@@ -29,8 +30,11 @@ impl Connect {
     /// Reads the first packet of a connection, and returns it with its length; `None` if it is incomplete.
     /// Sets `version` as soon as that is known, since the answer to an error depends on it.
     pub(super) fn read(bytes: &[u8], version: &mut Version) -> Result<Option<(Self, usize)>, Refusal> {
+        if bytes.first().is_some_and(|first| is_request(*first)) {
+            return refuse(code::PROTOCOL_ERROR, "an HTTP request; for WebSocket, set `webSocket: true`");
+        }
         if bytes.first().is_some_and(|first| first & 0xF0 != kind::CONNECT || *first == TLS_HANDSHAKE) {
-            return refuse(code::PROTOCOL_ERROR, "bytes that are no CONNECT, as of TLS or WebSocket");
+            return refuse(code::PROTOCOL_ERROR, "bytes that are no CONNECT, as of TLS");
         }
         let Some(header) = Header::read(bytes, *version)? else { return Ok(None) };
         if header.end > CONNECT_BYTES_MAX {
@@ -156,7 +160,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// The largest CONNECT, in bytes (chosen: a will is short).
 pub(super) const CONNECT_BYTES_MAX: usize = 16 * 1024;
 /// The longest client id, in bytes. It is part of a key.
-const CLIENT_ID_BYTES_MAX: usize = 255;
+pub const CLIENT_ID_BYTES_MAX: usize = 255;
 /// The window of a persistent session whose client cannot announce one, as at Mosquitto. A reconnect repeats
 /// all records in the window. A clean session repeats none, so only its socket bounds it.
 const RECEIVE_MAXIMUM_V311: u16 = 20;

@@ -15,6 +15,7 @@ pub(super) mod code {
     pub(crate) const CLIENT_ID_INVALID: u8 = 0x85;
     pub(crate) const WRONG_LOGIN: u8 = 0x86;
     pub(crate) const NOT_AUTHORIZED: u8 = 0x87;
+    pub(crate) const UNAVAILABLE: u8 = 0x88;
     pub(crate) const SHUTTING_DOWN: u8 = 0x8B;
     pub(crate) const BAD_METHOD: u8 = 0x8C;
     pub(crate) const KEEP_ALIVE_TIMEOUT: u8 = 0x8D;

@@ -116,6 +116,16 @@ impl Filters {
         options.qos() as u8
     }
 
+    /// Adds a filter of a declared session. One that the client has set keeps its options.
+    pub(super) fn declare(&mut self, filter: &str, tree: &mut Tree, context: &mut ListenerContext<'_>) {
+        let known = self.all.get(filter).copied();
+        let options = known.map_or(Options::OF_DECLARED, Options::queueing);
+        if known != Some(options) {
+            self.add(filter.into(), options, tree);
+            self.store(filter, self.readings.iter().find(|reading| reading.filter == filter), context);
+        }
+    }
+
     /// Removes a filter, and returns its reason code.
     pub(super) fn unsubscribe(
         &mut self,

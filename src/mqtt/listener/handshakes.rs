@@ -1,7 +1,10 @@
 //! The connections that have no session yet: their CONNECT is incomplete, or waits to be admitted.
 //!
-//! The listener refuses only a wrong login and what it cannot understand. Otherwise a CONNECT waits, since
-//! some clients give up for good when they are refused.
+//! The listener refuses only a wrong login, a foreign web page and what it cannot understand. Otherwise a
+//! CONNECT waits, since some clients give up for good when they are refused.
+//!
+//! Any web page can open a WebSocket to its reader's network, even to the loopback address. The browser names
+//! the page's origin, and the page knows no password. So an origin that is not listed needs a checked login.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +13,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::ConnectionNumber;
 
-use super::config::TlsConfig;
+use super::config::{ListenerConfig, TlsConfig};
 use super::connect::{CONNECT_BYTES_MAX, Connect};
 use super::connection::Arrival;
 use super::context::{ListenerContext, quoted};
@@ -26,14 +29,12 @@ enum Stage {
         peer: SocketAddr,
         reached: Reached,
         is_encrypted: bool,
+        foreign_origin: Option<String>,
         bytes: Vec<u8>,
         since: Instant,
     },
     /// The shell checks the login and the leadership. With `held_until` it has done so.
-    Complete {
-        arrival: Box<Arrival>,
-        held_until: Option<Instant>,
-    },
+    Complete { arrival: Box<Arrival>, held_until: Option<Instant> },
 }
 
 impl Handshakes {
@@ -44,7 +45,14 @@ impl Handshakes {
         peer: SocketAddr,
         reached: Reached,
     ) {
-        let stage = Stage::Incomplete { peer, reached, is_encrypted: false, bytes: Vec::new(), since: now };
+        let stage = Stage::Incomplete {
+            peer,
+            reached,
+            is_encrypted: false,
+            foreign_origin: None,
+            bytes: Vec::new(),
+            since: now,
+        };
         self.0.insert(connection, stage);
     }
 
@@ -54,16 +62,22 @@ impl Handshakes {
         }
     }
 
+    pub(super) fn on_foreign_origin(&mut self, connection: ConnectionNumber, origin: &str) {
+        if let Some(Stage::Incomplete { foreign_origin, .. }) = self.0.get_mut(&connection) {
+            *foreign_origin = Some(quoted(origin));
+        }
+    }
+
     pub(super) fn on_received(
         &mut self,
         connection: ConnectionNumber,
         received: &[u8],
         context: &mut ListenerContext<'_>,
     ) {
-        let (peer, reached, is_encrypted, bytes) = match self.0.get_mut(&connection) {
+        let (peer, reached, is_encrypted, foreign_origin, bytes) = match self.0.get_mut(&connection) {
             None => return,
-            Some(Stage::Incomplete { peer, reached, is_encrypted, bytes, .. }) => {
-                (*peer, *reached, *is_encrypted, bytes)
+            Some(Stage::Incomplete { peer, reached, is_encrypted, foreign_origin, bytes, .. }) => {
+                (*peer, *reached, *is_encrypted, foreign_origin, bytes)
             }
             Some(Stage::Complete { arrival, .. }) => {
                 arrival.bytes.extend_from_slice(received);
@@ -89,9 +103,11 @@ impl Handshakes {
         let config = &context.common.config;
         // Some devices send a default login, which an open listener must not refuse.
         connect.login.take_if(|_| config.users_file.is_none());
-        if connect.login.is_none() && config.users_file.is_some() && !config.is_login_optional {
+        if connect.login.is_none()
+            && let Some(lack) = lack_without_login(config, foreign_origin.as_deref())
+        {
             self.0.remove(&connection);
-            let text = format!("{} at {} has no login", session(&connect.client_id), peer.ip());
+            let text = format!("{} at {} {lack}", session(&connect.client_id), peer.ip());
             context.event(AlarmKind::LoginRefused, &text);
             return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.common.wire);
         }
@@ -218,6 +234,15 @@ impl Handshakes {
             context.common.wire.push(Output::Close { connection });
         }
     }
+}
+
+/// Says why a client without a checked login is refused; `None` if it gets in.
+fn lack_without_login(config: &ListenerConfig, foreign_origin: Option<&str>) -> Option<String> {
+    if config.users_file.is_some() && !config.is_login_optional {
+        return Some("has no login".to_owned());
+    }
+    let remedy = "if that is your own page or client, list it under `origins` in the listener's `webSocket`";
+    Some(format!("has the origin {} and no checked login; {remedy}", foreign_origin?))
 }
 
 fn session(id: &str) -> String {

@@ -42,6 +42,12 @@ pub enum Input {
     Encrypted {
         connection: ConnectionNumber,
     },
+    /// The client of a new connection speaks WebSocket, and names an `origin` that module.yaml does not list.
+    /// This input comes before the first bytes.
+    ForeignOrigin {
+        connection: ConnectionNumber,
+        origin: String,
+    },
     /// The shell has closed a new connection, because it has `connections_max` others.
     TurnedAway {
         peer: SocketAddr,

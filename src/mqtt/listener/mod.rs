@@ -70,7 +70,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 pub use access::{AccessError, AccessList};
-pub use config::{HOME_ID, ListenerConfig, NAME, PACKET_BYTES_DEFAULT, TlsConfig};
+pub use config::{
+    DECLARED_SESSIONS_MAX, DeclaredSession, HOME_ID, ListenerConfig, NAME, PACKET_BYTES_DEFAULT, TlsConfig,
+    WebSocketConfig,
+};
+pub use connect::CLIENT_ID_BYTES_MAX;
 use connection::Connection;
 use connectors::{SubscribedConnectors, mark_key};
 use context::{Common, ListenerContext, quoted};
@@ -88,6 +92,7 @@ use io::{Input, Output};
 use record::{POSTED_TYPES, Record};
 use server::Server;
 use session::Session;
+pub use tree::is_filter;
 
 impl ConnectorConfig for ListenerConfig {
     fn name(&self) -> &TypeName {
@@ -308,6 +313,7 @@ impl ListenerConnector {
             memory_bytes_max: self.common.config.memory_bytes as u64,
             expected: self.server.dispatcher.roster.expected() as u64,
             kept_results: self.server.dispatcher.missed.count() as u64,
+            declared: self.server.declared_status(&self.common),
             ..counted.clone()
         };
         if let Phase::Unread { older_boards: Some(names), .. } = &self.phase {

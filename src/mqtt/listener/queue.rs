@@ -239,6 +239,13 @@ impl Queue {
         self.entry_bytes = 0;
     }
 
+    /// Notes that the absent client has lost its state. It gets each stored record as a new one, and no
+    /// PUBREL for those that it had taken.
+    pub(super) fn forget_handshakes(&mut self) {
+        self.dup_below = 0;
+        self.droppable = 0;
+    }
+
     /// Drops the oldest records in memory until the rest takes `bytes_max`. Returns how many are lost.
     pub(super) fn drop_from_memory(&mut self, bytes_max: usize) -> u64 {
         self.forget_copies();
@@ -395,6 +402,12 @@ impl Queue {
     fn send_entry(&mut self, entry: &Entry, writer: &mut Writer, context: &mut ListenerContext<'_>) -> bool {
         let Entry { number, stored_bytes, .. } = *entry;
         let Some(delivery) = &entry.delivery else {
+            // This client has never had the record.
+            if number >= self.dup_below {
+                self.delete(number, stored_bytes, context);
+                self.pass(number, None);
+                return true;
+            }
             writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id_of(number), code::SUCCESS), context);
             self.pass(number, Some(Flight { number, expects: kind::PUBCOMP, stored_bytes }));
             return true;

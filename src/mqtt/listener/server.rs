@@ -1,10 +1,13 @@
 //! Wires the parts of a listener that serves: how sessions take their turns, and end. [`admission`] begins
-//! them.
+//! them, and [`declared`] those that module.yaml declares.
 
 mod admission;
+mod declared;
 mod returns;
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
@@ -26,7 +29,7 @@ use super::outdated::EndedSessions;
 use super::reader::Publish;
 use super::record::{Purpose, Record};
 use super::retained;
-use super::session::{Allowance, Session, Step, granted_expiry_s};
+use super::session::{Allowance, NEVER_EXPIRES, Session, Step, granted_expiry_s};
 use super::sessions::Sessions;
 use super::stored::{DISPATCHER, StoredSession, client_key, number_of, session_number_of};
 use super::waiting::WaitingBounds;
@@ -73,13 +76,22 @@ impl Server {
         let mut ended = Vec::new();
         let mut sessions = 0;
         let mut restarted = Vec::new();
-        let expiry_s_max = granted_expiry_s(u32::MAX, context);
+        let mut former_topics = BTreeMap::new();
+        let config = Arc::clone(&context.common.config);
+        let expiry_s_max = granted_expiry_s(NEVER_EXPIRES, context);
         context.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
             let stored = minicbor::decode::<StoredSession<'_>>(value).ok();
             let is_persistent = stored.as_ref().is_none_or(|stored| stored.is_clean.is_none());
             let stored = if is_outdated { None } else { stored };
             if let (Ok(id), Some(mut stored)) = (str::from_utf8(&key[PREFIX_BYTES..]), stored) {
                 stored.expiry_s = stored.expiry_s.min(expiry_s_max);
+                if let Some(declaration) = &stored.declaration
+                    && config.declared(id).is_some()
+                {
+                    stored.absent_since_ms = declaration.absent_since_ms;
+                    let topics = declaration.topics.iter().map(|topic| (*topic).to_owned());
+                    former_topics.insert(stored.session_number, topics.collect());
+                }
                 let session = Session::new(id.into(), &stored, is_persistent, now);
                 if let Some(will) = &session.will {
                     self.wills.insert(will, session.session_number);
@@ -121,6 +133,7 @@ impl Server {
             context.write(key, None);
             self.ended_at_start = context.awaited();
         }
+        self.declare_sessions(&former_topics, context);
         for session_number in self.sessions.iter().map(|session| session.session_number).collect::<Vec<_>>() {
             self.sessions.touch(session_number);
         }
@@ -168,6 +181,9 @@ impl Server {
                 }
             }
             Input::Encrypted { connection } => self.handshakes.on_encrypted(connection),
+            Input::ForeignOrigin { connection, origin } => {
+                self.handshakes.on_foreign_origin(connection, &origin)
+            }
             Input::Opened { connection, peer, reached } => {
                 self.handshakes.on_opened(context.now, connection, peer, reached);
                 advance(&mut self.sweep_at, context.now + CONNECT_TIME_MAX);

@@ -8,8 +8,10 @@
 //! |---|---|
 //! | PUBACK, PUBREC | for the record's effects, its copies for persistent sessions, and its retained value |
 //! | PUBCOMP, PUBREL, SUBACK, UNSUBACK | if the session is persistent |
-//! | CONNACK | if a stored session with its client id has ended |
+//! | CONNACK | if a stored session with its client id has ended, or a declared one begins anew |
 //! | PINGRESP | never |
+
+use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
@@ -19,6 +21,7 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::{Action, Identity};
+use super::config::DeclaredSession;
 use super::connection::{Arrival, Connection};
 use super::context::{LAZILY, ListenerContext, quoted};
 use super::cursor::{Refusal, Version, code, refuse};
@@ -27,7 +30,7 @@ use super::filters::{Filters, Pause, Subscriber};
 use super::queue::Queue;
 use super::reader::{Packet, Publish};
 use super::record::{Parts, Record};
-use super::stored::{StoredSession, client_key};
+use super::stored::{StoredDeclaration, StoredSession, client_key};
 use super::tree::{Options, Tree};
 use super::unreleased::UnreleasedIds;
 use super::waiting::WaitingBounds;
@@ -45,6 +48,10 @@ pub(super) struct Session {
     /// The user whose password was checked.
     pub(super) user: Option<String>,
     pub(super) is_persistent: bool,
+    /// Set if module.yaml declares the session.
+    pub(super) declared: Option<Arc<DeclaredSession>>,
+    /// False until the first client of a declared session.
+    pub(super) has_connected: bool,
     /// Whether a stop or a crash has ended the client's connection, so that it is likely to return with
     /// records.
     pub(super) is_expected: bool,
@@ -63,7 +70,7 @@ pub(super) struct Session {
     /// When the last connection reached a board; `None` if an older version has stored the session.
     pub(super) reached_at: Option<Instant>,
     expiry_s: u32,
-    absent_since: Instant,
+    pub(super) absent_since: Instant,
     /// The number at which the queue goes on after a start, if it is empty then.
     unused_number: Option<u64>,
     pub(super) will: Option<Box<Will>>,
@@ -111,6 +118,8 @@ impl Session {
             id,
             user: stored.user.map(str::to_owned),
             is_persistent,
+            declared: None,
+            has_connected: stored.declaration.as_ref().is_none_or(|declaration| declaration.has_connected),
             is_expected: is_persistent
                 && (stored.absent_since_ms.is_none() || stored.is_expected == Some(true)),
             may_feed_ingress: stored.has_fed_no_ingress.is_none(),
@@ -142,12 +151,13 @@ impl Session {
         awaited: Option<Epoch>,
         context: &mut ListenerContext<'_>,
     ) {
-        let expiry_s = granted_expiry_s(arrival.connect.expiry_s, context);
+        let expiry_s = self.granted_expiry_s(arrival.connect.expiry_s, context);
         let is_present = awaited.is_none();
         let config = &context.common.config;
         let welcome = Welcome { is_present, client_id: &self.id, expiry_s, config };
         let connack = (awaited.unwrap_or_default(), welcome.connack(&arrival.connect));
         self.is_expected = false;
+        self.has_connected = true;
         self.will = arrival.connect.will.take().map(Box::new);
         self.reached_at = Some(arrival.reached.latest());
         let may_be_given_up = arrival.may_be_given_up(context.now);
@@ -279,11 +289,10 @@ impl Session {
             }
             Some(Packet::Unsubscribe { id, filters }) => {
                 let named = filters.iter().map(|(filter, _)| filter);
-                let removed = named.filter(|filter| self.filters.contains(filter)).cloned().collect();
-                let reasons = filters
-                    .iter()
-                    .map(|(filter, _)| self.filters.unsubscribe(filter, tree, context))
-                    .collect();
+                let is_removed = |filter: &&SmolStr| self.filters.contains(filter) && !self.declares(filter);
+                let removed = named.filter(is_removed).cloned().collect();
+                let reasons =
+                    filters.iter().map(|(filter, _)| self.unsubscribe(filter, tree, context)).collect();
                 self.answer_filters(Answer { reasons, ..Answer::new(kind::UNSUBACK, id, 0) }, context);
                 return Ok(Step::Unsubscribed(removed));
             }
@@ -294,7 +303,8 @@ impl Session {
                 if self.expiry_s == 0 && expiry_s.is_some_and(|seconds| seconds > 0) {
                     return refuse(code::PROTOCOL_ERROR, "a session expiry at the end of a clean session");
                 }
-                self.expiry_s = expiry_s.map_or(self.expiry_s, |seconds| granted_expiry_s(seconds, context));
+                self.expiry_s =
+                    expiry_s.map_or(self.expiry_s, |seconds| self.granted_expiry_s(seconds, context));
                 self.will.take_if(|_| reason == code::SUCCESS);
                 return Ok(Step::Left);
             }
@@ -376,7 +386,8 @@ impl Session {
         let is_in_memory = self.connection.is_some() || delivery.qos == Qos::AtMostOnce;
         self.queue.push(delivery, is_in_memory.then_some(awaited), context);
         // Dropping some more makes the next drop, and its event, rare.
-        let bytes_max = context.common.config.queue_bytes_max;
+        let bytes_max =
+            self.declared.as_ref().map_or(context.common.config.queue_bytes_max, |it| it.queue_bytes_max);
         if self.queue.stored_bytes() > bytes_max {
             let dropped = self.queue.drop_from_storage(bytes_max - bytes_max / 16, context);
             self.note_dropped(dropped, "exceeds `queueBytesMax`", context);
@@ -459,7 +470,8 @@ impl Session {
     /// Since when the client of a persistent session has been absent, if its end would lose only filters.
     pub(super) fn abandoned_since(&self) -> Option<Instant> {
         let is_empty = self.queue.is_empty() && self.unreleased.count() == 0 && self.will.is_none();
-        (self.is_persistent && self.connection.is_none() && is_empty).then_some(self.absent_since)
+        let may_end = self.is_persistent && self.declared.is_none();
+        (may_end && self.connection.is_none() && is_empty).then_some(self.absent_since)
     }
 
     /// Returns the will of an absent client whose delay has passed [3.1.3-9].
@@ -532,17 +544,24 @@ impl Session {
         // An older version writes the session of a connected client anew at its start. So it deletes the
         // will, which it would otherwise leave to become outdated.
         let is_absent = self.connection.is_none() && will.is_none();
+        let absent_since_ms = is_absent.then(|| self.absent_since.as_millis());
+        let declaration = self.declared.as_ref().map(|declared| StoredDeclaration {
+            absent_since_ms,
+            has_connected: self.has_connected,
+            topics: declared.topics.iter().map(String::as_str).collect(),
+        });
         let stored = StoredSession {
             session_number: self.session_number,
             user: self.user.as_deref(),
             expiry_s: self.expiry_s,
-            absent_since_ms: is_absent.then(|| self.absent_since.as_millis()),
+            absent_since_ms: if declaration.is_some() { None } else { absent_since_ms },
             unused_number: self.unused_number,
             reached_ms: self.reached_at.map(|time| time.as_millis()),
             is_expected: self.is_expected.then_some(true),
             will,
             is_clean: (!self.is_persistent).then_some(true),
             has_fed_no_ingress: (self.is_persistent && !self.may_feed_ingress).then_some(true),
+            declaration,
         };
         context.write_lazily(client_key(&self.id), Some(to_cbor(&stored)), LAZILY);
         self.is_stored = true;
@@ -646,6 +665,7 @@ impl Session {
         for (filter, options) in filters {
             let is_new = !self.filters.contains(&filter);
             let options = Options { bits: options.bits | of_bridge, ..options };
+            let options = if self.declares(&filter) { options.queueing() } else { options };
             let reason = self.filters.subscribe((filter.clone(), options), &mut room, tree, context);
             if reason >= code::FAILURE && reasons.last() != Some(&reason) {
                 let text = format!("{} cannot subscribe to {}", self.name(), quoted(&filter));
@@ -668,6 +688,22 @@ impl Session {
         added
     }
 
+    fn unsubscribe(&mut self, filter: &str, tree: &mut Tree, context: &mut ListenerContext<'_>) -> u8 {
+        if self.declares(filter) {
+            code::NOT_AUTHORIZED
+        } else {
+            self.filters.unsubscribe(filter, tree, context)
+        }
+    }
+
+    fn declares(&self, filter: &str) -> bool {
+        self.declared.as_ref().is_some_and(|declared| declared.topics.iter().any(|topic| topic == filter))
+    }
+
+    fn granted_expiry_s(&self, wanted_s: u32, context: &ListenerContext<'_>) -> u32 {
+        if self.declared.is_some() { NEVER_EXPIRES } else { granted_expiry_s(wanted_s, context) }
+    }
+
     fn answer_filters(&mut self, answer: Answer, context: &mut ListenerContext<'_>) {
         if let Some(connection) = &mut self.connection {
             connection.writer.answer(
@@ -682,8 +718,11 @@ impl Session {
         self.filters.is_reading() && self.queue.is_short()
     }
 
-    /// Returns `None` while the session only holds a will whose time is not known yet.
+    /// Returns `None` for a declared session, and while a session only holds a will whose time is not known.
     fn expires_at(&self) -> Option<Instant> {
+        if self.declared.is_some() {
+            return None;
+        }
         let at = self.absent_since + Duration::from_secs(self.expiry_s.into());
         match &self.will {
             Some(will) if will.is_held() => Some(at.max(self.will_due()?)),
@@ -704,6 +743,8 @@ pub(super) fn granted_expiry_s(wanted_s: u32, context: &ListenerContext<'_>) -> 
     wanted_s.min(u32::try_from(context.common.config.session_expiry.as_secs()).unwrap_or(u32::MAX))
 }
 
+/// The session expiry of a declared session [3.1.2.11.2].
+pub(super) const NEVER_EXPIRES: u32 = u32::MAX;
 /// About the memory of a session without filters, with its entries in the tables.
 pub(super) const SESSION_BYTES: usize = size_of::<Session>() + 256;
 /// The memory for its filters, and as much for its will, that a session gets even if memory is full (chosen:

@@ -45,6 +45,21 @@ pub(super) struct StoredSession<'a> {
     /// `Some(true)` if no ingress has taken a record of this session. Older versions omit it.
     #[n(9)]
     pub(super) has_fed_no_ingress: Option<bool>,
+    /// Set if module.yaml has declared the session. Older versions delete it when they start.
+    #[b(10)]
+    pub(super) declaration: Option<StoredDeclaration<'a>>,
+}
+
+#[derive(Encode, Decode)]
+pub(super) struct StoredDeclaration<'a> {
+    /// Takes the place of the session's own field, which stays empty. So a leader whose module does not
+    /// declare the session counts its absence from its own start, and does not end it at once.
+    #[n(0)]
+    pub(super) absent_since_ms: Option<u64>,
+    #[n(1)]
+    pub(super) has_connected: bool,
+    #[b(2)]
+    pub(super) topics: Vec<&'a str>,
 }
 
 #[derive(Encode, Decode)]

@@ -29,6 +29,13 @@ pub(super) struct Options {
 impl Options {
     /// No Local and Retain As Published.
     pub(super) const OF_BRIDGE: u8 = 0x0C;
+    /// The options of a declared topic, until its client subscribes to it.
+    pub(super) const OF_DECLARED: Self = Self { bits: Qos::ExactlyOnce as u8, identifier: 0 };
+
+    /// Raises QoS 0 to QoS 1, so that records are queued while the client is absent.
+    pub(super) fn queueing(self) -> Self {
+        if self.qos() == Qos::AtMostOnce { Self { bits: self.bits | 1, ..self } } else { self }
+    }
 
     pub(super) fn qos(self) -> Qos {
         Qos::from_number(self.bits & 3).unwrap_or(Qos::ExactlyOnce)
@@ -128,7 +135,7 @@ pub(super) fn matches_by(filter: &str, topic: &str, is_level: impl Fn(&str, &str
 }
 
 /// Whether the listener takes this filter [4.7.1-1, -2].
-pub(super) fn is_filter(filter: &str) -> bool {
+pub fn is_filter(filter: &str) -> bool {
     let slashes = filter.bytes().filter(|byte| *byte == b'/').count();
     let is_valid = |(at, level): (usize, &str)| {
         level == "+" || level == "#" && at == slashes || !level.contains(['+', '#'])

@@ -61,6 +61,12 @@ impl UnreleasedIds {
         self.ids.iter_mut().for_each(|(_, entry)| entry.is_mentioned = false);
     }
 
+    /// Forgets all ids of an absent client.
+    pub(super) fn forget_all(&mut self, context: &mut ListenerContext<'_>) {
+        self.on_disconnected();
+        self.forget_unmentioned(context);
+    }
+
     /// Forgets the ids that the current connection has not used.
     pub(super) fn forget_unmentioned(&mut self, context: &mut ListenerContext<'_>) {
         let Some(session_number) = self.stored_as else { return };

@@ -315,7 +315,7 @@ pub(super) fn turn_away(connection: ConnectionNumber, version: Version, reason: 
     let older = match reason {
         code::UNSUPPORTED_VERSION => Some(1),
         code::CLIENT_ID_INVALID => Some(2),
-        code::QUOTA_EXCEEDED => Some(3),
+        code::QUOTA_EXCEEDED | code::UNAVAILABLE => Some(3),
         code::WRONG_LOGIN => Some(4),
         code::NOT_AUTHORIZED => Some(5),
         _ => None,

@@ -15,10 +15,11 @@
 //! - One epoch deletes a record from the backlog and puts it into the outbox.
 //! - A backlog drains into a full log if folds fail. The log then exceeds its bound by the backlog's records.
 //! - A full backlog pauses the worker. While the peer is connected, a backlog counts as full as soon as it
-//!   grows, so functions cannot outrun a slow peer.
+//!   grows, so functions cannot outrun a slow peer. A backlog whose records expire is exempt from that.
 
 use std::ops::{ControlFlow, Range};
 
+use embassy_time::Instant;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, address_prefix};
 use fogfun_core::state::value::{Envelope, decode_envelope, encode_envelope};
@@ -43,6 +44,8 @@ pub(super) struct Backlog {
     first: u64,
     pub(super) held: HeldSenders,
     pub(super) growth: Growth,
+    /// When to look whether the first record has [expired](super::expired). `None` before the first look.
+    pub(super) next_sweep: Option<Instant>,
 }
 
 /// A record that was read from a backlog.

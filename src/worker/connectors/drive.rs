@@ -13,11 +13,11 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::StoredConnectors;
 use super::backlog::{Backlog, MOVED_BYTES, Waiting};
 use super::held::Room;
 use super::listings::Parts;
 use super::records::{LentWorker, Via};
+use super::{StoredConnectors, expired};
 use crate::channels::join;
 use crate::damage::unless_damaged;
 use crate::io::{ConnectorIndex, LeftBy, ShellRequest};
@@ -340,8 +340,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.push_backlog(index, arrival, &envelope);
             return true;
         }
-        let has_room =
-            !must_wait && (!slot.condition.is_away || self.connectors.has_outbox_room(index, outboxes_bytes));
+        let has_room = !must_wait
+            && (!slot.overflows_to_backlog() || self.connectors.has_outbox_room(index, outboxes_bytes));
         self.send_value(now, index, arrival, envelope, has_room)
     }
 
@@ -448,10 +448,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let is_sound = self.storage.is_sound(self.connectors.slots[index].home().group);
             if !self.lifecycle.is_stopping()
                 && is_sound
-                && !self.connectors.slots[index].condition.is_closed
                 && !self.connectors.is_closed_by_move(index)
-                && self.has_room_to_refill(self.connectors.slots[index].condition.bytes.outbox)
-                && let Err(error) = unless_damaged(self.refill_outbox(now, index))
+                && let Err(error) = unless_damaged(self.advance_backlog(now, index))
             {
                 self.outputs.event(
                     AlarmKind::BacklogUnread,
@@ -463,10 +461,24 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let slot = &mut self.connectors.slots[index];
             let growth_max = self.account.stage(Stage::OpenIntake);
             slot.backlog.growth.observe(now, slot.backlog.bytes(), bytes_max);
-            is_any_full |=
-                slot.backlog.check_full(is_sound && !slot.condition.is_away, growth_max as u64, bytes_max);
+            is_any_full |= slot.backlog.check_full(
+                is_sound && !slot.overflows_to_backlog(),
+                growth_max as u64,
+                bytes_max,
+            );
         }
         self.account.set_backlog_full(is_any_full);
+    }
+
+    fn advance_backlog(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        if self.connectors.slots[index].has_expiring_backlog {
+            self.give_up_expired(now, index)?;
+        }
+        let condition = self.connectors.slots[index].condition;
+        if condition.is_closed || !self.has_room_to_refill(condition.bytes.outbox) {
+            return Ok(());
+        }
+        self.refill_outbox(now, index)
     }
 
     /// Reads a page for the held senders, and then one of the line unless they need more.
@@ -549,7 +561,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Deletes a record of a backlog, and passes it to its connector.
-    fn move_to_outbox(&mut self, now: Instant, index: usize, address: &Address, record: Waiting) {
+    pub(super) fn move_to_outbox(&mut self, now: Instant, index: usize, address: &Address, record: Waiting) {
         self.connectors.slots[index].backlog.remove(&record);
         self.delete_from_backlog(now, address, &record);
         let arrival = record.arrival;
@@ -557,6 +569,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Some(envelope) if self.connectors.slots[index].is_ingress() => {
                 let via = Via::Backlog { time_ms: envelope.time_ms() };
                 self.pass_to_ingress(now, index, via, &envelope);
+            }
+            Some(envelope) if self.connectors.slots[index].has_expired(now, &envelope) => {
+                self.dead_letter_for(now, index, envelope, expired::reason());
             }
             Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
             None => self.outputs.event(

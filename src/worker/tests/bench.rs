@@ -210,6 +210,7 @@ impl Bench {
             retain: true,
             format: Format::Text,
             home_assistant: entities,
+            give_up_after: None,
         });
         self.restart(workers);
     }

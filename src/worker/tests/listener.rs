@@ -6,6 +6,7 @@
 mod access;
 mod catch_up;
 mod connections;
+mod declared;
 mod deferrable;
 mod late;
 mod limits;

@@ -2,7 +2,7 @@
 //! with a thousand idle clients as with none.
 //!
 //! ```text
-//! accept, read, decrypt ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
+//! accept, read, decrypt, unframe ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
 //! `Admit` ─▶ the thread that checks passwords ─▶ the leadership check ─▶ `Admitted`
 //! ```
 //! This module parses no MQTT and decides nothing about it. It bounds the number of connections, and the
@@ -15,6 +15,7 @@ mod ports;
 pub mod relay;
 mod socket;
 mod tls;
+mod web_socket;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -39,14 +40,14 @@ use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
 use logins::Logins;
 use ports::{Accepted, Transport};
-pub use ports::{Ports, files_needed, lack_of_files, remedy, remedy_for_tls};
+pub use ports::{Ports, files_needed, lack_of_files, remedy, remedy_for_tls, remedy_for_web_socket};
 use relay::{Passed, Relay};
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustls::ServerConfig;
 use smol::{Async, LocalExecutor, Task};
-use socket::{Report, Socket, Source};
+use socket::{Framing, Report, Socket, Source};
 pub use tls::{CertificateError, server_config};
 use tls::{End, HUNG_UP, Tls};
 
@@ -148,7 +149,12 @@ impl ConnectorDriver for ListenerSockets {
             Some(tls) if self.config.has_plain_port() => format!(", and with TLS on port {}", tls.port),
             Some(_) => ", only with TLS".to_owned(),
         };
-        log::info!("listening for MQTT clients on {}{with_tls}", self.config.addresses()[0]);
+        let with_web_socket = match self.config.web_socket.as_ref().map(|it| it.port) {
+            None => String::new(),
+            Some(None) => ", also over WebSocket".to_owned(),
+            Some(Some(port)) => format!(", also over WebSocket, and on port {port}"),
+        };
+        log::info!("listening for MQTT clients on {}{with_tls}{with_web_socket}", self.config.addresses()[0]);
         self.ports = Some(ports);
         Ok(())
     }
@@ -373,15 +379,23 @@ impl ListenerSockets {
     fn on_received(&mut self, connection: ConnectionNumber, range: std::ops::Range<usize>) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         let bytes = &self.buffer[range];
+        let is_plain = matches!(socket.framing, Framing::Plain);
         let Some(tls) = &mut socket.tls else {
-            return self.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) });
+            return if is_plain {
+                self.inputs.push(Input::Received { connection, bytes: Bytes::copy_from_slice(bytes) })
+            } else {
+                self.on_framed(connection, bytes.to_vec())
+            };
         };
         let decrypted = tls.decrypt(bytes);
-        if !decrypted.bytes.is_empty() {
+        let wants_write = tls.wants_write();
+        if !is_plain {
+            self.on_framed(connection, decrypted.bytes);
+        } else if !decrypted.bytes.is_empty() {
             self.inputs.push(Input::Received { connection, bytes: decrypted.bytes.into() });
         }
         match decrypted.end {
-            None if tls.wants_write() => self.change(connection, &|_| ()),
+            None if wants_write => self.change(connection, &|_| ()),
             None => {}
             Some(end) => self.end_tls(connection, &end),
         }
@@ -419,11 +433,17 @@ impl ListenerSockets {
             let text = format!("TLS with a client at {} has failed: {why}", socket.peer.ip());
             self.inputs.push(Input::Trouble { kind: AlarmKind::TlsFailed, text });
         }
-        // The client hears why, if the socket has room for that.
+        self.hang_up(connection);
+    }
+
+    /// Ends a connection at once. The client hears why, if the socket has room for that.
+    fn hang_up(&mut self, connection: ConnectionNumber) {
+        let Some(socket) = socket_of(&mut self.slots, connection) else { return };
+        socket.write();
         if let Some(tls) = &mut socket.tls {
             tls.say_close();
+            socket.write();
         }
-        socket.write();
         self.remove(connection);
     }
 
@@ -471,7 +491,10 @@ impl ListenerSockets {
         let slot = self.free.last().copied().unwrap_or(self.slots.len());
         let connection = ConnectionNumber(self.opened << SLOT_BITS | slot as u64);
         let established_at = age::established_at(&stream, &|| self.clock.now());
-        let socket = match Socket::new(stream, connection, peer, transport, established_at, epoll.get_ref()) {
+        let framing = if self.config.web_socket.is_some() { Framing::Unknown } else { Framing::Plain };
+        let socket =
+            Socket::new(stream, connection, peer, transport, framing, established_at, epoll.get_ref());
+        let socket = match socket {
             Ok(socket) => Some(socket),
             Err(error) => {
                 self.admissions.on_refused(Instant::now(), error.to_string());

@@ -34,10 +34,14 @@ impl Ports {
     pub fn bind(config: &ListenerConfig) -> Result<Self, String> {
         let mut ports = Self(Vec::new());
         if config.has_plain_port() {
-            ports.add(config, config.port, Transport::Plain)?;
+            ports.add(config, config.port, Transport::Plain, remedy)?;
         }
         if let Some(tls) = &config.tls {
-            ports.add(config, tls.port, Transport::Tls)?;
+            ports.add(config, tls.port, Transport::Tls, remedy_for_tls)?;
+        }
+        if let Some(port) = config.web_socket_port() {
+            let transport = if config.has_plain_port() { Transport::Plain } else { Transport::Tls };
+            ports.add(config, port, transport, remedy_for_web_socket)?;
         }
         Ok(ports)
     }
@@ -51,7 +55,13 @@ impl Ports {
         self.0.iter().find_map(|(port, transport)| accept(port, *transport))
     }
 
-    fn add(&mut self, config: &ListenerConfig, port: u16, transport: Transport) -> Result<(), String> {
+    fn add(
+        &mut self,
+        config: &ListenerConfig,
+        port: u16,
+        transport: Transport,
+        remedy: fn(u16, &io::Error) -> String,
+    ) -> Result<(), String> {
         for (at, mut address) in config.addresses().into_iter().enumerate() {
             address.set_port(port);
             match bind(address) {
@@ -59,10 +69,7 @@ impl Ports {
                 // The board has no IPv6.
                 Err(error) if at > 0 && error.kind() != ErrorKind::AddrInUse => {}
                 Err(error) => {
-                    let help = match transport {
-                        Transport::Plain => remedy(port, &error),
-                        Transport::Tls => remedy_for_tls(port, &error),
-                    };
+                    let help = remedy(port, &error);
                     return Err(format!("the listener cannot listen at {address}: {error}; {help}"));
                 }
             }
@@ -122,9 +129,18 @@ pub fn remedy(port: u16, error: &io::Error) -> String {
 
 /// The ways out of a failure to listen at the port with TLS.
 pub fn remedy_for_tls(port: u16, error: &io::Error) -> String {
+    remedy_in("tls", port, error)
+}
+
+/// The ways out of a failure to listen at the further port for WebSocket.
+pub fn remedy_for_web_socket(port: u16, error: &io::Error) -> String {
+    remedy_in("webSocket", port, error)
+}
+
+fn remedy_in(key: &str, port: u16, error: &io::Error) -> String {
     if error.kind() == ErrorKind::AddrInUse {
         let how = platform().unless_contained(STOP_MOSQUITTO);
-        format!("stop the program that has the port{how}, or choose another `port` in `tls`")
+        format!("stop the program that has the port{how}, or choose another `port` in `{key}`")
     } else {
         remedy(port, error)
     }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fogfun_core::connector::io::ConnectionNumber;
+use fogfun_mqtt::web_socket::{self, Received};
 use rustix::event::epoll::{self, EventData, EventFlags};
 
 use super::ports::Transport;
@@ -33,6 +34,7 @@ pub(super) struct Socket {
     pub(super) transport: Transport,
     /// TLS begins with the first bytes, so a silent connection takes none of its memory.
     pub(super) tls: Option<Tls>,
+    pub(super) framing: Framing,
     stream: TcpStream,
     unwritten: VecDeque<Bytes>,
     /// What the epoll watches.
@@ -54,6 +56,14 @@ pub(super) enum Source {
     OlderFollower,
 }
 
+/// What surrounds the client's MQTT, inside TLS if there is that.
+pub(super) enum Framing {
+    Plain,
+    /// The listener takes WebSocket, and the first byte has not arrived.
+    Unknown,
+    WebSocket(Box<web_socket::Server>),
+}
+
 /// What the listener must hear after a write.
 pub(super) enum Report {
     Congested,
@@ -66,6 +76,7 @@ impl Socket {
         connection: ConnectionNumber,
         peer: SocketAddr,
         transport: Transport,
+        framing: Framing,
         established_at: embassy_time::Instant,
         epoll: &OwnedFd,
     ) -> io::Result<Self> {
@@ -82,6 +93,7 @@ impl Socket {
             is_new: true,
             transport,
             tls: None,
+            framing,
             stream,
             unwritten: VecDeque::new(),
             interest: EventFlags::IN,
@@ -101,14 +113,34 @@ impl Socket {
         }
     }
 
+    /// Takes the MQTT out of unencrypted bytes. The first byte shows whether it is in frames.
+    pub(super) fn unframe(&mut self, bytes: Vec<u8>) -> Received {
+        if let (Framing::Unknown, Some(first)) = (&self.framing, bytes.first()) {
+            let is_request = web_socket::is_request(*first);
+            self.framing = if is_request { Framing::WebSocket(Box::default()) } else { Framing::Plain };
+        }
+        match &mut self.framing {
+            Framing::WebSocket(server) => server.receive(bytes, &mut self.unwritten),
+            Framing::Plain | Framing::Unknown => Received { mqtt: bytes, ..Received::default() },
+        }
+    }
+
     pub(super) fn queue(&mut self, bytes: Bytes) {
-        self.unwritten.push_back(bytes);
+        match &self.framing {
+            Framing::WebSocket(server) => server.send(bytes, &mut self.unwritten),
+            Framing::Plain | Framing::Unknown => self.unwritten.push_back(bytes),
+        }
     }
 
     /// Writes what the socket takes, and updates the epoll.
     pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<Report>> {
         self.is_touched = false;
         let mut is_written = self.write();
+        if let Framing::WebSocket(server) = &mut self.framing
+            && server.answer_ping(&mut self.unwritten)
+        {
+            is_written = self.write();
+        }
         if is_written
             && self.is_closing()
             && let Some(tls) = &mut self.tls
@@ -139,7 +171,20 @@ impl Socket {
         self.unwritten.iter().map(Bytes::len).sum()
     }
 
+    /// Whether a flush has something to write.
+    pub(super) fn owes_bytes(&self) -> bool {
+        !self.unwritten.is_empty() || matches!(&self.framing, Framing::WebSocket(server) if server.has_ping())
+    }
+
+    /// Whether the client's request for WebSocket is incomplete.
+    pub(super) fn is_upgrading(&self) -> bool {
+        matches!(&self.framing, Framing::WebSocket(server) if server.is_upgrading())
+    }
+
     pub(super) fn close(&mut self) {
+        if let Framing::WebSocket(server) = &mut self.framing {
+            server.close(&mut self.unwritten);
+        }
         self.closed_at = Some(Instant::now());
         self.is_read = true;
         self.token = None;

@@ -21,11 +21,14 @@ use fogfun_storage::files::read_provided;
 
 use crate::connections::reactor::Reactor;
 use crate::connections::stream::Stream;
+use crate::connections::timeout::timeout;
 use crate::connections::{dial, tls};
 
 /// The timeout for name resolution, TCP and TLS together. A shorter one fails on slow links; a longer one
 /// delays the next attempt.
 pub(super) const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
+/// The further timeout for the handshake of WebSocket, in which a proxy must reach the broker.
+const UPGRADE_TIME_MAX: Duration = Duration::from_secs(8);
 /// If sent data stays unacknowledged for this long, the network counts as down, and another board may still
 /// reach the broker. A shorter time ends connections that only stall; a longer one delays records.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(15);
@@ -210,14 +213,15 @@ pub(super) async fn drive(
 }
 
 pub(super) fn peer_of(broker: &Broker) -> Peer {
-    Peer { host: broker.host.clone(), port: broker.port, tls: broker.tls.clone(), password_file: None }
+    let Broker { host, port, tls, web_socket_path, .. } = broker.clone();
+    Peer { host, port, tls, web_socket_path, password_file: None }
 }
 
 pub(crate) async fn open(broker: &Broker) -> io::Result<Stream> {
     open_peer(&peer_of(broker)).await
 }
 
-/// Connects within [`CONNECT_TIME_MAX`]. Rereads the TLS files, to pick up a renewed certificate.
+/// Connects within the timeouts above. Rereads the TLS files, to pick up a renewed certificate.
 pub(crate) async fn open_peer(peer: &Peer) -> io::Result<Stream> {
     let server = Server::Tcp { host: peer.host.clone(), port: peer.port };
     let tls = async {
@@ -226,7 +230,9 @@ pub(crate) async fn open_peer(peer: &Peer) -> io::Result<Stream> {
     };
     let stream = dial::open(&server, tls, CONNECT_TIME_MAX).await?;
     stream.set_user_timeout(SILENCE_TIME_MAX);
-    Ok(stream)
+    let Some(path) = &peer.web_socket_path else { return Ok(stream) };
+    let late = || Err(io::Error::new(ErrorKind::TimedOut, "no answer to the request for WebSocket"));
+    timeout(UPGRADE_TIME_MAX, stream.upgraded(&peer.host, peer.port, path)).await.unwrap_or_else(late)
 }
 
 /// Reads the password for the next login. Without a usable file, returns `None`: the previous password stays.

@@ -27,7 +27,7 @@ use crate::effort::quick_or_thorough;
 pub(super) fn config(name: &'static str, protocol: Protocol, role: Role) -> SessionConfig {
     SessionConfig {
         name: fogfun_core::value::TypeName::from_static(name),
-        broker: BrokerPlace { host: "broker".into(), port: 1883, protocol, tls: None },
+        broker: BrokerPlace { host: "broker".into(), port: 1883, protocol, tls: None, web_socket_path: None },
         client_id: name.into(),
         session_expiry: std::time::Duration::from_secs(3600),
         user: None,
@@ -63,6 +63,7 @@ pub(super) fn egress(protocol: Protocol, qos: Qos) -> SessionConfig {
         retain: false,
         format: Format::Raw,
         home_assistant: Vec::new(),
+        give_up_after: None,
     });
     config("test/out", protocol, role)
 }

@@ -10,6 +10,7 @@ use fogfun_core::state::epoch::Epoch;
 use ring::digest::{SHA256, digest};
 use smol_str::SmolStr;
 
+use super::declared::{begin_anew, refusal_of_declared};
 use super::{Server, is_live};
 use crate::listener::connect::Connect;
 use crate::listener::connection::Arrival;
@@ -27,6 +28,9 @@ impl Server {
     /// Decides about a connection, or holds it: if it may turn out to be outdated, or if its client id is
     /// taken over again and again.
     pub(super) fn on_arrival(&mut self, arrival: Arrival, context: &mut ListenerContext<'_>) {
+        if let Some(reason) = refusal_of_declared(&arrival, context) {
+            return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.common.wire);
+        }
         let order = self.order_of(&arrival, context.now);
         if order == Order::Older {
             return self.dismiss(arrival, order, context);
@@ -91,13 +95,14 @@ impl Server {
             takeovers = (since, count + u32::from(is_live(old)));
             let session_number = old.session_number;
             let is_same_user = old.user.as_deref() == user;
+            let is_wanted = !connect.is_clean_start || old.declared.is_some();
             self.wills.remove(session_number);
             if let Some(old) = self.sessions.get_mut(session_number) {
                 old.discard_held_will(context);
             }
             self.disconnect(session_number, Some(code::TAKEN_OVER), context);
             let is_left = self.sessions.get(session_number).is_some_and(|old| !old.is_expired(context.now));
-            resumed = (is_left && is_same_user && !connect.is_clean_start).then_some(session_number);
+            resumed = (is_left && is_same_user && is_wanted).then_some(session_number);
             if resumed.is_none() {
                 let how = if is_same_user { "with a new session" } else { "as another user" };
                 self.report_replaced(session_number, how, context);
@@ -111,8 +116,14 @@ impl Server {
         if let Some(session) = self.sessions.touch(session_number) {
             let ends = self.ending.iter().filter(|(origin, _)| *origin == session.origin);
             let ended_in = ends.map(|(_, epoch)| *epoch).fold(self.ended_at_start, Epoch::max);
+            let begins_anew = connect.is_clean_start || !session.has_connected;
+            let awaited = match resumed {
+                None => Some(ended_in),
+                Some(_) if begins_anew => Some(begin_anew(session, context)),
+                Some(_) => None,
+            };
             session.takeovers = takeovers;
-            session.attach(arrival, resumed.is_none().then_some(ended_in), context);
+            session.attach(arrival, awaited, context);
         }
         // A resumed session still has its filters.
         self.on_subscribed(session_number, &[], context);

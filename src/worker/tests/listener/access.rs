@@ -102,3 +102,31 @@ fn the_clients_of_a_revoked_user_are_disconnected_and_no_others() {
     assert!(rig.hears(home).is_empty());
     assert!(rig.trouble("client-revoked").contains("`lamp`"));
 }
+
+#[test]
+fn a_foreign_origin_needs_a_checked_login() {
+    for (has_users, hello, is_let_in) in [
+        (false, clean("page"), false),
+        (false, login("any"), false),
+        (true, clean("page"), false),
+        (true, login("home"), true),
+    ] {
+        let mut rig = Rig::with(|config| {
+            config.users_file = has_users.then(|| "users".into());
+            config.is_login_optional = true;
+        });
+        let page = rig.open();
+        let connection = ConnectionNumber(page as u64);
+        rig.input(Input::ForeignOrigin { connection, origin: "https://other.example".to_owned() });
+        rig.send(page, [hello.encode(), publish(0, 0, "in/a", "x")].concat());
+        if is_let_in {
+            assert_eq!((rig.hears(page), rig.ear.take().len()), (vec!["CONNACK".to_owned()], 1));
+        } else {
+            assert_eq!(
+                (rig.hears(page).join(", "), rig.ear.take().len()),
+                ("CONNACK 0x05, closed".to_owned(), 0)
+            );
+            assert!(rig.trouble("login-refused").contains("`origins`"));
+        }
+    }
+}

@@ -27,7 +27,7 @@ pub(super) struct Hello<'a> {
     pub(super) login: Option<(&'a str, &'a str)>,
 }
 
-pub(super) fn clean(id: &str) -> Hello<'_> {
+pub(super) const fn clean(id: &str) -> Hello<'_> {
     Hello {
         id,
         level: 4,
@@ -40,7 +40,7 @@ pub(super) fn clean(id: &str) -> Hello<'_> {
     }
 }
 
-pub(super) fn persistent(id: &str) -> Hello<'_> {
+pub(super) const fn persistent(id: &str) -> Hello<'_> {
     Hello { is_clean: false, ..clean(id) }
 }
 

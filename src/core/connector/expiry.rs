@@ -4,10 +4,14 @@
 //! that downtime once it is trusted. So a result expires as soon as either says so, and results from before
 //! the start wait a little for a trusted clock.
 
-use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::{ClockSource, WallClock};
+use std::sync::Arc;
 
-pub(super) struct Expiry {
+use embassy_time::{Duration, Instant};
+
+use super::io::{ClockSource, WallClock};
+use crate::state::value::Envelope;
+
+pub struct Expiry {
     age_max_ms: u64,
     start: Instant,
     /// The last trusted reading.
@@ -22,19 +26,36 @@ pub(super) struct Expiry {
 
 /// When a function has sent a result.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SentAt {
-    pub(super) runtime_ms: u64,
+pub struct SentAt {
+    pub runtime_ms: u64,
     /// `None` if the clock was not trusted.
-    pub(super) unix_ms: Option<u64>,
+    pub unix_ms: Option<u64>,
+}
+
+impl SentAt {
+    /// Reads the time from the headers of a value. Earlier versions ignore these headers.
+    pub fn read(envelope: &Envelope) -> Option<Self> {
+        let number = |name| envelope.headers.as_ref()?.text(name)?.parse().ok();
+        Some(Self { runtime_ms: number(RUNTIME)?, unix_ms: number(UNIX) })
+    }
+
+    /// Adds the time to the headers of a value, so that a wait in the backlog does not change it.
+    pub fn write(self, envelope: &mut Envelope) {
+        let headers = Arc::make_mut(envelope.headers.get_or_insert_default());
+        headers.push(RUNTIME, itoa::Buffer::new().format(self.runtime_ms).as_bytes());
+        if let Some(unix_ms) = self.unix_ms {
+            headers.push(UNIX, itoa::Buffer::new().format(unix_ms).as_bytes());
+        }
+    }
 }
 
 impl Expiry {
-    pub(super) fn new(start: Instant, age_max: Duration) -> Self {
+    pub fn new(start: Instant, age_max: Duration) -> Self {
         let age_max_ms = age_max.as_millis();
         Self { age_max_ms, start, clock: None, needs_clock: false, due: Instant::MAX, has_spared: false }
     }
 
-    pub(super) fn handle_clock(&mut self, clock: WallClock) {
+    pub fn handle_clock(&mut self, clock: WallClock) {
         if clock.source != ClockSource::Guess {
             self.clock = Some(clock);
             self.needs_clock = false;
@@ -42,28 +63,28 @@ impl Expiry {
         }
     }
 
-    pub(super) fn sent_at(&self, now: Instant) -> SentAt {
+    pub fn sent_at(&self, now: Instant) -> SentAt {
         let unix_ms = self.clock.map(|it| it.unix_ms + now.saturating_duration_since(it.at).as_millis());
         SentAt { runtime_ms: now.as_millis(), unix_ms }
     }
 
     /// Notes a result that waits.
-    pub(super) fn watch(&mut self, sent: Option<SentAt>) {
+    pub fn watch(&mut self, sent: Option<SentAt>) {
         self.due = self.due.min(self.deadline(sent));
         self.needs_clock |= self.clock.is_none() && sent.is_some_and(|sent| sent.unix_ms.is_some());
     }
 
     /// No request may start before this time.
-    pub(super) fn held_until(&self) -> Instant {
+    pub fn held_until(&self) -> Instant {
         if self.needs_clock { self.start + CLOCK_WAIT_MAX } else { Instant::MIN }
     }
 
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+    pub fn poll_timeout(&self) -> Option<Instant> {
         (self.due < Instant::MAX).then_some(self.due)
     }
 
     /// Returns whether a sweep is due. The caller must then pass every result to [`sweep`](Self::sweep).
-    pub(super) fn begin_sweep(&mut self, now: Instant) -> bool {
+    pub fn begin_sweep(&mut self, now: Instant) -> bool {
         let is_due = now >= self.due;
         if is_due {
             self.due = Instant::MAX;
@@ -73,7 +94,7 @@ impl Expiry {
     }
 
     /// Returns whether a result has expired, and watches it otherwise.
-    pub(super) fn sweep(&mut self, now: Instant, sent: Option<SentAt>) -> bool {
+    pub fn sweep(&mut self, now: Instant, sent: Option<SentAt>) -> bool {
         let has_expired = now >= self.deadline(sent);
         if !has_expired {
             self.watch(sent);
@@ -82,11 +103,11 @@ impl Expiry {
     }
 
     /// An expired result stays until its sender's request has ended, since the server may be taking it.
-    pub(super) fn spare(&mut self) {
+    pub fn spare(&mut self) {
         self.has_spared = true;
     }
 
-    pub(super) fn on_request_ended(&mut self, now: Instant) {
+    pub fn on_request_ended(&mut self, now: Instant) {
         if self.has_spared {
             self.due = now;
         }
@@ -104,5 +125,10 @@ impl Expiry {
     }
 }
 
+const RUNTIME: &str = "sent";
+const UNIX: &str = "sent-unix";
+/// The range of `giveUpAfter`.
+pub const AGE_MIN: std::time::Duration = std::time::Duration::from_secs(1);
+pub const AGE_MAX: std::time::Duration = std::time::Duration::from_secs(365 * 86_400);
 /// How long a start waits for a trusted clock. Chosen: time for a board to reach a time server.
 const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);

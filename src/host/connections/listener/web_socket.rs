@@ -1,0 +1,47 @@
+//! Tells the clients that speak WebSocket from the others, and passes on the MQTT in their frames.
+//!
+//! The first byte decides, after TLS if the port has that. So a follower's relay passes these connections on
+//! like any other, and the listener sees only MQTT.
+
+use fogfun_core::admin::AlarmKind;
+use fogfun_core::connector::io::ConnectionNumber;
+use fogfun_mqtt::listener::io::Input;
+use fogfun_mqtt::web_socket::{End, Received};
+
+use super::socket::Socket;
+use super::{ListenerSockets, socket_of};
+
+impl ListenerSockets {
+    /// Handles the unencrypted bytes of a connection that is not known to carry plain MQTT.
+    pub(super) fn on_framed(&mut self, connection: ConnectionNumber, bytes: Vec<u8>) {
+        let Some(socket) = socket_of(&mut self.slots, connection) else { return };
+        let Received { origin, mqtt, end } = socket.unframe(bytes);
+        let is_listed = |origin: &String| self.config.web_socket.as_ref().is_some_and(|it| it.lists(origin));
+        if let Some(origin) = origin.filter(|origin| !is_listed(origin)) {
+            self.inputs.push(Input::ForeignOrigin { connection, origin });
+        }
+        if !mqtt.is_empty() {
+            self.inputs.push(Input::Received { connection, bytes: mqtt.into() });
+        }
+        if let Some(End::Invalid(what)) = end {
+            let text = format!("a client at {} has sent {what}", socket.peer.ip());
+            self.inputs.push(Input::Trouble { kind: AlarmKind::ClientRefused, text });
+        }
+        if end.is_some() {
+            self.hang_up(connection);
+        } else if socket.is_upgrading() {
+            self.bound_upgrades();
+        } else if socket.owes_bytes() {
+            self.change(connection, &|_| ());
+        }
+    }
+
+    fn bound_upgrades(&mut self) {
+        if self.slots.iter().flatten().filter(|socket| socket.is_upgrading()).count() > UPGRADES_MAX {
+            self.make_room(Socket::is_upgrading);
+        }
+    }
+}
+
+/// The connections whose request is incomplete. Each may take 16 KiB, as an incomplete CONNECT may.
+const UPGRADES_MAX: usize = 64;

@@ -1,0 +1,76 @@
+//! The listener's key `sessions`: the sessions that exist from the start, and never expire.
+
+use std::sync::Arc;
+
+use fogfun_mqtt::listener::{
+    CLIENT_ID_BYTES_MAX, DECLARED_SESSIONS_MAX, DeclaredSession, ListenerConfig, is_filter,
+};
+
+use super::twice;
+use crate::error::{Report, Span};
+use crate::fields::{self, Fields};
+use crate::yaml::Yaml;
+
+/// `listener` has the other keys of the document.
+pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Vec<Arc<DeclaredSession>> {
+    let nodes = fields::items(node, report).unwrap_or_default();
+    if nodes.len() > DECLARED_SESSIONS_MAX {
+        let message = format!("a listener may declare at most {DECLARED_SESSIONS_MAX} sessions");
+        report.add(node.place, message, None);
+        return Vec::new();
+    }
+    let mut sessions = Vec::<(DeclaredSession, Span)>::new();
+    for node in nodes {
+        let Some(session) = read_session(node, listener, report) else { continue };
+        if let Some((_, first)) = sessions.iter().find(|(other, _)| other.client_id == session.client_id) {
+            twice(node.begin(), "the client id", &session.client_id, *first, report);
+        }
+        sessions.push((session, node.begin()));
+    }
+    sessions.into_iter().map(|(session, _)| Arc::new(session)).collect()
+}
+
+pub(super) fn queue_bytes_max(fields: &mut Fields<'_>, report: &mut Report) -> Option<u64> {
+    fields.number("queueBytesMax", 4_096, 1 << 40, report)
+}
+
+fn read_session(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Option<DeclaredSession> {
+    let mut fields = Fields::of(node, "a session", report)?;
+    let client_id = fields.required("clientId", "north-shop-hub").and_then(|node| client_id(node, report));
+    let user = user(&mut fields, listener, report);
+    let topics = fields.optional("topics").and_then(|node| fields::items(node, report)).unwrap_or_default();
+    let topics = topics.iter().filter_map(|node| topic(node, report)).collect();
+    let queue_bytes_max = queue_bytes_max(&mut fields, report).unwrap_or(listener.queue_bytes_max);
+    fields.finish(report);
+    Some(DeclaredSession { client_id: client_id?, user, topics, queue_bytes_max })
+}
+
+fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
+    let text = fields::text(node, report)?;
+    if text.len() > CLIENT_ID_BYTES_MAX {
+        let message = format!("the listener takes client ids of at most {CLIENT_ID_BYTES_MAX} bytes");
+        return report.reject(node.place, message, None);
+    }
+    Some(text.to_owned())
+}
+
+fn user(fields: &mut Fields<'_>, listener: &ListenerConfig, report: &mut Report) -> Option<String> {
+    let has_users = listener.users_file.is_some();
+    let needs_login = has_users && !listener.is_login_optional;
+    let node = if needs_login { fields.required("user", "north") } else { fields.optional("user") }?;
+    if !has_users {
+        let help = "add `usersFile: users`, or leave `user` out".to_owned();
+        return report.reject(node.place, "the session has a user, but the listener checks no login", help);
+    }
+    fields::text(node, report).map(str::to_owned)
+}
+
+fn topic(node: &Yaml, report: &mut Report) -> Option<String> {
+    let text = fields::text(node, report)?;
+    // A capture is valid MQTT, but would match only its own braces.
+    if !is_filter(text) || text.starts_with('$') || text.contains(['{', '}']) {
+        let help = "write `+` for one level and `#` for all the rest, as in `to/north/#`".to_owned();
+        return report.reject(node.place, format!("a session cannot have the topic `{text}`"), help);
+    }
+    Some(text.to_owned())
+}

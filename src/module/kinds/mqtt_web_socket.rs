@@ -1,0 +1,32 @@
+//! The listener's key `webSocket`: `true`, or a mapping with a further port and the origins of web pages.
+
+use fogfun_mqtt::listener::{ListenerConfig, WebSocketConfig};
+
+use crate::error::Report;
+use crate::fields::{self, Fields};
+use crate::yaml::{Value, Yaml};
+
+/// `listener` has the other ports.
+pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Option<WebSocketConfig> {
+    if !matches!(node.value, Value::Mapping(_)) {
+        return fields::boolean(node, report)?.then(WebSocketConfig::default);
+    }
+    let mut fields = Fields::of(node, "`webSocket`", report)?;
+    // The listener's own ports take WebSocket anyway.
+    let port = fields.number("port", 1, u16::MAX, report).filter(|port| !listener.ports().contains(port));
+    let origins = fields.optional("origins").and_then(|node| fields::items(node, report)).unwrap_or_default();
+    let origins = origins.iter().filter_map(|node| origin(node, report)).collect();
+    fields.finish(report);
+    Some(WebSocketConfig { port, origins })
+}
+
+/// Refuses the origin `null`, which any web page can have.
+fn origin(node: &Yaml, report: &mut Report) -> Option<String> {
+    let text = fields::text(node, report)?;
+    let is_origin = text.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*', ',', ' ']));
+    if !is_origin {
+        let help = "write a page's scheme, host and port, without a path or a wildcard: `http://pi:8080`";
+        return report.reject(node.place, format!("`{text}` is not the origin of one site"), help.to_owned());
+    }
+    Some(text.to_owned())
+}

@@ -1,0 +1,78 @@
+//! Brokers with names, declared sessions and WebSocket.
+
+use super::parse;
+
+const BROKERS: &str = "
+kind: fogfun.mqtt.v1/broker
+spec: {address: 'mqtt://attic', user: home}
+---
+kind: fogfun.mqtt.v1/broker
+spec: {name: hub, address: 'wss://hub/mqtt', user: north}
+---
+kind: fogfun.mqtt.v1/listener
+spec: {}
+---
+";
+
+fn egress(keys: &str) -> String {
+    format!("{BROKERS}kind: fogfun.mqtt.v1/egress\nspec: {{id: shop/hourly, topic: t, format: text, {keys}}}")
+}
+
+fn listener(keys: &str) -> String {
+    format!("kind: fogfun.mqtt.v1/listener\nspec: {{{keys}}}")
+}
+
+#[test]
+fn only_a_named_broker_makes_client_ids_of_the_user() {
+    for (keys, host, client_id) in [
+        ("", "attic", "fogfun-shop-hourly-{identity}"),
+        ("broker: hub", "hub", "north-shop-hourly"),
+        ("broker: hub, user: south", "hub", "south-shop-hourly"),
+        ("broker: hub, clientId: mine", "hub", "mine"),
+    ] {
+        let module = parse(&egress(keys)).unwrap();
+        let session = module.mqtt().next().unwrap();
+        assert_eq!((session.broker.host.as_str(), session.client_id.as_str()), (host, client_id));
+    }
+}
+
+#[test]
+fn dev_does_not_take_the_sessions_of_its_site() {
+    let mut module = parse(&egress("broker: hub")).unwrap();
+    module.use_own_client_ids();
+    assert_eq!(module.mqtt().next().unwrap().client_id, "fogfun-shop-hourly-{identity}");
+}
+
+#[test]
+fn the_listener_has_the_further_port_only_if_it_is_another() {
+    for (keys, ports) in [
+        ("true", &[1883][..]),
+        ("{port: 9001}", &[1883, 9001]),
+        ("{port: 1883, origins: ['http://pi']}", &[1883]),
+    ] {
+        let config = parse(&listener(&format!("webSocket: {keys}"))).unwrap().listener.unwrap().config;
+        assert!(config.web_socket.is_some() && config.ports() == ports, "{keys}");
+    }
+}
+
+#[test]
+fn each_mistake_has_one_error() {
+    let session = |keys| listener(&format!("usersFile: users, sessions: [{{clientId: a, {keys}}}]"));
+    for (yaml, text) in [
+        (egress("broker: hbu"), "did you mean `hub`?"),
+        (egress("broker: cloud"), "with `name: cloud`"),
+        (egress("broker: hub, address: 'mqtt://a'"), "both `broker` and `address`"),
+        (egress("giveUpAfter: 0 s"), "from 1s"),
+        (format!("{BROKERS}kind: fogfun.mqtt.v1/broker\nspec: {{name: hub, address: 'ws://b'}}"), "twice"),
+        (session("topics: [a]"), "`user`"),
+        (session("user: u, topics: ['to/{id}']"), "write `+`"),
+        (session("user: u}, {clientId: a, user: v"), "twice"),
+        (listener("sessions: [{clientId: a, user: u}]"), "checks no login"),
+        (listener("webSocket: {origins: ['null']}"), "not the origin of one site"),
+        (listener("webSocket: {origins: ['http://*']}"), "not the origin of one site"),
+        (listener("webSocket: {origins: ['http://pi/']}"), "without a path"),
+    ] {
+        let errors = parse(&yaml).unwrap_err();
+        assert!(errors.contains(text) && errors.matches("module.yaml:").count() == 1, "{errors}");
+    }
+}

@@ -1,0 +1,106 @@
+//! The server's side of one connection: the request, and then the frames.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::frames::{Decoder, End, Opcode, Side, frame, header};
+use super::upgrade::{REFUSAL, Request};
+
+/// Each method appends what the client must get to `unwritten`.
+#[derive(Debug)]
+pub struct Server(State);
+
+#[derive(Debug)]
+enum State {
+    /// The request is incomplete.
+    Upgrading(Vec<u8>),
+    Open(Decoder),
+    Closed,
+}
+
+/// What the bytes of one read have brought, in this order.
+#[derive(Debug, Default)]
+pub struct Received {
+    /// The origin that the request names, if these bytes have completed it.
+    pub origin: Option<String>,
+    pub mqtt: Vec<u8>,
+    pub end: Option<End>,
+}
+
+impl Default for Server {
+    fn default() -> Self {
+        Self(State::Upgrading(Vec::new()))
+    }
+}
+
+impl Server {
+    pub fn receive(&mut self, mut bytes: Vec<u8>, unwritten: &mut VecDeque<Bytes>) -> Received {
+        let mut origin = None;
+        if let State::Upgrading(head) = &mut self.0 {
+            head.append(&mut bytes);
+            match Request::read(head) {
+                Ok(None) => {}
+                Ok(Some(request)) => {
+                    unwritten.push_back(request.answer.into());
+                    origin = request.origin;
+                    bytes = head.split_off(request.length);
+                    self.0 = State::Open(Decoder::new(Side::Client));
+                }
+                Err(what) => {
+                    unwritten.push_back(REFUSAL.into());
+                    self.0 = State::Closed;
+                    return Received { end: Some(End::Invalid(what)), ..Received::default() };
+                }
+            }
+        }
+        let State::Open(decoder) = &mut self.0 else { return Received::default() };
+        let length = decoder.decode(&mut bytes);
+        bytes.truncate(length);
+        let end = decoder.end();
+        match end {
+            None => {}
+            Some(End::Closed) => self.close(unwritten),
+            Some(End::Invalid(_)) => self.close_with(PROTOCOL_ERROR, unwritten),
+        }
+        Received { origin, mqtt: bytes, end }
+    }
+
+    /// Sends bytes of MQTT as one frame, without copying them.
+    pub fn send(&self, mqtt: Bytes, unwritten: &mut VecDeque<Bytes>) {
+        if matches!(self.0, State::Open(_)) {
+            unwritten.push_back(header(Opcode::Binary, mqtt.len(), None).into());
+            unwritten.push_back(mqtt);
+        }
+    }
+
+    /// Answers the latest ping, unless earlier bytes are still unwritten. Returns whether it has.
+    pub fn answer_ping(&mut self, unwritten: &mut VecDeque<Bytes>) -> bool {
+        let State::Open(decoder) = &mut self.0 else { return false };
+        let ping = if unwritten.is_empty() { decoder.take_ping() } else { None };
+        let Some(ping) = ping else { return false };
+        unwritten.push_back(frame(Opcode::Pong, &ping, None));
+        true
+    }
+
+    pub fn close(&mut self, unwritten: &mut VecDeque<Bytes>) {
+        self.close_with(NORMAL_CLOSURE, unwritten);
+    }
+
+    pub fn has_ping(&self) -> bool {
+        matches!(&self.0, State::Open(decoder) if decoder.has_ping())
+    }
+
+    pub fn is_upgrading(&self) -> bool {
+        matches!(self.0, State::Upgrading(_))
+    }
+
+    fn close_with(&mut self, code: u16, unwritten: &mut VecDeque<Bytes>) {
+        if let State::Open(_) = std::mem::replace(&mut self.0, State::Closed) {
+            unwritten.push_back(frame(Opcode::Close, &code.to_be_bytes(), None));
+        }
+    }
+}
+
+const NORMAL_CLOSURE: u16 = 1000;
+const PROTOCOL_ERROR: u16 = 1002;

@@ -1,0 +1,60 @@
+//! Makes dead letters of the results that have waited in a backlog for longer than their egress allows.
+//!
+//! A backlog is in the order of age, so only its first record needs a look. The egress says whether that has
+//! expired. Results in the outbox never expire here, because the peer may have them already.
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::admin::DeadLetterKind;
+use fogfun_core::connector::Reason;
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::value::Envelope;
+
+use super::Slot;
+use super::backlog::MOVED_BYTES;
+use crate::{Notes, Worker};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Gives up at most a page of records. The commit of that page prompts the next call.
+    pub(super) fn give_up_expired(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        let due = self.connectors.slots[index].backlog.next_sweep.unwrap_or(now);
+        let swept = if due <= now { self.sweep_page(now, index) } else { Ok(()) };
+        let next = self.connectors.slots[index].backlog.next_sweep.filter(|next| now < *next);
+        let next = next.unwrap_or(now + SWEEP_PAUSE);
+        self.connectors.next_read = Some(self.connectors.next_read.map_or(next, |other| other.min(next)));
+        swept
+    }
+
+    fn sweep_page(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        let address = self.connectors.slots[index].home().address.clone();
+        let mut room = self.account.page_bytes();
+        // An expired record takes no room in the outbox.
+        while room > 0 && self.has_room_to_refill(0) {
+            let slot = &mut self.connectors.slots[index];
+            let first = slot.backlog.read_line(&self.storage, &address, 1)?.pop();
+            let Some(first) =
+                first.filter(|it| it.envelope.as_ref().is_none_or(|it| slot.has_expired(now, it)))
+            else {
+                slot.backlog.next_sweep = Some(now + SWEEP_PAUSE);
+                break;
+            };
+            room = room.saturating_sub(first.bytes + MOVED_BYTES);
+            self.move_to_outbox(now, index, &address, first);
+        }
+        // The egress may now wait for a clock.
+        self.connectors.read_condition(index);
+        Ok(())
+    }
+}
+
+impl Slot {
+    pub(super) fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
+        self.connector.as_mut().is_some_and(|connector| connector.has_expired(now, waiting))
+    }
+}
+
+pub(super) fn reason() -> Reason {
+    Reason::new(DeadLetterKind::Expired, "it has waited for longer than `giveUpAfter`")
+}
+
+/// The time between two looks at a record that has not expired. The clock may jump meanwhile.
+const SWEEP_PAUSE: Duration = Duration::from_secs(1);

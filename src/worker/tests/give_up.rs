@@ -1,0 +1,148 @@
+//! `giveUpAfter` at an MQTT egress.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
+use fogfun_core::connector::io::{ClockSource, Notice, WallClock};
+use fogfun_core::limits::WorkerLimits;
+use fogfun_core::state::key::Key;
+use fogfun_core::wiring::Wiring;
+use fogfun_module::{Application, Specification};
+
+use super::bench::*;
+use crate::io::{Broadcast, ConnectorIndex, WorkerInput};
+
+const MODULE: &str = "
+kind: fogfun.time.v1/settings
+spec: {catchUp: 0}
+---
+kind: fogfun.mqtt.v1/ingress
+spec: {id: test/in, address: 'mqtt://local', topics: [{topic: 'in/{id}', format: text, targets: [test/a]}]}
+---
+kind: fogfun.mqtt.v1/egress
+spec: {id: test/out, address: 'mqtt://hub', topic: t, format: text, giveUpAfter: 1 h}";
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Each message publishes a kilobyte. The account has 64 KiB, and the backlog room for 100 results.
+fn site() -> Bench {
+    let function = module(|context, _| context.egress(&OUT, "x".repeat(1_000)));
+    let specification = Specification::parse("module.yaml", MODULE, &|_| None).unwrap();
+    let limits = WorkerLimits {
+        memory_bytes: 64 * 1024,
+        channel_bytes: 2_000,
+        backlog_bytes_max: 110_000,
+        ..limits()
+    };
+    Bench::of(1, limits, Arc::new(Application::link(function, specification).unwrap()))
+}
+
+fn publish(bench: &mut Bench, results: usize) {
+    for _ in 0..results {
+        bench.send(&address("test/a", "a"), "");
+        bench.live();
+    }
+}
+
+/// The session may publish once its session entry is durable.
+fn connect(bench: &mut Bench) {
+    bench.connect_egress();
+    let connector = ConnectorIndex(bench.application.egress(&OUT).unwrap());
+    bench.tell(0, WorkerInput::Synced { connector, record: u64::MAX });
+}
+
+fn wait(bench: &mut Bench, time: Duration) {
+    bench.pass_time(time);
+    bench.live();
+}
+
+fn show_clock(bench: &mut Bench, unix_ms: u64) {
+    let clock = WallClock { at: bench.now, unix_ms, source: ClockSource::Synchronised };
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(clock))));
+}
+
+/// Returns the numbers of results that wait, of those in the outbox among them, and of dead letters.
+fn books(bench: &mut Bench) -> (u64, usize, usize) {
+    bench.live();
+    bench.fold();
+    let outbox = bench.stored(|key| matches!(key, Key::Outbox { .. }));
+    let question = AdminRequest::DeadLetterList { letters: <_>::default(), after: None, entries_max: 1_000 };
+    let AdminReply::DeadLetters { letters, .. } = bench.ask_all(question) else { panic!() };
+    assert!(letters.iter().all(|letter| letter.reason.contains("`giveUpAfter`")));
+    let waiting = bench.status(0).connectors.iter().map(|connector| connector.outbox_entries).sum();
+    (waiting, outbox, letters.len())
+}
+
+#[test]
+fn each_result_expires_at_its_own_time_also_over_a_restart() {
+    let mut bench = site();
+    publish(&mut bench, 3);
+    wait(&mut bench, 30 * MINUTE);
+    publish(&mut bench, 2);
+    bench.restart(1);
+    wait(&mut bench, 29 * MINUTE);
+    assert_eq!(books(&mut bench), (5, 0, 0));
+    wait(&mut bench, 2 * MINUTE);
+    assert_eq!(books(&mut bench), (2, 0, 3));
+    // The bench can answer only the first connection of a start.
+    bench.restart(1);
+    connect(&mut bench);
+    assert_eq!(books(&mut bench), (2, 2, 3));
+}
+
+#[test]
+fn an_outage_of_any_length_does_not_stop_the_functions() {
+    let mut bench = site();
+    for _ in 0..10 {
+        publish(&mut bench, 40);
+        wait(&mut bench, 35 * MINUTE);
+        assert_eq!(bench.status(0).messages_waiting, 0);
+    }
+}
+
+#[test]
+fn a_broker_that_takes_nothing_does_not_stop_them_either() {
+    let mut bench = site();
+    connect(&mut bench);
+    publish(&mut bench, 100);
+    assert_eq!((bench.status(0).messages_waiting, bench.status(0).intake_closed), (0, None));
+}
+
+#[test]
+fn a_result_that_the_broker_may_have_is_not_given_up() {
+    let mut bench = site();
+    connect(&mut bench);
+    publish(&mut bench, 2);
+    bench.restart(1);
+    wait(&mut bench, 120 * MINUTE);
+    assert_eq!(books(&mut bench), (2, 2, 0));
+}
+
+#[test]
+fn after_a_start_the_backlog_waits_for_a_clock_that_knows_the_downtime() {
+    for (clock_ms, expected) in [(Some(7_200_000), (0, 0, 2)), (Some(60_000), (2, 2, 0)), (None, (2, 2, 0))] {
+        let mut bench = site();
+        show_clock(&mut bench, 0);
+        publish(&mut bench, 2);
+        bench.restart(1);
+        bench.live();
+        connect(&mut bench);
+        assert_eq!(books(&mut bench), (2, 0, 0));
+        match clock_ms {
+            Some(unix_ms) => show_clock(&mut bench, unix_ms),
+            None => wait(&mut bench, MINUTE),
+        }
+        assert_eq!(books(&mut bench), expected, "{clock_ms:?}");
+    }
+}
+
+#[test]
+fn a_retried_dead_letter_has_its_full_time_again() {
+    let mut bench = site();
+    publish(&mut bench, 1);
+    wait(&mut bench, 61 * MINUTE);
+    bench.ask_worker(0, AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
+    bench.live();
+    wait(&mut bench, 59 * MINUTE);
+    assert_eq!(books(&mut bench), (1, 0, 0));
+}
