@@ -38,6 +38,11 @@ fn the_listener_takes_anything_from_its_clients() {
 }
 
 #[test]
+fn a_web_socket_may_carry_anything() {
+    attack("web_socket");
+}
+
+#[test]
 fn a_batch_from_kafka_may_hold_anything() {
     attack("kafka_batch");
 }

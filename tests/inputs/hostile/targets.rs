@@ -7,6 +7,8 @@
 mod journal;
 #[path = "listener.rs"]
 mod listener;
+#[path = "web_socket.rs"]
+mod web_socket;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -44,6 +46,7 @@ use fogfun::store::{Base, Compression, Disk, LogEntry, Mark, Store, StoreCommand
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
 pub use journal::run as journal;
 pub use listener::run as mqtt_listener;
+pub use web_socket::run as web_socket;
 
 /// A parser and its bound on peak memory: a fixed part, and a part per byte of input.
 pub struct Target {
@@ -53,7 +56,7 @@ pub struct Target {
     pub bytes_per_byte_max: usize,
 }
 
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
     // Deflate unpacks a byte to a thousand, and the replay has a worker.
     Target { name: "journal", run: journal, bytes_max: 8 << 20, bytes_per_byte_max: 4096 },
     // A start reads one segment as a whole and keeps its tail until it is written again.
@@ -62,6 +65,8 @@ pub const TARGETS: [Target; 13] = [
     Target { name: "mqtt_session", run: mqtt_session, bytes_max: 8 << 20, bytes_per_byte_max: 64 },
     // The listener's memory and storage, and its sessions, which are read again at a restart.
     Target { name: "mqtt_listener", run: mqtt_listener, bytes_max: 4 << 20, bytes_per_byte_max: 64 },
+    // Only the request is buffered. The rest is the target's own copies.
+    Target { name: "web_socket", run: web_socket, bytes_max: 64 << 10, bytes_per_byte_max: 8 },
     // zstd's window of 8 MiB, which its decoder rounds up, and the bound for an inflated batch below.
     Target { name: "kafka_batch", run: kafka_batch, bytes_max: 20 << 20, bytes_per_byte_max: 4 },
     // A message of two bytes may become a dead letter of 250, in a reply that grows and is copied.
