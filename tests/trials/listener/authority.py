@@ -11,8 +11,9 @@ def tls_key(port):
 
 
 class Authority:
-    def __init__(self, bed):
+    def __init__(self, bed, host="localhost"):
         self.bed = bed
+        self.host = host
         self.file = bed.directory / "authority.pem"
         files = ["-keyout", "authority.key", "-out", self.file]
         bed.run(*NEW_CERTIFICATE, "-subj", "/CN=authority", *files).check_returncode()
@@ -20,8 +21,8 @@ class Authority:
 
     def issue(self):
         """Writes a new key and certificate over the old ones. `issued` is that certificate in DER."""
-        options = ["-subj", "/CN=localhost", "-CA", self.file, "-CAkey", "authority.key"]
-        options += ["-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1"]
+        options = ["-subj", f"/CN={self.host}", "-CA", self.file, "-CAkey", "authority.key"]
+        options += ["-addext", f"subjectAltName=DNS:{self.host},IP:127.0.0.1"]
         options += ["-addext", "basicConstraints=critical,CA:FALSE"]
         options += ["-keyout", "server.key", "-out", "server.pem"]
         self.bed.run(*NEW_CERTIFICATE, *options).check_returncode()

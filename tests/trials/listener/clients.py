@@ -107,13 +107,9 @@ class Route:
 
 
 class Trial:
-    def __init__(self, bed, program):
-        self.bed, self.node = bed, Counting(bed, program)
+    def __init__(self, bed, node, routes):
+        self.bed, self.node, self.routes = bed, node, routes
         self.port, self.published, self.requests = self.node.port, 0, 0
-        kinds = [mosquitto_clients, paho, mqtt_js, bridge]
-        cases = [(kind, protocol, qos) for kind in kinds for protocol in PROTOCOLS for qos in (1, 2)]
-        cases.remove((bridge, "5", 2))
-        self.routes = [Route(bed, self.port, *case) for case in cases]
         for route in self.routes:
             until(f"{route.name} is subscribed", lambda route=route: route.read().is_subscribed)
         self.absent = [
@@ -203,10 +199,15 @@ class Trial:
 
 def main():
     with Bed() as bed:
-        trial = Trial(bed, sys.argv[1])
+        node = Counting(bed, sys.argv[1])
+        kinds = [mosquitto_clients, paho, mqtt_js, bridge]
+        cases = [(kind, protocol, qos) for kind in kinds for protocol in PROTOCOLS for qos in (1, 2)]
+        cases.remove((bridge, "5", 2))
+        trial = Trial(bed, node, [Route(bed, node.port, *case) for case in cases])
         trial.check_routes()
         trial.check_clean_sessions()
         trial.check_absent_subscriber()
 
 
-main()
+if __name__ == "__main__":
+    main()

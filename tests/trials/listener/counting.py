@@ -26,8 +26,8 @@ spec: {id: counting/out, address: listener, topic: "out/{caller.id}", qos: 2, fo
 class Counting(Node):
     """`keys` are the listener's keys beside its port, and `documents` is the rest of the module."""
 
-    def __init__(self, bed, program, name="node", *, keys=LOOPBACK, documents="", through=()):
-        self.port = bed.port()
+    def __init__(self, bed, program, name="node", *, keys=LOOPBACK, documents="", through=(), port=None):
+        self.port = port or bed.port()
         module = MODULE.replace("PORT", str(self.port)).replace(LOOPBACK, keys) + documents
         super().__init__(bed, program, name, bed.write(f"{name}.yaml", module), through=through)
 

@@ -25,13 +25,17 @@ def build_network() -> None:
     run("ip", "link", "add", "switch", "up", "type", "bridge")
     run("ip", "address", "add", f"{CLIENTS_ADDRESS}/24", "dev", "switch")
     for number, address in enumerate(ADDRESSES):
-        namespace, port = f"board{number}", f"port{number}"
-        run("ip", "netns", "add", namespace)
-        run("ip", "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", namespace)
-        run("ip", "link", "set", port, "master", "switch", "up")
-        run("ip", "-n", namespace, "link", "set", "lo", "up")
-        run("ip", "-n", namespace, "address", "add", f"{address}/24", "dev", "eth0")
-        run("ip", "-n", namespace, "link", "set", "eth0", "up")
+        plug_in(f"board{number}", address)
+
+
+def plug_in(namespace: str, address: str) -> None:
+    port = f"to-{namespace}"
+    run("ip", "netns", "add", namespace)
+    run("ip", "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", namespace)
+    run("ip", "link", "set", port, "master", "switch", "up")
+    run("ip", "-n", namespace, "link", "set", "lo", "up")
+    run("ip", "-n", namespace, "address", "add", f"{address}/24", "dev", "eth0")
+    run("ip", "-n", namespace, "link", "set", "eth0", "up")
 
 
 def drop_at_switch(hooks: list[str], address: str) -> None:

@@ -1,4 +1,4 @@
-"""A paho client with a persistent session. Arguments: PORT PROTOCOL QOS ID.
+"""A paho client with a persistent session. Arguments: PORT PROTOCOL QOS ID [ws | wss].
 
 Publishes each line of its input to `in/ID`, and prints topic and payload of what arrives on `+/ID`.
 """
@@ -10,12 +10,16 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
 port, protocol, qos, name = int(sys.argv[1]), sys.argv[2], int(sys.argv[3]), sys.argv[4]
+transport = "websockets" if sys.argv[5:] else "tcp"
 if protocol == "5":
-    client = mqtt.Client(mqtt.CallbackAPIVersion.VERSION2, name, protocol=mqtt.MQTTv5)
+    client = mqtt.Client(mqtt.CallbackAPIVersion.VERSION2, name, protocol=mqtt.MQTTv5, transport=transport)
     session = {"clean_start": False, "properties": Properties(PacketTypes.CONNECT)}
     session["properties"].SessionExpiryInterval = 3600
 else:
-    client, session = mqtt.Client(mqtt.CallbackAPIVersion.VERSION2, name, clean_session=False), {}
+    client = mqtt.Client(mqtt.CallbackAPIVersion.VERSION2, name, clean_session=False, transport=transport)
+    session = {}
+if sys.argv[5:] == ["wss"]:
+    client.tls_set("authority.pem")
 
 
 def subscribe_once(client, *_):
