@@ -114,6 +114,7 @@
 //! | add up readings by the hour or the day | [`Windows`] |
 //! | use your own types, and change them later | [`json_value!`], [`value`] |
 //! | fail, or refuse a message | [`FunctionError`], [`ErrorContext`] |
+//! | ask a web service | [`Context::ask`], [`Handlers::on_answer`] |
 //! | call a slow service | [`Module::bind_operation`] |
 //! | choose the addresses of a record | [`Module::bind_router`] |
 //! | test one function, or the whole application under crashes | [`testing::Harness`], [`testing::Run`] |
@@ -143,8 +144,9 @@ pub use fogfun_flink as flink;
 pub use fogfun_kafka as kafka;
 pub use function::router::{Downstream, Router};
 pub use function::{
-    Context, ErrorContext, Expiration, FunctionError, Handlers, IntoFunction, PersistedAppendingBuffer,
-    PersistedTable, PersistedValue, StatefulFunction, Summary, Tick, Window, WindowError, Windows,
+    Answer, Context, ErrorContext, Expiration, Failed, FunctionError, Handlers, IntoFunction,
+    PersistedAppendingBuffer, PersistedTable, PersistedValue, StatefulFunction, Summary, Tick, Window,
+    WindowError, Windows,
 };
 /// The library of dates and times whose types [`Context::now`] and [`Context::send_at`] use.
 pub use jiff;

@@ -508,6 +508,10 @@ explain! {
             "A record that came over HTTP was refused, or got a reply.";
         FieldsLeftOut => "A field of a point for InfluxDB was null, NaN or infinite.";
         OperationsEnded => "An asynchronous operation has ended.";
+        QuestionsFailed =>
+            "The node has answered a question with a failure, in place of a dead letter. `fogfun why` shows \
+             the reason among the asker's calls.";
+        AnswersLate => "An answer came after its question's timeout, and was dropped.";
         IntakeClosed, IntakeOpened =>
             "The ingresses have closed for lack of room, or opened again. If that is frequent, the board is \
              too slow.";

@@ -533,7 +533,7 @@ pub(super) struct Sim {
     #[argh(option)]
     pub(super) compute: Option<Mode>,
     /// only this workload: counting, trees, growth, timers, damage, hangs, schedules, downtime, kafka,
-    /// listener, lamps, http, readings or sizes
+    /// listener, lamps, http, questions, readings or sizes
     #[argh(option)]
     pub(super) workload: Option<String>,
     /// records per run (default: set by the workload)

@@ -1,7 +1,7 @@
 //! Displays values: StateFun's built-in types, JSON and text as text, anything else by size and first bytes.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::{AdminValue, windows};
+use fogfun_core::admin::{AdminValue, questions, windows};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::value::Value;
@@ -18,6 +18,9 @@ pub(super) fn show(value: &AdminValue) -> String {
     let Ok(bytes) = BASE64_STANDARD.decode(&value.bytes) else {
         return format!("not base64: {}", value.bytes);
     };
+    if let Some(words) = questions::text(&value.typename, &bytes) {
+        return words;
+    }
     let text = match value.typename.as_str() {
         bool::TYPENAME => bool::decode(&bytes).ok().map(|value| value.to_string()),
         i32::TYPENAME => i32::decode(&bytes).ok().map(|value| value.to_string()),

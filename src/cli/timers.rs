@@ -1,6 +1,8 @@
 //! The command `timers`: lists delayed messages and schedules, and when they are due.
 
-use fogfun_core::admin::{AdminReply, AdminRequest, FlinkStatus, ScheduleStatus, Status, TimerEntry};
+use fogfun_core::admin::{
+    AdminReply, AdminRequest, FlinkStatus, ScheduleStatus, Status, TimerEntry, questions,
+};
 use fogfun_host::operator::admin::to_line;
 use fogfun_process::clock::wall_ms;
 
@@ -81,7 +83,7 @@ fn row(timer: &TimerEntry, now_ms: u64) -> Vec<String> {
         timer.function_type.clone(),
         timer.id.clone(),
         decode::show(&timer.value),
-        timer.token.clone().unwrap_or_default(),
+        timer.token.clone().filter(|token| !token.starts_with(questions::TOKEN_PREFIX)).unwrap_or_default(),
         if is_own { "itself".to_owned() } else { timer.caller.clone() },
     ]
 }

@@ -120,6 +120,9 @@ pub struct PeerInfo {
     /// The memory of each of the board's workers. `None` if its version has only the default limits on sizes.
     #[n(29)]
     pub worker_memory_bytes: Option<u64>,
+    /// Set if the board's version can answer the questions that are stored for an HTTP egress.
+    #[n(30)]
+    pub answers_questions: Option<bool>,
 }
 
 impl PeerInfo {
@@ -389,6 +392,11 @@ impl Table {
         let of_board =
             |board| self.of(board).map_or(unknown_bytes, |row| row.worker_memory_bytes.unwrap_or(0));
         members.all().map(of_board).fold(of_board(self.own), u64::min)
+    }
+
+    /// Whether a member cannot answer stored questions. A member without a row counts as `unknown` says.
+    pub fn has_board_without_questions(&self, members: &Members, unknown: bool) -> bool {
+        members.all().any(|board| self.of(board).map_or(unknown, |row| row.answers_questions.is_none()))
     }
 
     pub fn checkpoints(&self) -> &Checkpoints {

@@ -35,8 +35,9 @@ pub mod wiring;
 // The names that `fogfun` has at its root, so that the examples in this crate read as an application's.
 pub use function::router::{Downstream, Router};
 pub use function::{
-    Context, ErrorContext, Expiration, FunctionError, Handlers, IntoFunction, PersistedAppendingBuffer,
-    PersistedTable, PersistedValue, StatefulFunction, Summary, Tick, Window, WindowError, Windows,
+    Answer, Context, ErrorContext, Expiration, Failed, FunctionError, Handlers, IntoFunction,
+    PersistedAppendingBuffer, PersistedTable, PersistedValue, StatefulFunction, Summary, Tick, Window,
+    WindowError, Windows,
 };
 pub use jiff;
 pub use value::message::{Headers, IngressRecord};

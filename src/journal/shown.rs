@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, ExpiryEntry, FieldChange, SentEntry, windows};
+use fogfun_core::admin::{
+    AdminValue, CallEntry, ChangeEntry, ExpiryEntry, FieldChange, SentEntry, questions, windows,
+};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{Call, EARLIER_VALUES_MAX, Effect, Entry, Outcome, Output};
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
@@ -129,7 +131,9 @@ impl Shown {
 
 fn changed_fields(before: Option<&StateValue>, after: Option<&StateValue>) -> Vec<FieldChange> {
     match before.zip(after) {
-        Some((before, after)) if after.typename != windows::STATE_TYPENAME => {
+        Some((before, after))
+            if ![windows::STATE_TYPENAME, questions::STATE_TYPENAME].contains(&&*after.typename) =>
+        {
             let [before, after] = [before, after].map(|state| text_of(&state.typename, &state.value));
             fields::changed(before.as_bytes(), after.as_bytes())
         }
@@ -196,6 +200,6 @@ pub(super) fn text_of<'a>(typename: &str, bytes: &'a [u8]) -> Cow<'a, str> {
     match Builtin::decode(typename, bytes) {
         Some(Ok(value)) => value.to_string().into(),
         _ if typename == CALL_TYPENAME => call_text(bytes).unwrap_or_default().into(),
-        _ => String::from_utf8_lossy(bytes),
+        _ => questions::text(typename, bytes).map_or_else(|| String::from_utf8_lossy(bytes), Cow::from),
     }
 }

@@ -466,6 +466,23 @@ fn each_broken_rule_of_the_http_egress_is_found_by_a_seed_that_passes_without() 
 }
 
 #[test]
+fn each_question_has_one_true_answer_whatever_fails() {
+    holds(1, Workload::Questions, seeds(40));
+    holds(3, Workload::Questions, seeds(12));
+}
+
+#[test]
+fn a_second_answer_to_a_question_is_found_by_a_seed_that_passes_without() {
+    found_and_passes_without(|seed| Case::planted(seed, Sabotage::DeletesQuestionLate), "\", \"");
+}
+
+#[test]
+fn a_rejected_question_that_the_server_has_taken_is_found_by_a_seed_that_passes_without() {
+    let symptom = "[\"rejected\"], and was taken 1 times";
+    found_and_passes_without(|seed| Case::planted(seed, Sabotage::CallsSilenceRejected), symptom);
+}
+
+#[test]
 fn a_read_without_a_check_is_found() {
     found(Sabotage::TrustsBase);
 }

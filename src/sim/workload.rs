@@ -13,6 +13,7 @@
 //! | admin changes are durable | every acknowledged value is there at the end |
 //! | nothing leaves before its sync | [`watch`](super::watch) compares the wire with the durable log |
 //! | a cancelled timer never fires | a door publishes only the timer that it has set last |
+//! | a question has one answer | each ticket is published once, with what the server has done |
 //! | no duration ends early | a timer's result, or the loss of a state, comes after its time |
 //! | each tick counts once | every tick follows the one before by its period, and none comes early |
 //! | records come before overdue timers | a steady sensor raises no alarm; due times only rise |
@@ -40,6 +41,7 @@ mod http;
 mod kafka;
 mod lamps;
 mod listener;
+mod questions;
 mod readings;
 mod schedules;
 mod sick;
@@ -73,6 +75,8 @@ pub enum Workload {
     Lamps,
     /// Counters whose results leave as HTTP requests and as points.
     Http,
+    /// Questions to a web service, and their answers.
+    Questions,
     /// Readings with QoS 0 in epochs that are cut late, over crashes and takeovers.
     Readings,
     /// Counters, some with a large state, while the limits on sizes go down and up.
@@ -80,7 +84,7 @@ pub enum Workload {
 }
 
 impl Workload {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -93,6 +97,7 @@ impl Workload {
         Self::Listener,
         Self::Lamps,
         Self::Http,
+        Self::Questions,
         Self::Readings,
         Self::Sizes,
     ];
@@ -111,6 +116,7 @@ impl Workload {
             Self::Listener => "listener",
             Self::Lamps => "lamps",
             Self::Http => "http",
+            Self::Questions => "questions",
             Self::Readings => "readings",
             Self::Sizes => "sizes",
         }
@@ -124,7 +130,7 @@ impl Workload {
     pub fn records(self) -> u64 {
         match self {
             Self::Counting => 150,
-            Self::Downtime | Self::Http | Self::Sizes => 60,
+            Self::Downtime | Self::Http | Self::Questions | Self::Sizes => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
             Self::Growth | Self::Damage => 100,
             Self::Lamps | Self::Readings => 3,
@@ -198,6 +204,7 @@ impl Case {
             Sabotage::DefersAwaited | Sabotage::ForgetsLateCut => Workload::Readings,
             Sabotage::Kafka(_) => Workload::Kafka,
             Sabotage::Http(_) => Workload::Http,
+            Sabotage::DeletesQuestionLate | Sabotage::CallsSilenceRejected => Workload::Questions,
             Sabotage::Listener(ListenerMistake::ForgetsRoster | ListenerMistake::KeepsRoster) => {
                 Workload::Lamps
             }
@@ -228,6 +235,7 @@ impl Case {
             Workload::Listener => listener::run(self, recorder),
             Workload::Lamps => lamps::run(self, recorder),
             Workload::Http => http::run(self, recorder),
+            Workload::Questions => questions::run(self, recorder),
             Workload::Readings => readings::run(self, recorder),
             Workload::Sizes => sizes::run(self, recorder),
         }

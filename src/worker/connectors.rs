@@ -39,6 +39,7 @@ mod listings;
 mod moving;
 mod orphans;
 mod outflow;
+mod questions;
 mod records;
 mod stored;
 
@@ -70,6 +71,8 @@ pub(super) struct Connectors {
     moving: Moving,
     /// Whether the module has a listener, on any worker.
     has_listener: bool,
+    /// Whether a member of the cluster may not know questions.
+    has_older_board: bool,
     /// Set if a read of a backlog has moved no record, so that no commit prompts the next read.
     next_read: Option<Instant>,
 }
@@ -140,6 +143,7 @@ impl Connectors {
             listings: Listings::default(),
             moving: Moving::new(find(ConnectorRole::Gateway)),
             has_listener: find(ConnectorRole::Listener).is_some(),
+            has_older_board: false,
             next_read: None,
         }
     }

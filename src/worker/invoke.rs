@@ -463,7 +463,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         true
     }
 
-    /// Makes a message or record a dead letter.
+    /// Makes a message or record a dead letter. A question is rejected instead.
     pub(super) fn dead_letter(
         &mut self,
         now: Instant,
@@ -474,6 +474,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) {
         self.epochs.mark_dirty(now);
         let Reason { kind, text: reason } = reason;
+        if self.reject_question(now, target.key_group(), target, &letter, &reason) {
+            return;
+        }
         let dead =
             DeadLetter { letter, reason, kind: kind.as_str().into(), attempts, at_ms: now.as_millis() };
         self.dead_letters.add(target, &dead, &mut self.storage, &mut self.epochs, &mut self.outputs);

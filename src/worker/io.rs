@@ -76,6 +76,8 @@ pub enum Broadcast {
     SameModule,
     /// The limits of the cluster's smallest member have changed.
     Sizes(SizeLimits),
+    /// Whether a member of the cluster may not know questions. That has changed.
+    OlderBoard(bool),
     /// A program has said whether it has the new name of the module's rename with this index.
     NameChecked(usize, NameCheck),
     /// Stop accepting records and finish the running work by this deadline. Answered by

@@ -175,6 +175,8 @@ struct Batch {
     stop: Option<Stop>,
     /// The records that the reply has skipped. They are counted once it is applied.
     skipped: u32,
+    /// How many of the skipped messages are answers that came too late.
+    late_answers: u32,
     /// Those of the skipped records whose method and reason are known.
     skipped_records: Vec<SkippedRecord>,
 }
@@ -612,6 +614,7 @@ impl Batch {
             reply: None,
             stop: None,
             skipped: 0,
+            late_answers: 0,
             skipped_records: Vec::new(),
         }
     }

@@ -7,6 +7,7 @@
 //! | that no replayed call has sent, such as a record | that message, as the new ingress reads it |
 //! | from a function | the new code's next message from that sender, if there is one |
 //! | from a timer | the new code's *twin*: its timer with that target, token and due time |
+//! | the answer of an egress | that answer, if the new code has asked the same |
 //!
 //! A message that only the new code sends is handled at once, and a timer without a twin when it is due.
 //! So unchanged code gets the recorded messages in the recorded order, however they had raced.
@@ -20,6 +21,7 @@
 //! docs/internals/decisions/0026-journal-and-replay.md has the reasons.
 
 mod past;
+mod questions;
 mod renames;
 mod report;
 mod routes;
@@ -36,6 +38,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
 use self::past::{Past, States, Timer};
+use self::questions::Questions;
 use self::report::is_same_state;
 pub use self::report::{DifferentResult, DifferentState, Listed, Report, Side};
 use self::routes::{Routes, Turn};
@@ -92,6 +95,7 @@ pub struct Replay<'a, B, N> {
     sandbox: Sandbox<B, N>,
     loaded: BTreeSet<Address>,
     routes: Routes,
+    questions: Questions,
     /// The Unix time minus the runtime time of the last entry, in milliseconds.
     offset_ms: i64,
     calls_at_once: u32,
@@ -116,6 +120,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
             sandbox,
             loaded: BTreeSet::new(),
             routes: Routes::default(),
+            questions: Questions::default(),
             offset_ms: 0,
             calls_at_once: 0,
             has_begun: false,
@@ -138,7 +143,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     /// The new code's timers fire until `end_unix_ms`, by the wall clock of the last entry.
     pub fn finish(mut self, end_unix_ms: u64) -> Result<Report, ReplayError> {
         self.handle_before(u64::MAX)?;
-        self.fire_new_timers(end_unix_ms.saturating_sub_signed(self.offset_ms))?;
+        self.pass_time(end_unix_ms.saturating_sub_signed(self.offset_ms))?;
         self.compare_states();
         Ok(self.report)
     }
@@ -157,7 +162,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
         let now_ms = entry.runtime_ms();
         self.offset_ms = entry.unix_ms.wrapping_sub(now_ms).cast_signed();
-        self.fire_new_timers(now_ms)?;
+        self.pass_time(now_ms)?;
         self.has_begun |= entry.unix_ms >= self.start_unix_ms;
         match entry.event {
             Event::Baseline(baseline) => self.on_baseline(now_ms, baseline),
@@ -185,6 +190,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         self.compare_states();
         self.sandbox = Sandbox::new((self.new_worker)());
         self.routes = Routes::default();
+        self.questions = Questions::default();
         if gap.cause != GapCause::Overload {
             self.past = Past::default();
         }
@@ -195,6 +201,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
             self.compare_states_of(address);
             self.sandbox.forget(address);
         }
+        self.questions.forget(address);
         self.past.forget(address);
     }
 
@@ -278,6 +285,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
         self.past.apply(now_ms, call);
         self.routes.add_recorded(call);
+        self.questions.add_recorded(call);
         self.report.compare(Some(call), &new, has_expired_meanwhile);
         self.settle()
     }
@@ -312,7 +320,9 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
             }
         }
         self.report.inputs += 1;
-        self.sandbox.deliver(&call.address, message);
+        if let Some(message) = self.questions.translate(&call.address, message) {
+            self.sandbox.deliver(&call.address, message);
+        }
     }
 
     fn fire_twin(&mut self, timer: &Timer) {
@@ -326,18 +336,35 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
     }
 
+    /// Ends the questions and fires the timers that have no twin and are due by this runtime time.
+    fn pass_time(&mut self, until_ms: u64) -> Result<(), ReplayError> {
+        loop {
+            let step_ms = self.questions.first_due_ms().map_or(until_ms, |due_ms| due_ms.min(until_ms));
+            self.fire_new_timers(step_ms)?;
+            let Some((due_ms, asker, answer)) = self.questions.pop_due(step_ms) else { return Ok(()) };
+            self.advance_to(due_ms);
+            self.sandbox.deliver(&asker, answer);
+            self.run_out_of_turn(None, &asker)?;
+            self.settle()?;
+        }
+    }
+
+    fn advance_to(&mut self, due_ms: u64) {
+        if due_ms > self.sandbox.now_ms() {
+            self.calls_at_once = 0;
+        }
+        let now_ms = due_ms.max(self.sandbox.now_ms());
+        // Both clocks are rounded down, and a timer must not see an earlier time than it was set for.
+        let unix_ms = now_ms.saturating_add_signed(self.offset_ms).saturating_add(1);
+        self.sandbox.set_time(now_ms, unix_ms.saturating_mul(1000));
+    }
+
     /// Fires the timers without a twin that are due by this runtime time.
     fn fire_new_timers(&mut self, until_ms: u64) -> Result<(), ReplayError> {
         while let Some((key, delayed)) =
             self.sandbox.find_timer(until_ms, &|key, new| !self.has_twin(key, new))
         {
-            if key.due_ms() > self.sandbox.now_ms() {
-                self.calls_at_once = 0;
-            }
-            let now_ms = key.due_ms().max(self.sandbox.now_ms());
-            // Both clocks are rounded down, and a timer must not see an earlier time than it was set for.
-            let unix_ms = now_ms.saturating_add_signed(self.offset_ms).saturating_add(1);
-            self.sandbox.set_time(now_ms, unix_ms.saturating_mul(1000));
+            self.advance_to(key.due_ms());
             let target = delayed.target.clone();
             self.load(&target);
             self.sandbox.fire(&key, delayed);
@@ -386,6 +413,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
                     call.outcome = Outcome::GivenUp(reason);
                 }
                 self.routes.add_new(&call);
+                self.questions.add_new(self.sandbox.now_ms(), &call);
                 first.get_or_insert(call);
             }
         }

@@ -1,8 +1,11 @@
 //! The answer of `why`, as lines of text.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, windows};
+use fogfun_core::admin::{
+    AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, questions, windows,
+};
 use fogfun_core::jiff::Timestamp;
+use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_process::clock::wall_ms;
 
 use crate::cli::terminal::{BOLD, Colour, FAINT, RED, YELLOW, fit, paint, wrap};
@@ -97,8 +100,10 @@ impl Screen {
                 ),
             );
         }
-        let cancelled =
-            call.cancelled.iter().filter(|it| self.is_full || !it.starts_with(windows::TOKEN_PREFIX));
+        let is_internal = |token: &str| {
+            token.starts_with(windows::TOKEN_PREFIX) || token.starts_with(questions::TOKEN_PREFIX)
+        };
+        let cancelled = call.cancelled.iter().filter(|token| self.is_full || !is_internal(token));
         lines.extend(cancelled.map(|token| self.line("timer cancelled", token)));
         if call.left_out > 0 {
             lines.push(self.line("and", &format!("{} more", call.left_out)));
@@ -213,7 +218,8 @@ fn sender_of(call: &CallEntry) -> String {
         (Some(schedule), ..) => format!("tick of {schedule}"),
         (_, Some(topic), _) => topic.clone(),
         _ if call.value.typename == windows::MESSAGE_TYPENAME => "its windows".to_owned(),
-        (.., Some(caller)) => caller.clone(),
+        // An egress that answers is shown by its own name.
+        (.., Some(caller)) => caller.trim_start_matches(&format!("{SESSION_TYPE}/")).to_owned(),
         (.., None) => "from outside".to_owned(),
     }
 }

@@ -204,6 +204,26 @@ fn code_is_compared_by_name() {
 }
 
 #[test]
+fn questions_wait_for_an_older_member_and_by_the_last_result_for_an_unheard_one() {
+    let table = |board, answers_questions| {
+        Table::new(Instant::MIN, BoardId(board), 1, PeerInfo { answers_questions, ..PeerInfo::default() })
+    };
+    let mut own = table(1, Some(true));
+    for mut other in [table(2, Some(true)), table(3, None)] {
+        other.handle_opened(BoardId(1));
+        own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
+    }
+    let found = |boards: &[u64]| {
+        let members = Members::of(boards.iter().copied().map(BoardId));
+        [false, true].map(|unknown| own.has_board_without_questions(&members, unknown))
+    };
+    assert_eq!(
+        [found(&[1, 2]), found(&[1, 2, 3]), found(&[1, 2, 4])],
+        [[false; 2], [true; 2], [false, true]]
+    );
+}
+
+#[test]
 fn the_least_memory_is_none_beside_an_older_release_and_assumed_for_an_unheard_member() {
     let table = |board, worker_memory_bytes| {
         Table::new(Instant::MIN, BoardId(board), 1, PeerInfo { worker_memory_bytes, ..PeerInfo::default() })

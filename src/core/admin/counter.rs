@@ -16,6 +16,8 @@ catalogue! {
         RepliesOverHttp = "replies-over-http",
         FieldsLeftOut = "fields-left-out",
         OperationsEnded = "operations-ended",
+        QuestionsFailed = "questions-failed",
+        AnswersLate = "answers-late",
         IntakeClosed = "intake-closed",
         IntakeOpened = "intake-opened",
         EpochFull = "epoch-full",

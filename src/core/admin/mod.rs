@@ -50,6 +50,7 @@ mod listener;
 mod methods;
 mod migration;
 mod platform;
+pub mod questions;
 mod read;
 pub mod reasons;
 mod schedules;

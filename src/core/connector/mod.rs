@@ -104,6 +104,11 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
+    /// Whether the egress [answers](FunctionApi::answer) each question. The worker rejects those for others.
+    fn answers_questions(&self) -> bool {
+        false
+    }
+
     /// The lists under the keys `targets`, in the document's order. The start checks that they are bound.
     fn targets(&self) -> Vec<Served> {
         Vec::new()

@@ -16,6 +16,7 @@ use crate::state::epoch::Epoch;
 use crate::state::key::Key;
 use crate::state::value::Envelope;
 use crate::value::message::{Headers, Message};
+use crate::value::question::RawAnswer;
 use crate::value::{Address, TypeName, TypedValue};
 
 /// A worker, as one of its connectors sees it. All changes belong to the working epoch.
@@ -105,7 +106,8 @@ pub trait KeyApi {
     ) -> Result<(), BaseError>;
 }
 
-/// For an ingress that addresses all ids of a function, or that paces itself by the functions.
+/// For an ingress that addresses all ids of a function or paces itself by the functions, and for an egress
+/// that answers them.
 pub trait FunctionApi {
     /// Asks for a page of addresses. `Ids` answers once the functions have taken most of the messages that
     /// were sent to the page before.
@@ -113,6 +115,12 @@ pub trait FunctionApi {
 
     /// The number of messages that wait for the worker's functions, in memory or on storage.
     fn messages_waiting(&self) -> u64;
+
+    /// Sends a function the answer to its question. The connector deletes the question in the same epoch.
+    fn answer(&mut self, asker: Address, answer: &RawAnswer);
+
+    /// False while the states are on their way to another engine. An `Intake` follows each change.
+    fn takes_answers(&self) -> bool;
 }
 
 /// For connectors that exchange records with each other. They keep no ledger, so they follow the worker's

@@ -26,6 +26,7 @@ use crate::function::{Expiration, FunctionError, StatefulFunction};
 use crate::limits::{DELAY_MS_MAX, SizeLimits, TABLE_KEY_BYTES_MAX, TOKEN_BYTES_MAX, TooLarge};
 use crate::value::message::{EgressRecord, Headers, Message};
 use crate::value::payload::Payload;
+use crate::value::question::Question;
 use crate::value::{Address, TypeName};
 use crate::value::{TypedValue, UnknownFields};
 
@@ -257,6 +258,24 @@ impl<'a> Context<'a> {
         self.account(size_of::<EgressRecord>() + value.heap_bytes())?;
         self.effects.egress.push(EgressRecord { egress: egress.clone(), value });
         Ok(())
+    }
+
+    /// Sends `value` to an HTTP egress with `answers: true`, which repeats its request until `timeout` has
+    /// passed. This address receives exactly one [`Answer`](crate::Answer), which has the `ticket`.
+    ///
+    /// # Errors
+    /// If the ticket is longer than 128 bytes, or the timeout is zero or longer than 100 years; else as
+    /// [`egress`](Self::egress).
+    pub fn ask(
+        &mut self,
+        egress: &TypeName,
+        value: impl Into<TypedValue>,
+        ticket: &str,
+        timeout: Duration,
+    ) -> Result<(), FunctionError> {
+        let timeout_ms = u64::try_from(timeout.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+        let question = Question::new(ticket, timeout_ms, &value.into());
+        self.egress(egress, question.map_err(|error| FunctionError::terminal(error.to_string()))?.to_value())
     }
 
     /// Starts an async operation once the epoch is committed. This address receives exactly one

@@ -10,9 +10,11 @@ use serde::de::DeserializeOwned;
 
 use crate::function::tick::{self, Tick};
 use crate::function::windows::{self, Window, Windows};
-use crate::function::{Context, FunctionError, StatefulFunction};
+use crate::function::{Answer, Context, FunctionError, StatefulFunction};
+use crate::state::key::SESSION_TYPE;
 use crate::value::json::is_plain;
-use crate::value::{TypedValue, Value, ValueError};
+use crate::value::question::ANSWER_TYPENAME;
+use crate::value::{TypeName, TypedValue, Value, ValueError};
 
 type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> + Send + Sync;
 
@@ -48,8 +50,8 @@ type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> +
 /// ```
 ///
 /// # Which handler gets a message
-/// 1. A schedule's tick goes to [`on_tick`](Self::on_tick), and a closed window to
-///    [`on_window`](Self::on_window).
+/// 1. A schedule's tick goes to [`on_tick`](Self::on_tick), a closed window to
+///    [`on_window`](Self::on_window), and the answer of an egress to [`on_answer`](Self::on_answer).
 /// 2. Any other message goes to the handler for its type name, or for a type whose
 ///    [earlier form](crate::json_value#an-earlier-form) has that name.
 /// 3. JSON without a type name, such as a record with `format: json` and no `valueType`, goes to the handler
@@ -65,6 +67,8 @@ pub struct Handlers {
     tick: Option<Arc<Call>>,
     /// By the name of the windows.
     windows: BTreeMap<&'static str, Arc<Call>>,
+    /// By the name of the egress.
+    answers: BTreeMap<String, Arc<Call>>,
     fallback: Option<Arc<Call>>,
 }
 
@@ -147,6 +151,25 @@ impl Handlers {
         self
     }
 
+    /// Adds the handler for the answers to the questions that the function [asks](Context::ask) this egress.
+    /// If an egress has two handlers, its answers fail.
+    #[must_use]
+    pub fn on_answer<T: DeserializeOwned + 'static>(
+        mut self,
+        egress: &TypeName,
+        handler: impl Fn(&mut Context<'_>, Answer<T>) -> Result<(), FunctionError> + Send + Sync + 'static,
+    ) -> Self {
+        let call: Arc<Call> = if self.answers.contains_key(egress.as_str()) {
+            failing(format!("the function has two handlers for the answers of `{egress}`"))
+        } else {
+            Arc::new(move |context, message| {
+                handler(context, Answer::of(message).ok_or("the answer is malformed")?)
+            })
+        };
+        self.answers.insert(egress.as_str().to_owned(), call);
+        self
+    }
+
     /// Sets the handler for the messages that no other handler takes.
     #[must_use]
     pub fn fallback(
@@ -169,6 +192,13 @@ impl Handlers {
             let name = windows::sender_of(message)?;
             let handler = self.windows.get(name.as_str()).map(Arc::as_ref);
             let missing = || format!("no handler takes the windows `{name}`; add `on_window`");
+            return handler.ok_or_else(|| FunctionError::terminal(missing()));
+        }
+        if message.typename == ANSWER_TYPENAME
+            && let Some(egress) = context.caller().filter(|caller| *caller.function_type() == SESSION_TYPE)
+        {
+            let handler = self.answers.get(egress.id()).map(Arc::as_ref).or(self.fallback.as_deref());
+            let missing = || format!("no handler takes the answers of `{}`; add `on_answer`", egress.id());
             return handler.ok_or_else(|| FunctionError::terminal(missing()));
         }
         if let Some(handler) = self.typed.iter().find(|handler| (handler.has_typename)(&message.typename)) {

@@ -15,6 +15,7 @@
 //!
 //! `fogfun::guide` explains it step by step. The API follows StateFun's `sdk-embedded`.
 
+mod answer;
 mod buffer;
 mod context;
 pub mod effects;
@@ -32,6 +33,7 @@ mod tick;
 mod value;
 mod windows;
 
+pub use answer::{Answer, Failed};
 pub use buffer::PersistedAppendingBuffer;
 pub use context::Context;
 #[doc(hidden)]

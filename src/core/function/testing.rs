@@ -17,8 +17,10 @@ use crate::function::{
     windows,
 };
 use crate::state::base::BaseError;
+use crate::state::key::SESSION_TYPE;
 use crate::value::message::Message;
 use crate::value::payload::Payload;
+use crate::value::question::RawAnswer;
 use crate::value::{Address, TypeName, TypedValue, Value, ValueError};
 
 /// One function with the state of all its ids.
@@ -86,6 +88,31 @@ impl<F: StatefulFunction> Harness<F> {
     pub fn tick(&mut self, target: &Address, schedule: &str) -> Result<&Effects, FunctionError> {
         let time = Timestamp::from_millisecond(i64::try_from(self.unix_ms)?)?;
         self.deliver(&tick::message(target.clone(), schedule, &time.to_zoned_datetime(self.zone.clone()))?)
+    }
+
+    /// Invokes the function at `target` with the answer of an egress to the question with this ticket.
+    /// `response` has the status and the body, or is `None` for a timeout. Any status but 2xx rejects the
+    /// question.
+    ///
+    /// # Errors
+    /// If the function fails; state is then unchanged.
+    pub fn answer(
+        &mut self,
+        target: &Address,
+        egress: &TypeName,
+        ticket: &str,
+        response: Option<(u16, &str)>,
+    ) -> Result<&Effects, FunctionError> {
+        let answer = RawAnswer { ticket: ticket.to_owned(), ..RawAnswer::default() };
+        let answer = match response {
+            Some((status @ 200..=299, body)) => answer.with_response(status, body.as_bytes()),
+            Some((status, body)) => answer
+                .rejected(&format!("the server answers {status}"))
+                .with_response(status, body.as_bytes()),
+            None => answer.unknown("the timeout has passed"),
+        };
+        let caller = Some(Address::new(SESSION_TYPE, egress.as_str())?);
+        self.deliver(&Message { target: target.clone(), caller, argument: answer.to_value(), headers: None })
     }
 
     /// Invokes the function at `target` with a message that has no caller and no headers.

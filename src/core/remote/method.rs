@@ -7,25 +7,13 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
-use serde_json::Value;
 use smol_str::SmolStr;
 
 use crate::state::value::Envelope;
+pub use crate::value::call::call_text;
+use crate::value::question::QUESTION_TYPENAME;
 
 pub const CALL_TYPENAME: &str = "fogfun.types/call";
-
-/// Formats a call as `remind(3, loud=true)`.
-pub fn call_text(bytes: &[u8]) -> Option<String> {
-    let call: Value = serde_json::from_slice(bytes).ok()?;
-    let mut arguments = Vec::new();
-    for value in call["args"].as_array().into_iter().flatten() {
-        arguments.push(value.to_string());
-    }
-    for (name, value) in call["kwargs"].as_object().into_iter().flatten() {
-        arguments.push(format!("{name}={value}"));
-    }
-    Some(format!("{}({})", call["method"].as_str()?, arguments.join(", ")))
-}
 
 /// Returns the method of a record. A record from Kafka names none, so its topic stands for the method.
 pub fn of_record(record: &Envelope) -> Option<&str> {
@@ -36,13 +24,21 @@ pub fn of_record(record: &Envelope) -> Option<&str> {
     }
 }
 
-/// Returns the method of a record, a tick, a call or a timer.
+/// Returns the method of a record, a tick, a call, a timer or a question.
 pub fn of_message(message: &Envelope) -> Option<SmolStr> {
     #[derive(Deserialize)]
     struct Call {
         method: String,
     }
 
+    #[derive(Deserialize)]
+    struct Question {
+        call: Call,
+    }
+
+    if message.value.typename == QUESTION_TYPENAME {
+        return serde_json::from_slice(message.value.bytes()).ok().map(|it: Question| it.call.method.into());
+    }
     if message.value.typename == CALL_TYPENAME {
         return serde_json::from_slice(message.value.bytes()).ok().map(|call: Call| call.method.into());
     }

@@ -26,6 +26,8 @@
 mod address;
 mod builtin;
 #[doc(hidden)]
+pub mod call;
+#[doc(hidden)]
 pub mod credentials;
 mod fields;
 #[doc(hidden)]
@@ -39,6 +41,8 @@ pub mod payload;
 pub mod percent;
 #[doc(hidden)]
 pub mod protobuf;
+#[doc(hidden)]
+pub mod question;
 #[doc(hidden)]
 pub mod suggest;
 #[doc(hidden)]

@@ -12,7 +12,8 @@ use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_core::remote::server::Response;
 use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::state::value::{DeadLetter, Envelope, encode_dead_letter, encode_operation};
-use fogfun_core::value::message::{EgressRecord, Message};
+use fogfun_core::value::message::{EgressRecord, Headers, Message};
+use fogfun_core::value::question::QUESTION_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_kafka::config::Role;
 use fogfun_kafka::producer_record;
@@ -58,8 +59,8 @@ impl Answer {
         self.namespaces.as_ref().is_none_or(|known| known.contains(&tag_of(namespace)))
     }
 
-    /// Takes all effects of an invocation of `sender`, except those on its state.
-    pub(super) fn add(&mut self, sender: &Address, effects: &mut Effects) {
+    /// Takes all effects of an invocation of `sender` at this Unix time, except those on its state.
+    pub(super) fn add(&mut self, sender: &Address, wall_ms: u64, effects: &mut Effects) {
         let from_sender =
             |argument| Envelope { caller: Some(sender.clone()), value: argument, headers: None };
         for Message { target, argument, .. } in effects.messages.drain(..) {
@@ -91,7 +92,12 @@ impl Answer {
         }
         for EgressRecord { egress, value } in effects.egress.drain(..) {
             let Ok(target) = Address::new(SESSION_TYPE, egress.as_str()) else { continue };
-            self.egress(sender.id(), &target, from_sender(value));
+            let mut record = from_sender(value);
+            if record.value.typename == QUESTION_TYPENAME {
+                // The timeout counts from here, however long the question waits in Kafka.
+                Headers::stamp(&mut record.headers, wall_ms);
+            }
+            self.egress(sender.id(), &target, record);
         }
     }
 

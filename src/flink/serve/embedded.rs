@@ -21,7 +21,7 @@ pub(super) fn advance(
             Some(Item::Message(message)) => {
                 let invoked = helper.run(functions, &batch.address, &message, &mut state.copy, &|| 0);
                 let Err(error) = invoked.and_then(|_| state.apply(&mut helper.effects)) else {
-                    batch.answer.add(&batch.address, &mut helper.effects);
+                    batch.answer.add(&batch.address, batch.wall_ms, &mut helper.effects);
                     batch.consume(1);
                     continue;
                 };

@@ -330,7 +330,7 @@ impl Remote {
                 if handled > 0 {
                     self.state.apply(&mut effects).map_err(|error| error.to_string())?;
                     function.health.answered(now);
-                    batch.answer.add(&batch.address, &mut effects);
+                    batch.answer.add(&batch.address, batch.wall_ms, &mut effects);
                     batch.consume(handled);
                 }
                 return Ok(stop);

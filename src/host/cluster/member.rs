@@ -29,6 +29,7 @@ use fogfun_process::clock::{monotonic_micros, now, wall_ms};
 use fogfun_process::inbox::Inbox;
 use fogfun_store::StoreStatus;
 pub use names::Names;
+pub use older::OlderBoard;
 pub use sizes::LeastMemory;
 use view::View;
 
@@ -40,6 +41,7 @@ use super::routes::Routes;
 mod admission;
 mod boards;
 mod names;
+mod older;
 pub mod rescue;
 mod sizes;
 mod view;
@@ -97,6 +99,8 @@ pub enum Report {
     Routes(Routes),
     /// The limits of the smallest member. Sent when they change, and before this board leads.
     Sizes(SizeLimits),
+    /// Whether a member may not know questions. Sent when that changes, and before this board leads.
+    OlderBoard(bool),
 }
 
 /// The thread's connections to the rest of the process.
@@ -111,6 +115,7 @@ pub struct Wiring {
     pub set_aside: Vec<PathBuf>,
     pub names: Names,
     pub least_memory: LeastMemory,
+    pub older_board: OlderBoard,
 }
 
 pub struct MemberThread {
@@ -174,6 +179,9 @@ impl MemberThread {
                 if self.update_sizes() {
                     self.emit(Report::Sizes(self.wiring.least_memory.sizes()));
                 }
+                if self.update_older_board() {
+                    self.emit(Report::OlderBoard(self.wiring.older_board.exists()));
+                }
                 let text = self.view().summary();
                 if text != self.summary {
                     self.summary.clone_from(&text);
@@ -204,6 +212,13 @@ impl MemberThread {
         let Some(status) = self.member.membership().status() else { return false };
         let least = &mut self.wiring.least_memory;
         least.replace(self.member.table().least_memory_bytes(&status.members, least.bytes()))
+    }
+
+    /// Returns whether the result has changed.
+    fn update_older_board(&mut self) -> bool {
+        let Some(status) = self.member.membership().status() else { return false };
+        let older = &mut self.wiring.older_board;
+        older.replace(self.member.table().has_board_without_questions(&status.members, older.exists()))
     }
 
     fn remember_names(&mut self) {
@@ -313,6 +328,8 @@ impl MemberThread {
                     self.summarise_soon();
                     self.update_sizes();
                     self.emit(Report::Sizes(self.wiring.least_memory.sizes()));
+                    self.update_older_board();
+                    self.emit(Report::OlderBoard(self.wiring.older_board.exists()));
                     self.emit(Report::Compute(ComputeInput::Lead { term: handoff.term }));
                     self.emit(Report::Member(output));
                 }

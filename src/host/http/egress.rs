@@ -23,9 +23,11 @@ use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_core::value::question::BODY_BYTES_MAX;
 use fogfun_http::client::{Failure, redirect};
 use fogfun_http::egress::{
-    Answered, BodyFormat, Cause, EgressConfig, Filled, Mask, OWN_HEADERS, Outcome, REQUESTS_MAX, Request,
+    Answered, BodyFormat, Cause, EgressConfig, Filled, Mask, OWN_HEADERS, Outcome, REQUESTS_MAX, Reply,
+    Request,
 };
 use fogfun_module::Specification;
 use fogfun_process::clock::wall_ms;
@@ -34,7 +36,7 @@ use fogfun_storage::files::read_small;
 use hyper::{Method, Response};
 use smol::LocalExecutor;
 
-use super::client::{HttpClient, Route};
+use super::client::{HttpClient, Route, WholeBody};
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::{dial, tls};
 use crate::event::Event;
@@ -65,7 +67,7 @@ fn probe(config: &Arc<EgressConfig>) -> Outcome {
     let egress = Egress::new(Arc::clone(config), &executor, &Arc::new(Inbox::default()));
     smol::block_on(executor.run(async {
         if config.format == BodyFormat::Influx {
-            return egress.perform(&Request::of_points(0, Bytes::new())).await;
+            return egress.perform(&Request::of_points(0, Bytes::new())).await.0;
         }
         let is_tls = config.url.is_tls();
         let tls = async { if is_tls { Ok(Some(Arc::new(tls::read(&config.tls).await?))) } else { Ok(None) } };
@@ -101,8 +103,8 @@ impl ConnectorDriver for Egresses {
         let egress = Rc::clone(egress);
         let inbox = Arc::clone(&self.inbox);
         let task = async move {
-            let outcome = egress.perform(&request).await;
-            let parcel = Parcel::new(Answered { number: request.number, outcome });
+            let (outcome, reply) = egress.perform(&request).await;
+            let parcel = Parcel::new(Answered { number: request.number, outcome, reply });
             inbox.push(Event::Parcel { connector, group: egress.group, parcel });
         };
         self.executor.spawn(task).detach();
@@ -119,7 +121,7 @@ struct Egress {
     secrets_due: Cell<Instant>,
     /// Whether each request is printed, for `fogfun dev`.
     is_shown: bool,
-    /// Whether each request is only printed, and counts as taken.
+    /// Whether each request is only printed. A result then counts as taken, and a question is rejected.
     is_dry: bool,
 }
 
@@ -135,6 +137,7 @@ impl Egress {
         executor: &Rc<LocalExecutor<'static>>,
         inbox: &Arc<Inbox<Event>>,
     ) -> Self {
+        let needs_body = config.answers || config.meaning.field.is_some();
         let transport = Transport {
             call: config.timeout,
             connect: config.timeout.min(CONNECT_TIME_MAX),
@@ -142,7 +145,7 @@ impl Egress {
             write: None,
             pool_size: u16::try_from(REQUESTS_MAX).unwrap_or(u16::MAX),
             pool_ttl: IDLE_TIME_MAX,
-            payload_bytes_max: if config.meaning.field.is_some() { JSON_BYTES_MAX } else { ANSWER_BYTES_MAX },
+            payload_bytes_max: if needs_body { JSON_BYTES_MAX } else { ANSWER_BYTES_MAX },
             redirects_max: 0,
             tls: config.tls.clone(),
             headers: Vec::new(),
@@ -161,23 +164,35 @@ impl Egress {
         }
     }
 
-    async fn perform(&self, request: &Request) -> Outcome {
+    async fn perform(&self, request: &Request) -> (Outcome, Option<Reply>) {
         let secrets = match self.secrets().await {
             Ok(secrets) => secrets,
-            Err(text) => return Outcome::failed(Cause::Denied, text),
+            Err(text) => return (Outcome::failed(Cause::Denied, text), None),
         };
         let filled = match request.fill(&self.config, &secrets.files) {
             Ok(filled) => filled,
-            Err(error) => return Outcome::failed(Cause::Unfit, error.to_string()),
+            Err(error) => return (Outcome::failed(Cause::Unfit, error.to_string()), None),
         };
         if self.is_dry {
             self.show(request, &filled.url, "not sent", &secrets.mask);
-            return Outcome::Taken;
+            if request.is_question {
+                return (Outcome::failed(Cause::Unfit, "a dry run sends no request".to_owned()), None);
+            }
+            return (Outcome::Taken, None);
         }
-        let answer = self.follow(&filled).await;
+        let answer = self.follow(request, &filled).await;
         let outcome = match &answer {
+            Ok(response) if request.is_question && is_cut_short(response) => {
+                Outcome::failed(Cause::Unanswered, "the body of the answer is incomplete".to_owned())
+            }
             Ok(response) => Outcome::of_response(response, &self.config.meaning, &secrets.mask, wall_ms()),
             Err(failure) => Outcome::of_failure(failure, &secrets.mask),
+        };
+        let reply = match &answer {
+            Ok(response) if request.is_question => {
+                Some(Reply { status: response.status().as_u16(), body: response.body().clone() })
+            }
+            _ => None,
         };
         if self.is_shown {
             let status = answer.map_or("no answer".to_owned(), |response| response.status().to_string());
@@ -191,13 +206,14 @@ impl Egress {
         if matches!(&outcome, Outcome::Failed(it) if !it.cause.is_refusal() && it.cause != Cause::SeeOther) {
             self.client.close_idle();
         }
-        outcome
+        (outcome, reply)
     }
 
-    async fn follow(&self, filled: &Filled) -> Result<Response<Bytes>, Failure> {
+    async fn follow(&self, request: &Request, filled: &Filled) -> Result<Response<Bytes>, Failure> {
         let deadline = Instant::now() + self.config.timeout;
         let meaning = &self.config.meaning;
-        let body_time_max = if meaning.field.is_some() { self.config.timeout } else { BODY_TIME_MAX };
+        let needs_body = request.is_question || meaning.field.is_some();
+        let body_time_max = if needs_body { self.config.timeout } else { BODY_TIME_MAX };
         let send = async |url: &Url| {
             let request =
                 || filled.to(url).map_err(|error| Failure::new(CallFailure::Malformed, error.to_string()));
@@ -242,6 +258,13 @@ impl Egress {
     }
 }
 
+/// Whether a repeat may bring the rest of a success. It would not help if the body is too long.
+fn is_cut_short(response: &Response<Bytes>) -> bool {
+    response.status().is_success()
+        && response.extensions().get::<WholeBody>().is_none()
+        && response.body().len() <= BODY_BYTES_MAX
+}
+
 /// Escapes the bytes of a raw body, so that the framing of a typed value shows.
 fn shown_body(method: &Method, request: &Request) -> String {
     match request.format {
@@ -266,8 +289,10 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// Of a longer answer only this much is read, and its connection is closed.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
-/// The longest answer if `delivered` names a field. Chosen: a service may echo the whole result.
+/// The longest answer with `answers`, or if `delivered` names a field. Chosen: a service may echo the whole
+/// result.
 const JSON_BYTES_MAX: usize = 256 * 1024;
+const _: () = assert!(JSON_BYTES_MAX > BODY_BYTES_MAX);
 /// How long a request waits for a body that only explains the status.
 const BODY_TIME_MAX: Duration = Duration::from_secs(2);
 const REDIRECTS_MAX: usize = 5;
@@ -282,7 +307,7 @@ mod tests {
     fn dev_shows_the_bytes_that_the_server_gets() {
         let shown = |method, format, body: &'static str| {
             let format = BodyFormat::Single(format);
-            shown_body(&method, &Request { number: 0, caller: None, key: None, format, body: body.into() })
+            shown_body(&method, &Request { format, ..Request::of_points(0, body.into()) })
         };
         assert_eq!(shown(Method::POST, Format::Raw, "\n\x08on & off"), r"\n\x08on & off");
         assert_eq!(shown(Method::POST, Format::Text, "Küche"), "Küche");

@@ -49,7 +49,7 @@ use super::threads::{self, StoreJob, StorePath};
 use super::{closing, readiness};
 use crate::cluster::copy::{self, Copier};
 use crate::cluster::key::ClusterKey;
-use crate::cluster::member::{LeastMemory, MemberInbox, MemberThread, Names, Order, Wiring};
+use crate::cluster::member::{LeastMemory, MemberInbox, MemberThread, Names, OlderBoard, Order, Wiring};
 use crate::cluster::{outside, replace};
 use crate::connections::listener::Ports;
 use crate::connections::listener::relay::Relay;
@@ -150,6 +150,7 @@ struct Lead {
     handoff: Handoff,
     suspects: Vec<Suspect>,
     sizes: SizeLimits,
+    has_older_board: bool,
     is_takeover: bool,
 }
 
@@ -261,6 +262,7 @@ impl Board {
             set_aside: outside::set_aside(&self.data),
             names: Names::read(&self.data),
             least_memory: LeastMemory::read(&self.data),
+            older_board: OlderBoard::read(&self.data),
         };
         let member = MemberThread::new(Member::new(now(), standing.found, settings), standing.links, wiring);
         let body = move || {
@@ -305,6 +307,7 @@ impl Board {
                 repaired_ms: Some(repairs.at_ms),
                 has_migrations: Some(true),
                 renames_windows: Some(true),
+                answers_questions: Some(true),
                 worker_memory_bytes: Some(self.worker_memory_bytes),
                 twin_of: standing.is_twin.then_some(BoardId(recovered.identity)),
                 listener_port: Some(listener.map_or(0, |listener| listener.port)),
@@ -368,6 +371,7 @@ impl Board {
             clock: lead.handoff.runtime.read(now()).map(Clock::start),
             suspects: lead.suspects,
             sizes: lead.sizes,
+            has_older_board: lead.has_older_board,
             is_takeover: lead.is_takeover,
         };
 

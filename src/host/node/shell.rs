@@ -117,6 +117,8 @@ pub struct FollowerHandover {
     pub suspects: Vec<Suspect>,
     /// The limits of the smallest member.
     pub sizes: SizeLimits,
+    /// Whether a member may not know questions.
+    pub has_older_board: bool,
     /// Whether another board was active a moment ago.
     pub is_takeover: bool,
     /// The cluster's runtime time; `None` after a start of all boards.

@@ -347,6 +347,7 @@ impl Services {
         let mut suspects = notes.suspects();
         suspects.extend(member.iter().flat_map(|joined| &joined.suspects));
         let sizes = member.as_ref().map_or(board.sizes(), |joined| joined.sizes);
+        let has_older_board = member.as_ref().is_some_and(|joined| joined.has_older_board);
         let config = ShellConfig {
             connector_workers,
             sizes: board.sizes(),
@@ -389,6 +390,7 @@ impl Services {
             let build = move |now| {
                 let mut worker = seed.build(now, base, notes).map_err(|error| cannot_start(&error))?;
                 worker.start_journal();
+                worker.set_has_older_board(has_older_board);
                 Ok(worker)
             };
             (index, build)

@@ -23,6 +23,8 @@ pub struct EgressConfig {
     /// The names of the headers as the module writes them.
     pub header_names: Vec<String>,
     pub meaning: Meaning,
+    /// Whether functions may ask this egress.
+    pub answers: bool,
     /// The age at which a waiting result becomes a dead letter.
     pub give_up_after: Option<Duration>,
     /// The least time between the starts of two requests; zero without `rate`.

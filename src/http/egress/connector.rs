@@ -21,6 +21,7 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Direction, HTTP_OUTBOX, Key};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
+use fogfun_core::value::question::QUESTION_TYPENAME;
 
 use super::batches::Batches;
 use super::config::{BodyFormat, EgressConfig};
@@ -28,6 +29,7 @@ use super::expiry::Expiry;
 use super::lanes::{Circumstances, Disposition, Lanes, Numbered, Removed};
 use super::outcome::{Answered, Cause, Failure, Outcome};
 use super::point_times::PointTimes;
+use super::questions::{End, Questions};
 use super::record::{Record, Sender};
 use super::request::Request;
 use super::search::Search;
@@ -47,8 +49,10 @@ pub(super) struct Egress {
     lanes: Lanes,
     batches: Batches,
     search: Search,
-    /// `None` without `giveUpAfter`.
-    expiry: Option<Expiry>,
+    expiry: Expiry,
+    questions: Questions,
+    /// Set while the functions take no answers. The egress then neither starts nor ends a request.
+    is_paused: bool,
     /// The [salt](Stamp::salt) of new results.
     salt: u64,
     times: PointTimes,
@@ -70,7 +74,7 @@ struct Stop {
 impl Egress {
     pub(super) fn new(now: Instant, config: Arc<EgressConfig>, opening: Opening<'_>) -> Self {
         let mut lanes = Lanes::new(ticks(config.spacing));
-        let mut expiry = config.give_up_after.map(|age| Expiry::new(now, ticks(age)));
+        let mut expiry = Expiry::new(now, config.give_up_after.map(ticks));
         let mut tally = Tally::default();
         let mut next = 0;
         let mut times = None;
@@ -85,9 +89,7 @@ impl Egress {
                         continue;
                     };
                     tally.add(&record);
-                    if let Some(expiry) = &mut expiry {
-                        expiry.watch(record.sent);
-                    }
+                    expiry.watch(record.age());
                     lanes.push(number, Box::new(record));
                 }
                 Some(Key::Outbox { .. }) => of_other_kind += 1,
@@ -106,6 +108,8 @@ impl Egress {
             batches: Batches::NEW,
             search: Search::NEW,
             expiry,
+            questions: Questions::new(next),
+            is_paused: false,
             salt: opening.seed,
             times: PointTimes::new(now, times.as_deref()),
             now,
@@ -118,18 +122,14 @@ impl Egress {
     fn on_committed(&mut self, epoch: Epoch) {
         while self.outbox.pop_committed(epoch).is_some() {
             while let Some((number, record)) = self.outbox.take_durable() {
-                if let Some(expiry) = &mut self.expiry {
-                    expiry.watch(record.sent);
-                }
+                self.expiry.watch(record.age());
                 self.lanes.push(number, record);
             }
         }
     }
 
-    fn on_answer(&mut self, Answered { number, outcome }: Answered, worker: &mut dyn WorkerApi) {
-        if let Some(expiry) = &mut self.expiry {
-            expiry.on_request_ended(self.now);
-        }
+    fn on_answer(&mut self, Answered { number, outcome, reply }: Answered, worker: &mut dyn WorkerApi) {
+        self.expiry.on_request_ended(self.now);
         // The operator may have set the record aside meanwhile.
         let Some(sender) = self.lanes.sender_of(number) else { return };
         let disposition = match (sender, outcome) {
@@ -150,32 +150,41 @@ impl Egress {
         if let Disposition::Wait(failure) | Disposition::Defer(failure) = &disposition {
             worker.event(AlarmKind::HttpRetry, &failure.text);
             self.tally.on_failure(sender);
+            let (first, record) = &self.lanes.records_of(sender)[0];
+            if record.is_question() {
+                self.questions.on_failure(*first, failure);
+            }
         }
         let finished = self.lanes.end(self.now, number, &disposition);
         match disposition {
-            Disposition::Dead(_, Failure { cause: Cause::Unfit, text, .. }) => {
-                self.dead_letter(finished, DeadLetterKind::NotPublishable, &text, worker);
-            }
             Disposition::Dead(_, failure) => {
-                self.dead_letter(finished, DeadLetterKind::Refused, &failure.text, worker)
+                let is_unfit = failure.cause == Cause::Unfit;
+                let kind = if is_unfit { DeadLetterKind::NotPublishable } else { DeadLetterKind::Refused };
+                self.delete(&finished, End::Refused(&failure, reply.as_ref()));
+                self.dead_letter(finished, kind, &failure.text, worker);
             }
             Disposition::Taken(_) => {
                 self.search.on_taken();
-                self.delete(&finished);
+                self.delete(&finished, End::Taken(reply.as_ref()));
             }
             _ => {}
         }
     }
 
-    fn delete(&mut self, records: &[Numbered]) {
+    /// Deletes records that have left their lanes, and answers the questions among them.
+    fn delete(&mut self, records: &[Numbered], end: End<'_>) {
         for (number, record) in records {
-            self.outbox.delete([(HTTP_OUTBOX, *number)]);
+            let is_stored = !record.is_question() || self.questions.finish(*number, record, end);
+            if is_stored {
+                self.outbox.delete([(HTTP_OUTBOX, *number)]);
+            }
             self.tally.finish(record);
             self.search.forget(*number);
             self.is_full = false;
         }
     }
 
+    /// Makes dead letters of deleted records, unless they are questions.
     fn dead_letter(
         &mut self,
         records: Vec<Numbered>,
@@ -183,45 +192,53 @@ impl Egress {
         text: &str,
         worker: &mut dyn WorkerApi,
     ) {
-        self.delete(&records);
         for (_, record) in records {
-            worker.dead_letter(record.into_letter(), Reason::new(kind, text));
+            if !record.is_question() {
+                worker.dead_letter(record.into_letter(), Reason::new(kind, text));
+            }
             self.undelivered += 1;
         }
     }
 
-    /// Makes dead letters of records that no answer has finished.
+    /// Ends records that no answer of the server has finished. `what` says what has happened to one.
     fn give_up(
         &mut self,
         removed: Vec<Removed>,
         kind: DeadLetterKind,
-        what: &str,
+        what: fn(&Record) -> &'static str,
         worker: &mut dyn WorkerApi,
     ) {
         for Removed { sender, records, failure } in removed {
-            let text =
-                failure.map_or_else(|| what.to_owned(), |failure| format!("{what}, because {failure}"));
-            self.dead_letter(records, kind, &text, worker);
+            for record in records {
+                let text = with_failure(what(&record.1), failure.as_ref());
+                self.delete(std::slice::from_ref(&record), End::GivenUp(&text));
+                self.dead_letter(vec![record], kind, &text, worker);
+            }
             // The sender's next result may fail too, so it gets no more memory for these.
             self.tally.on_failure(&sender);
         }
     }
 
     fn expire(&mut self, worker: &mut dyn WorkerApi) {
-        let Some(expiry) = &mut self.expiry else { return };
-        if !expiry.begin_sweep(self.now) {
+        if !self.expiry.begin_sweep(self.now) {
             return;
         }
-        let in_flight: Vec<_> = self.lanes.in_flight().cloned().collect();
-        let expired = self.lanes.remove(&mut |sender, (_, record)| {
-            let has_expired = expiry.sweep(self.now, record.sent);
-            if has_expired && in_flight.contains(sender) {
-                expiry.spare();
+        let with_last_failure = |sender: &Sender| (sender.clone(), self.lanes.last_failure(sender).cloned());
+        let in_flight: Vec<_> = self.lanes.in_flight().map(with_last_failure).collect();
+        let removed = self.lanes.remove(&mut |sender, (number, record)| {
+            let has_ended = self.questions.has_ended(*number);
+            if !has_ended && !self.expiry.sweep(self.now, record.age()) {
                 return false;
             }
-            has_expired
+            let Some((_, failure)) = in_flight.iter().find(|(busy, _)| busy == sender) else { return true };
+            self.expiry.spare();
+            if record.is_question() && !has_ended {
+                self.questions.end_early(*number, record, &with_failure(expired(record), failure.as_ref()));
+                self.outbox.delete([(HTTP_OUTBOX, *number)]);
+            }
+            false
         });
-        self.give_up(expired, DeadLetterKind::Expired, "it has waited for longer than `giveUpAfter`", worker);
+        self.give_up(removed, DeadLetterKind::Expired, expired, worker);
     }
 
     fn start_requests(&mut self, worker: &mut dyn WorkerApi) {
@@ -236,11 +253,13 @@ impl Egress {
     }
 
     fn held_until(&self) -> Instant {
-        self.expiry.as_ref().map_or(Instant::MIN, Expiry::held_until)
+        self.expiry.held_until()
     }
 
     fn may_start(&self) -> bool {
-        self.now >= self.held_until() && self.stop.is_none_or(|stop| self.now < stop.last_start)
+        !self.is_paused
+            && self.now >= self.held_until()
+            && self.stop.is_none_or(|stop| self.now < stop.last_start)
     }
 
     /// The failure that has lasted longest, of those that need the operator and of the others.
@@ -276,9 +295,7 @@ impl Connector for Egress {
             ConnectorInput::Committed { epoch } => self.on_committed(epoch),
             ConnectorInput::Notice(Notice::Clock(clock)) => {
                 self.times.handle_clock(clock);
-                if let Some(expiry) = &mut self.expiry {
-                    expiry.handle_clock(clock);
-                }
+                self.expiry.handle_clock(clock);
             }
             ConnectorInput::Stop { deadline } => {
                 let last_start = now + deadline.saturating_duration_since(now) / 4;
@@ -289,25 +306,30 @@ impl Connector for Egress {
     }
 
     fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn WorkerApi) {
-        let Some(Answered { number, outcome }) = parcel.get() else {
+        let Some(Answered { number, outcome, reply }) = parcel.get() else {
             unreachable!("the shell sends only this")
         };
-        self.answers.push(Answered { number: *number, outcome: outcome.clone() });
+        self.answers.push(Answered { number: *number, outcome: outcome.clone(), reply: reply.clone() });
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
         let stop = self.stop.into_iter().flat_map(|stop| [stop.last_start, stop.deadline]);
         let lanes = if self.may_start() { self.lanes.poll_timeout() } else { None };
-        let expiry = self.expiry.as_ref().and_then(Expiry::poll_timeout);
+        let expiry = if self.is_paused { None } else { self.expiry.poll_timeout() };
         stop.chain([self.held_until()]).filter(|at| self.now < *at).chain(lanes).chain(expiry).min()
     }
 
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         self.now = now;
+        self.is_paused = self.config.answers && !worker.functions().takes_answers();
+        if self.is_paused {
+            return;
+        }
         while let Some(answer) = self.answers.pop() {
             self.on_answer(answer, worker);
         }
         self.expire(worker);
+        self.questions.flush(worker);
         if self.may_start() {
             self.start_requests(worker);
         }
@@ -315,7 +337,12 @@ impl Connector for Egress {
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
         let salt = (self.config.format != BodyFormat::Influx).then_some(self.salt);
-        Stamp { salt, sent: self.expiry.as_ref().map(|expiry| expiry.sent_at(now)) }.write(envelope);
+        let sent = if envelope.value.typename == QUESTION_TYPENAME {
+            Some(self.expiry.asked_at(now, envelope.time_ms()))
+        } else {
+            self.config.give_up_after.map(|_| self.expiry.sent_at(now))
+        };
+        Stamp { salt, sent }.write(envelope);
     }
 
     fn handle_outgoing(
@@ -330,6 +357,10 @@ impl Connector for Egress {
         let stamp = Stamp::read(envelope);
         let mut record = Record::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
         record.sent = stamp.sent;
+        // A message that crosses a cut between workers is stored without a stamp.
+        if record.is_question() && record.sent.is_none() {
+            record.sent = Some(self.expiry.asked_at(now, envelope.time_ms()));
+        }
         self.is_full = !has_room;
         if !has_room {
             let new_time_ms = if envelope.time_ms().is_none() { record.time_ms } else { None };
@@ -382,17 +413,15 @@ impl Connector for Egress {
         let failing =
             records.iter().find(|(number, _)| self.search.has_failed_alone(*number)).unwrap_or(&records[0]).0;
         let removed = self.lanes.remove(&mut |_, (number, _)| *number == failing);
-        self.give_up(removed, DeadLetterKind::Refused, "the operator has set it aside", worker);
-        if let Some(expiry) = &mut self.expiry {
-            expiry.on_request_ended(self.now);
-        }
+        self.give_up(removed, DeadLetterKind::Refused, |_| "the operator has set it aside", worker);
+        self.expiry.on_request_ended(self.now);
         true
     }
 
     fn drop_unsent(&mut self, _: Instant) -> u64 {
         let mut count = 0;
         for Removed { records, .. } in self.lanes.remove(&mut |_, _| true) {
-            self.delete(&records);
+            self.delete(&records, End::GivenUp("the operator has dropped it"));
             count += records.len() as u64;
         }
         self.undelivered += count;
@@ -419,6 +448,19 @@ impl Connector for Egress {
         status.problems.extend(self.stranded.clone());
         Some(status)
     }
+}
+
+/// Says what has happened to a record that is too old.
+fn expired(record: &Record) -> &'static str {
+    if record.is_question() {
+        "the timeout has passed"
+    } else {
+        "it has waited for longer than `giveUpAfter`"
+    }
+}
+
+fn with_failure(what: &str, failure: Option<&String>) -> String {
+    failure.map_or_else(|| what.to_owned(), |failure| format!("{what}, because {failure}"))
 }
 
 /// The key of the [`PointTimes`].

@@ -1,4 +1,4 @@
-//! The ages of results, for `giveUpAfter`.
+//! The ages of results, for `giveUpAfter` and for the timeouts of questions.
 //!
 //! Runtime time never jumps, but misses a downtime if the board starts without a clock. The wall clock knows
 //! that downtime once it is trusted. So a result expires as soon as either says so, and results from before
@@ -8,10 +8,13 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::{ClockSource, WallClock};
 
 pub(super) struct Expiry {
-    age_max_ms: u64,
+    /// `None` without `giveUpAfter`.
+    age_max_ms: Option<u64>,
     start: Instant,
     /// The last trusted reading.
     clock: Option<WallClock>,
+    /// Whether the last reading was only a guess.
+    is_guessed: bool,
     /// Whether a result from before the start may be older than runtime time says.
     needs_clock: bool,
     /// No result expires earlier, apart from those in flight.
@@ -28,16 +31,36 @@ pub(super) struct SentAt {
     pub(super) unix_ms: Option<u64>,
 }
 
+/// What decides when a record expires.
+#[derive(Clone, Copy)]
+pub(super) struct Age {
+    pub(super) sent: Option<SentAt>,
+    /// Only a question has this.
+    pub(super) timeout_ms: Option<u64>,
+}
+
 impl Expiry {
-    pub(super) fn new(start: Instant, age_max: Duration) -> Self {
-        let age_max_ms = age_max.as_millis();
-        Self { age_max_ms, start, clock: None, needs_clock: false, due: Instant::MAX, has_spared: false }
+    pub(super) fn new(start: Instant, age_max: Option<Duration>) -> Self {
+        let age_max_ms = age_max.map(|age| age.as_millis());
+        Self {
+            age_max_ms,
+            start,
+            clock: None,
+            is_guessed: false,
+            needs_clock: false,
+            due: Instant::MAX,
+            has_spared: false,
+        }
     }
 
     pub(super) fn handle_clock(&mut self, clock: WallClock) {
-        if clock.source != ClockSource::Guess {
-            self.clock = Some(clock);
-            self.needs_clock = false;
+        self.is_guessed = clock.source == ClockSource::Guess;
+        if self.is_guessed {
+            return;
+        }
+        self.clock = Some(clock);
+        self.needs_clock = false;
+        if self.due < Instant::MAX {
             self.due = self.due.min(clock.at);
         }
     }
@@ -47,10 +70,18 @@ impl Expiry {
         SentAt { runtime_ms: now.as_millis(), unix_ms }
     }
 
+    /// Dates a question that may have been on its way since `asked_unix_ms`, in a channel or in Kafka.
+    pub(super) fn asked_at(&self, now: Instant, asked_unix_ms: Option<u64>) -> SentAt {
+        let sent = self.sent_at(now);
+        let asked_unix_ms = if self.is_guessed { None } else { asked_unix_ms };
+        SentAt { unix_ms: sent.unix_ms.into_iter().chain(asked_unix_ms).min(), ..sent }
+    }
+
     /// Notes a result that waits.
-    pub(super) fn watch(&mut self, sent: Option<SentAt>) {
-        self.due = self.due.min(self.deadline(sent));
-        self.needs_clock |= self.clock.is_none() && sent.is_some_and(|sent| sent.unix_ms.is_some());
+    pub(super) fn watch(&mut self, age: Age) {
+        let Some(deadline) = self.deadline(age) else { return };
+        self.due = self.due.min(deadline);
+        self.needs_clock |= self.clock.is_none() && age.sent.is_some_and(|sent| sent.unix_ms.is_some());
     }
 
     /// No request may start before this time.
@@ -73,10 +104,10 @@ impl Expiry {
     }
 
     /// Returns whether a result has expired, and watches it otherwise.
-    pub(super) fn sweep(&mut self, now: Instant, sent: Option<SentAt>) -> bool {
-        let has_expired = now >= self.deadline(sent);
+    pub(super) fn sweep(&mut self, now: Instant, age: Age) -> bool {
+        let has_expired = self.deadline(age).is_some_and(|deadline| now >= deadline);
         if !has_expired {
-            self.watch(sent);
+            self.watch(age);
         }
         has_expired
     }
@@ -93,14 +124,14 @@ impl Expiry {
     }
 
     /// A result that was stored without `giveUpAfter` has no time, and ages from the start.
-    fn deadline(&self, sent: Option<SentAt>) -> Instant {
-        let mut deadline_ms = sent.map_or(self.start.as_millis(), |it| it.runtime_ms) + self.age_max_ms;
+    fn deadline(&self, Age { sent, timeout_ms }: Age) -> Option<Instant> {
+        let age_max_ms = self.age_max_ms.into_iter().chain(timeout_ms).min()?;
+        let mut deadline_ms = sent.map_or(self.start.as_millis(), |it| it.runtime_ms) + age_max_ms;
         if let Some((clock, unix_ms)) = self.clock.zip(sent.and_then(|sent| sent.unix_ms)) {
-            let by_clock_ms =
-                (clock.at.as_millis() + unix_ms + self.age_max_ms).saturating_sub(clock.unix_ms);
+            let by_clock_ms = (clock.at.as_millis() + unix_ms + age_max_ms).saturating_sub(clock.unix_ms);
             deadline_ms = deadline_ms.min(by_clock_ms);
         }
-        Instant::from_millis(deadline_ms)
+        Some(Instant::from_millis(deadline_ms))
     }
 }
 

@@ -221,7 +221,11 @@ impl Lanes {
         let attempt = &self.in_flight[&request];
         let lane = &self.lanes[&attempt.sender];
         let streak = lane.streak.as_deref();
+        let is_question = lane.records[0].1.is_question();
         let is_final = match failure.cause {
+            // Results are held so that they do not become dead letters. An asker can be told instead.
+            Cause::Refused if is_question => true,
+            _ if is_question && matches!(failure.status, Some(402 | 404 | 410)) => true,
             Cause::Refused if self.refused >= REFUSALS_MAX => return Disposition::after_refusals(failure),
             Cause::Refused | Cause::Listed | Cause::Unfit => true,
             Cause::Missing => {
@@ -384,6 +388,11 @@ impl Lanes {
 
     pub(super) fn records_of(&self, sender: &Sender) -> &VecDeque<Numbered> {
         &self.lanes[sender].records
+    }
+
+    /// What has last kept a sender's records from leaving.
+    pub(super) fn last_failure(&self, sender: &Sender) -> Option<&String> {
+        self.unreachable.as_ref().or(self.lanes[sender].streak.as_ref().map(|it| &it.last.text))
     }
 
     pub(super) fn unreachable(&self) -> Option<&String> {

@@ -13,14 +13,15 @@
 //! | `batches`, `influx`, `point_times` | the lines of `format: influx`, their times, and their requests |
 //! | `search` | which point of a failed batch is bad |
 //! | `stamp`, `expiry` | what makes a key unique, and when a result is too old |
+//! | `questions` | which answer a function gets for a record that is a question |
 //! | `request`, `template` | the URL and the headers of a request |
 //! | `outcome`, `meaning`, `mask` | what an answer means, and which of its words may be shown |
 //!
 //! Invariants:
 //! - A request carries only committed records, and a sender has at most one request in flight.
 //! - The key and the body of a request depend only on the stored record.
-//! - A record is deleted only when the server has taken it, in the frame that stores its dead letter, or
-//!   by `messages drop`.
+//! - A record is deleted only when the server has taken it, in the frame that stores its dead letter or its
+//!   answer, or by `messages drop`.
 //! - The connector never sees a secret from a file, and the texts that it gets from the shell are masked.
 //!
 //! docs/internals/protocols/http-egress.md has the crash schedules.
@@ -36,6 +37,7 @@ mod meaning;
 mod outcome;
 mod pace;
 mod point_times;
+mod questions;
 mod record;
 mod request;
 mod search;
@@ -58,7 +60,7 @@ pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
 pub use self::lanes::REQUESTS_MAX;
 pub use self::mask::{Mask, secrets_in};
 pub use self::meaning::{Field, Meaning, Statuses};
-pub use self::outcome::{Answered, Cause, Outcome};
+pub use self::outcome::{Answered, Cause, Outcome, Reply};
 pub use self::request::{Filled, OWN_HEADERS, Request, UnfitRecord};
 pub use self::template::{DotSegment, FillError, Template, TemplateError, UrlTemplate};
 
@@ -84,7 +86,11 @@ impl ConnectorConfig for EgressConfig {
     }
 
     fn follows_clock(&self) -> bool {
-        self.format == BodyFormat::Influx || self.give_up_after.is_some()
+        self.format == BodyFormat::Influx || self.give_up_after.is_some() || self.answers
+    }
+
+    fn answers_questions(&self) -> bool {
+        self.answers
     }
 
     fn tls_files(&self) -> Option<&TlsFiles> {
@@ -108,6 +114,7 @@ impl ConnectorConfig for EgressConfig {
             "format": self.format.name(),
             "path": self.url.path().shape(),
             "headers": headers,
+            "answers": self.answers,
         });
         vec![("httpEgresses", entry)]
     }

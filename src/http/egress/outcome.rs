@@ -16,6 +16,15 @@ use crate::client;
 pub struct Answered {
     pub number: u64,
     pub outcome: Outcome,
+    /// Only an attempt at a question has this, if the server has answered.
+    pub reply: Option<Reply>,
+}
+
+/// What a server has said to a question. The body is not masked.
+#[derive(Debug, Clone)]
+pub struct Reply {
+    pub status: u16,
+    pub body: Bytes,
 }
 
 #[derive(Debug, Clone, PartialEq)]

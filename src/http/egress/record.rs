@@ -4,19 +4,22 @@
 //! function sent. It stores no URL and no header: those may hold secrets, and the operator may correct them.
 //! docs/internals/formats/keys.md has the layout.
 
+use std::num::NonZeroU64;
+
 use fogfun_core::connector::addressed::{KAFKA_PRODUCER_RECORD, MQTT_RECORD, NOTHING_AT};
 use fogfun_core::connector::format::{Format, JSON_TYPENAME};
 use fogfun_core::connector::{MessageId, SendError};
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::payload::{Payload, text_heap_bytes};
+use fogfun_core::value::question::{InvalidQuestion, QUESTION_TYPENAME, Question};
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::config::BodyFormat;
-use super::expiry::SentAt;
+use super::expiry::{Age, SentAt};
 use super::influx::Point;
 use super::request::Request;
 
@@ -30,8 +33,10 @@ pub(super) struct Record {
     pub(super) time_ms: Option<u64>,
     /// The body of its request, or its line in a batch.
     pub(super) body: Payload,
-    /// Only an egress with `giveUpAfter` notes this.
+    /// Only a question, and a result of an egress with `giveUpAfter`, has this.
     pub(super) sent: Option<SentAt>,
+    /// Set if the value is a question, which then has a caller.
+    timeout_ms: Option<NonZeroU64>,
     /// A hash of a point's series and time. Points with the same one overwrite each other.
     pub(super) row: u64,
     /// The number of a point's fields that its line leaves out.
@@ -88,7 +93,13 @@ impl Record {
             // The JSON may also be in a string, which is the easiest way in some SDKs.
             BodyFormat::Influx => Format::Text,
         };
-        let body = encoding.encode(argument).map_err(|error| SendError::Unfit(error.to_string()))?;
+        let (body, timeout_ms) = match (argument.typename.as_str(), caller, format) {
+            (QUESTION_TYPENAME, Some(_), BodyFormat::Single(format)) => {
+                read_question(format, argument).map_err(|error| SendError::Unfit(error.to_string()))?
+            }
+            (QUESTION_TYPENAME, ..) => return Err(SendError::Unfit(NO_ANSWER.to_owned())),
+            _ => (encoding.encode(argument).map_err(|error| SendError::Unfit(error.to_string()))?, None),
+        };
         let mut record = Self {
             caller: caller.clone(),
             value: argument.clone(),
@@ -97,6 +108,7 @@ impl Record {
             time_ms: None,
             body,
             sent: None,
+            timeout_ms,
             row: 0,
             left_out: 0,
         };
@@ -128,7 +140,7 @@ impl Record {
 
     /// Reads a stored record. Returns `None` for one of a later version.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let stored = minicbor::decode::<StoredRecord<'_>>(bytes).ok().filter(|it| it.version == VERSION)?;
+        let stored = minicbor::decode::<StoredRecord<'_>>(bytes).ok()?;
         let (_, format) = BodyFormat::ALL.into_iter().find(|(name, _)| *name == stored.format)?;
         let caller = match stored.caller {
             Some((function_type, id)) => Some(Address::new(TypeName::parse(function_type).ok()?, id).ok()?),
@@ -140,6 +152,9 @@ impl Record {
         let record =
             Self::new(format, &envelope, MessageId::from_text(stored.message_id)?, |_| stored.time_ms)
                 .ok()?;
+        if stored.version != record.version() {
+            return None;
+        }
         let sent =
             stored.sent_runtime_ms.map(|runtime_ms| SentAt { runtime_ms, unix_ms: stored.sent_unix_ms });
         Some(Self { sent, ..record })
@@ -148,7 +163,7 @@ impl Record {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let is_point = self.format == BodyFormat::Influx;
         let stored = StoredRecord {
-            version: VERSION,
+            version: self.version(),
             format: self.format.name(),
             message_id: if is_point { "" } else { self.message_id.as_str() },
             caller: self.caller.as_ref().map(|caller| (caller.function_type().as_str(), caller.id())),
@@ -161,6 +176,24 @@ impl Record {
         encode(&stored, out);
     }
 
+    /// A FogFun without questions leaves their version unread, instead of sending one as a result.
+    fn version(&self) -> u8 {
+        if self.is_question() { QUESTION_VERSION } else { VERSION }
+    }
+
+    pub(super) fn is_question(&self) -> bool {
+        self.timeout_ms.is_some()
+    }
+
+    /// Returns the asker and the question, if the record is one.
+    pub(super) fn question(&self) -> Option<(Address, Question)> {
+        self.caller.clone().zip(Question::of(&self.value))
+    }
+
+    pub(super) fn age(&self) -> Age {
+        Age { sent: self.sent, timeout_ms: self.timeout_ms.map(NonZeroU64::get) }
+    }
+
     pub(super) fn sender(&self) -> Sender {
         match self.format {
             BodyFormat::Influx => Sender::Points,
@@ -171,7 +204,15 @@ impl Record {
     /// The request for this record alone.
     pub(super) fn request(&self, number: u64) -> Request {
         let body = self.body.to_bytes();
-        Request { number, caller: self.caller.clone(), key: Some(self.key()), format: self.format, body }
+        let is_question = self.is_question();
+        Request {
+            number,
+            caller: self.caller.clone(),
+            key: Some(self.key()),
+            format: self.format,
+            body,
+            is_question,
+        }
     }
 
     /// The message id and a hash of sender and body, which tells records apart whose ids have no salt.
@@ -198,7 +239,19 @@ impl Record {
     }
 }
 
+/// Returns the body and the timeout of a question.
+fn read_question(
+    format: Format,
+    value: &TypedValue,
+) -> Result<(Payload, Option<NonZeroU64>), InvalidQuestion> {
+    let question = Question::for_egress(value.bytes())?;
+    let body = if format == Format::Json { question.json_body() } else { question.plain_body() };
+    Ok((body?.into(), question.timeout_ms.and_then(NonZeroU64::new)))
+}
+
 const VERSION: u8 = 1;
+const QUESTION_VERSION: u8 = 2;
+const NO_ANSWER: &str = "only a function can ask, and not with `format: influx`";
 const HAS_TOPIC: &str = "the record names a topic, but an HTTP egress has none: send the plain value";
 
 #[cfg(test)]
@@ -241,6 +294,20 @@ mod tests {
         let bytes = stored(&record);
         assert_eq!(hex::encode(&bytes), "8901646a736f6e65312d322d338263612f6261636174435b315df60708");
         assert_eq!(stored(&Record::decode(&bytes).unwrap()), bytes);
+    }
+
+    #[test]
+    fn a_stored_question_has_its_golden_bytes_and_a_version_that_earlier_ones_leave_unread() {
+        let json = br#"{"ticket":"7","timeout_ms":9,"value":"on"}"#;
+        let question = TypedValue::new(QUESTION_TYPENAME, &json[..]);
+        let bytes = stored(&record(BodyFormat::Single(Format::Text), "c", question));
+        let (typename, json) = (hex::encode(QUESTION_TYPENAME), hex::encode(json));
+        assert_eq!(
+            hex::encode(&bytes),
+            format!("8602647465787465312d322d338263612f62616375{typename}582a{json}")
+        );
+        let request = Record::decode(&bytes).unwrap().request(0);
+        assert_eq!((request.is_question, &*request.body), (true, &b"on"[..]));
     }
 
     #[test]

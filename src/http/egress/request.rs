@@ -23,6 +23,8 @@ pub struct Request {
     pub key: Option<String>,
     pub format: BodyFormat,
     pub body: Bytes,
+    /// Whether a function waits for the whole body of the answer.
+    pub is_question: bool,
 }
 
 /// A request whose placeholders are filled. It contains secrets, so it has no `Debug`.
@@ -36,7 +38,7 @@ pub struct Filled {
 impl Request {
     /// A batch of points, or an empty one that tests the URL.
     pub fn of_points(number: u64, lines: Bytes) -> Self {
-        Self { number, caller: None, key: None, format: BodyFormat::Influx, body: lines }
+        Self { number, caller: None, key: None, format: BodyFormat::Influx, body: lines, is_question: false }
     }
 
     /// Fills URL and headers. `files` has the contents of the egress's secret files.

@@ -33,6 +33,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
     let entries = fields.optional("headers").map(Yaml::entries).unwrap_or_default();
     let header_names = entries.iter().map(|entry| entry.key.clone()).collect();
     let meaning = service::meaning(&mut fields, report);
+    let answers = fields.optional("answers").and_then(|node| fields::boolean(node, report)).unwrap_or(false);
     let give_up_after = fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report);
     let spacing = fields.optional("rate").and_then(|node| service::spacing(node, report)).unwrap_or_default();
     let secret_files: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
@@ -51,6 +52,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
         headers,
         header_names,
         meaning,
+        answers,
         give_up_after,
         spacing,
         timeout,
@@ -123,6 +125,10 @@ fn check_influx(egress: &Declared<EgressConfig>, report: &mut Report) {
         let message =
             "`format: influx` sends many records in one request, so `{file:…}` is its only placeholder";
         report.add(egress.place(&["format"]), message, "put the id into a tag of the point".to_owned());
+    }
+    if egress.answers {
+        let message = "`format: influx` sends many records in one request, so none has an answer of its own";
+        report.add(egress.place(&["answers"]), message, "leave `answers` out".to_owned());
     }
     if egress.method == Method::GET {
         report.add(

@@ -39,6 +39,7 @@ fn each_mistake_is_named_without_quoting_a_secret() {
         ("format: text; url: http://h/; delivered: 2xx; refused: 202", "is both"),
         ("format: text; url: http://h/; rate: 0/s", "requests per time"),
         ("format: text; url: http://h/; rate: 1/5", "requests per time"),
+        ("format: influx; url: http://h/; answers: true", "none has an answer of its own"),
         ("format: text; url: http://h/; giveUpAfter: 60", "expected a duration"),
         ("format: influx; url: http://h/{caller.id}", "its only placeholder"),
         ("format: influx; url: http://h/write?db=d&precision=s", "leave `precision` out"),

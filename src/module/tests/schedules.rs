@@ -98,6 +98,14 @@ impl FunctionApi for Recorded {
     fn messages_waiting(&self) -> u64 {
         0
     }
+
+    fn answer(&mut self, _: fogfun_core::value::Address, _: &fogfun_core::value::question::RawAnswer) {
+        unreachable!()
+    }
+
+    fn takes_answers(&self) -> bool {
+        unreachable!()
+    }
 }
 
 fn parse(spec: &str) -> Result<Arc<SchedulesConfig>, String> {

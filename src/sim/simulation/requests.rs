@@ -8,7 +8,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::ticks;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};
 use fogfun_core::value::credentials::Secret;
-use fogfun_http::egress::{Answered, Cause, EgressConfig, Mask, Meaning, Outcome, Request};
+use fogfun_http::egress::{Answered, Cause, EgressConfig, Mask, Meaning, Outcome, Reply, Request};
 use fogfun_worker::io::WorkerInput;
 use hyper::{Response, StatusCode};
 
@@ -91,7 +91,9 @@ impl Simulation {
         let (status, body) = self.web.server.handle(&url, &request);
         if let Some(asker) = asker {
             let at = self.now + Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
-            self.answer(at, asker, judged(status, None, body.into()));
+            let receipt = || Bytes::from([b"receipt for ", &request.body[..]].concat());
+            let reply = request.is_question.then(|| Reply { status, body: receipt() });
+            self.answer_with(at, asker, judged(status, None, body.into()), reply);
         }
     }
 
@@ -104,21 +106,28 @@ impl Simulation {
         judged(status, Some(retry_after), body.into())
     }
 
-    fn answer(
+    fn answer(&mut self, at: Instant, asker: Asker, outcome: Outcome) {
+        self.answer_with(at, asker, outcome, None);
+    }
+
+    fn answer_with(
         &mut self,
         at: Instant,
         Asker { board, start, connector, number }: Asker,
         mut outcome: Outcome,
+        reply: Option<Reply>,
     ) {
         if start != self.boards[board.0].start {
             return;
         }
-        if self.plan.sabotage == Sabotage::Http(Mistake::TrustsSilence)
-            && matches!(&outcome, Outcome::Failed(failure) if failure.cause == Cause::Unanswered)
-        {
-            outcome = Outcome::Taken;
+        let is_silence = matches!(&outcome, Outcome::Failed(failure) if failure.cause == Cause::Unanswered);
+        match self.plan.sabotage {
+            Sabotage::Http(Mistake::TrustsSilence) if is_silence => outcome = Outcome::Taken,
+            Sabotage::CallsSilenceRejected if is_silence => outcome = judged(400, None, Bytes::new()),
+            _ => {}
         }
-        let input = WorkerInput::Parcel { connector, parcel: Parcel::new(Answered { number, outcome }) };
+        let input =
+            WorkerInput::Parcel { connector, parcel: Parcel::new(Answered { number, outcome, reply }) };
         self.schedule_for(board, at, BoardEvent::Worker { worker: self.owner(board, connector), input });
     }
 

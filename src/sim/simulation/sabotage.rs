@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use fogfun_core::connector::io::Hold;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
-use fogfun_core::state::key::{Key, Kind};
+use fogfun_core::state::key::{HTTP_OUTBOX, Key, Kind};
 use fogfun_core::state::value::{TimerMark, decode_timer_mark};
 use fogfun_kafka::fake_broker::Mistake;
 use fogfun_store::fake::disk::Lie;
@@ -164,6 +164,10 @@ pub enum Sabotage {
     TakesReplyTwice,
     /// A late reply is applied, although its request has gone to another board.
     TakesLateReply,
+    /// An egress deletes a question one frame after the one that stores its answer.
+    DeletesQuestionLate,
+    /// A request without an answer counts as refused, although the server may have taken it.
+    CallsSilenceRejected,
     Kafka(Mistake),
     Http(HttpMistake),
     Listener(ListenerMistake),
@@ -194,7 +198,7 @@ pub enum ListenerMistake {
 
 impl Sabotage {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 109] = [
+    pub const NAMED: [(&'static str, Self); 111] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -285,6 +289,8 @@ impl Sabotage {
         ("kafka-reads-aborted", Self::Kafka(Mistake::ReadsAborted)),
         ("kafka-hides-gap", Self::Kafka(Mistake::HidesGap)),
         ("kafka-ignores-intake", Self::Kafka(Mistake::IgnoresIntake)),
+        ("question-outlives-answer", Self::DeletesQuestionLate),
+        ("question-rejects-silence", Self::CallsSilenceRejected),
         ("http-renews-key", Self::Http(HttpMistake::RenewsKey)),
         ("http-trusts-silence", Self::Http(HttpMistake::TrustsSilence)),
         ("http-shares-times", Self::Http(HttpMistake::SharesTimes)),
@@ -369,6 +375,7 @@ impl Sabotage {
                 | Self::TearsFrame
                 | Self::ForgetsLate
                 | Self::ForgetsCancellation
+                | Self::DeletesQuestionLate
                 | Self::Kafka(Mistake::ForgetsBatch | Mistake::DefersOffsets)
         )
     }
@@ -420,6 +427,9 @@ impl Sabotaged {
                 let of = if mistake == Mistake::ForgetsBatch { "sim/out" } else { "sim/in" };
                 kind == Kind::Accepted && Key::decode(key).and_then(|key| key.session()) == Some(of)
             }
+            Sabotage::DeletesQuestionLate => {
+                is_delete && matches!(Key::decode(key), Some(Key::Outbox { incarnation: HTTP_OUTBOX, .. }))
+            }
             Sabotage::Forgets(forgotten) => kind == forgotten && !is_delete,
             Sabotage::Keeps(kept) => kind == kept && is_delete,
             Sabotage::Defers(deferred) => kind == deferred,
@@ -431,7 +441,10 @@ impl Sabotaged {
         }
         let is_deferring = matches!(
             sabotage,
-            Sabotage::Defers(_) | Sabotage::TearsFrame | Sabotage::Kafka(Mistake::DefersOffsets)
+            Sabotage::Defers(_)
+                | Sabotage::TearsFrame
+                | Sabotage::DeletesQuestionLate
+                | Sabotage::Kafka(Mistake::DefersOffsets)
         );
         let mut changes = self.deferred.remove(&worker).unwrap_or_default();
         let mut deferred = BTreeMap::new();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fogfun_core::fake::endpoint::{CLOSES, Endpoint};
 use fogfun_core::function::{
-    Context, Expiration, FunctionError, OperationResult, PersistedAppendingBuffer, PersistedTable,
+    Answer, Context, Expiration, FunctionError, OperationResult, PersistedAppendingBuffer, PersistedTable,
     PersistedValue, StatefulFunction,
 };
 use fogfun_core::value::{Address, TypeName, TypedValue, Value};
@@ -71,6 +71,10 @@ fn counter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Functi
         PersistedValue::with_expiration("brief", Expiration::AfterWrite(Duration::from_secs(100)));
     const BALLAST: PersistedAppendingBuffer<String> = PersistedAppendingBuffer::new("ballast");
 
+    if let Some(answer) = Answer::<String>::of(message) {
+        let count = COUNT.update(context, |count| count.unwrap_or(0) + 1)?;
+        return context.egress(&OUT, format!("{count} {}", answer.result.unwrap()));
+    }
     let text: String = match message.get::<OperationResult>() {
         Ok(result) => result.request.get()?,
         Err(_) => message.get()?,
@@ -97,6 +101,7 @@ fn counter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Functi
             )?;
             context.register_operation(&OPERATION, format!("operated {number}"))
         }
+        "ask" => context.ask(&TypeName::from_static("test/bank"), number, "", Duration::from_hours(1)),
         "operated" => context.send(beside("-operated")?, number.to_string()),
         "busy" if now_ms < number => context.register_operation(&OPERATION, text),
         "watch" => context.send_after_with_token(delay, own, "time 0".to_owned(), "watch"),

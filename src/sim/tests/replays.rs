@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::compute::Mode;
-use fogfun_core::function::{Context, Expiration, FunctionError, Handlers, PersistedValue, Window, Windows};
+use fogfun_core::function::{
+    Answer, Context, Expiration, FunctionError, Handlers, PersistedValue, Window, Windows,
+};
 use fogfun_core::journal::{Entry, Event, Outcome};
 use fogfun_core::remote::call::{Call, CallOutcome};
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
@@ -34,6 +36,10 @@ spec: {id: tree/in, address: mqtt://broker, topics: [{topic: 'tree-in/{id}', for
 kind: fogfun.mqtt.v1/egress
 spec: {id: tree/out, address: mqtt://broker, topic: 'out/{caller.id}', format: text}
 ";
+const BANK: TypeName = TypeName::from_static("tree/bank");
+const BANK_DOCUMENT: &str = "---
+kind: fogfun.http.v1/egress
+spec: {id: tree/bank, url: 'http://web/', format: text, answers: true}";
 
 /// Ids that pass a count-down around, at once or with a timer of `delay_ms`.
 fn ring(delay_ms: u64) -> Arc<Application> {
@@ -158,6 +164,49 @@ fn unchanged_code_shows_no_difference_and_a_planted_change_does() {
         takeovers += journals.len() - 1;
     }
     assert!(crashes > 0 && takeovers > 0 && steps_back > 0, "{crashes}, {takeovers}, {steps_back}");
+}
+
+/// Ids that ask each of these texts at each record, under tickets that count, and publish the answers.
+fn asking(texts: &'static [&'static str]) -> Arc<Application> {
+    let ask = move |context: &mut Context<'_>, _: String| -> Result<(), FunctionError> {
+        for text in texts {
+            let ticket =
+                PersistedValue::<i64>::new("asked").update(context, |count| count.unwrap_or(0) + 1)?;
+            context.ask(&BANK, *text, &format!("{text} {ticket}"), Duration::from_secs(2))?;
+        }
+        Ok(())
+    };
+    let publish = |context: &mut Context<'_>, answer: Answer<String>| {
+        let text = answer.ticket.split(' ').next().unwrap();
+        context.egress(&OUT, format!("{text}: {}", answer.result.unwrap_or_else(|failed| failed.reason)))
+    };
+    let handlers = Handlers::new().on(ask).on_answer(&BANK, publish);
+    linked(Module::new().bind(RING, handlers), &format!("{MODULE}{BANK_DOCUMENT}"))
+}
+
+#[test]
+fn a_replay_gives_each_question_its_recorded_answer_and_a_new_one_its_timeout() {
+    let mut timeouts = 0;
+    let mut left_out = 0;
+    for seed in seeds(quick_or_thorough(4, 30)) {
+        for journal in &record(seed, asking(&["old"]), String::new) {
+            assert_same(seed, journal, &asking(&["old"]));
+            for different in replay(journal, 0, asking(&["new", "old"])).results.first {
+                let output = different.result.unwrap();
+                let text = String::from_utf8_lossy(output.value.bytes()).into_owned();
+                let is_timeout =
+                    text.ends_with("new: the timeout has passed, because a replay sends no request");
+                assert!(
+                    is_timeout || output.to == BANK.as_str() && text.contains("new"),
+                    "seed {seed}: {text}"
+                );
+                timeouts += u32::from(is_timeout);
+            }
+            let without = replay(journal, 0, asking(&[])).results.first;
+            left_out += without.iter().filter(|it| it.result.as_ref().unwrap().to == OUT.as_str()).count();
+        }
+    }
+    assert!(timeouts > 0 && left_out > 0, "{timeouts}, {left_out}");
 }
 
 #[test]

@@ -42,6 +42,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             ));
         }
         let address = Address::new(SESSION_TYPE, name).map_err(|error| error.to_string())?;
+        if let Some(index) = self.connectors.find_egress(name) {
+            self.check_may_answer(index)?;
+        }
         self.epochs.mark_dirty(now);
         let dropped = match self.connectors.find_egress(name) {
             Some(index) => self.drop_of_egress(now, index, &address),
@@ -103,6 +106,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             for record in page {
                 backlog.remove(&record);
                 self.delete_from_backlog(now, of, &record);
+                if let Some(envelope) = &record.envelope {
+                    self.reject_question(now, of.key_group(), of, envelope, "the operator has dropped it");
+                }
             }
             backlog.take_lost();
         }

@@ -11,6 +11,7 @@ use fogfun_core::state::key::group_of;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Headers;
+use fogfun_core::value::question::QUESTION_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::StoredConnectors;
@@ -186,6 +187,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Some(index) = self.connectors.find(egress) else {
             return Err(format!("no egress `{egress}` runs: start the node, and use the name in its alarm"));
         };
+        self.check_may_answer(index)?;
         let mut is_found = false;
         self.drive(now, ConnectorIndex(index), |connector, api| is_found = connector.set_aside(api));
         Ok(is_found.into())
@@ -242,14 +244,28 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn pass_to_connector(
         &mut self,
         now: Instant,
-        ConnectorIndex(index): ConnectorIndex,
+        connector: ConnectorIndex,
         from: KeyGroup,
         caller: Option<Address>,
         argument: TypedValue,
     ) {
+        let envelope = Envelope { caller, value: argument, headers: None };
+        if envelope.value.typename == QUESTION_TYPENAME {
+            return self.pass_question(now, connector, from, envelope);
+        }
+        self.pass_envelope(now, connector, from, envelope);
+    }
+
+    #[inline]
+    pub(super) fn pass_envelope(
+        &mut self,
+        now: Instant,
+        ConnectorIndex(index): ConnectorIndex,
+        from: KeyGroup,
+        envelope: Envelope,
+    ) {
         self.mark_value_for(now, index);
         let slot = &self.connectors.slots[index];
-        let envelope = Envelope { caller, value: argument, headers: None };
         match &slot.home {
             Some(home) if slot.connector.is_none() => {
                 _ = self.forward(now, from, join(home.address.clone(), envelope))

@@ -29,6 +29,7 @@ use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, decode_remembered};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, IngressRecord, Message};
+use fogfun_core::value::question::RawAnswer;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::Slot;
@@ -260,6 +261,15 @@ impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
 
     fn messages_waiting(&self) -> u64 {
         self.worker.instances.held().envelopes
+    }
+
+    fn answer(&mut self, asker: Address, answer: &RawAnswer) {
+        let home = self.worker.connectors.slots[self.index].home();
+        self.worker.send_answer(self.now, home.group, [home.address.clone(), asker], answer);
+    }
+
+    fn takes_answers(&self) -> bool {
+        !self.worker.connectors.phase().closes_ingresses()
     }
 }
 

@@ -9,6 +9,7 @@ use fogfun_core::remote::reply::{Reply, ReplyError, apply_reply, read_result, re
 use fogfun_core::remote::size::TimedSize;
 use fogfun_core::remote::specs::Specs;
 use fogfun_core::state::base::BaseRead;
+use fogfun_core::value::question::ANSWER_TYPENAME;
 
 use super::failures::Failure;
 use super::{Batch, Remote, RemoteType, SLOW};
@@ -49,6 +50,7 @@ impl Remote {
                 batch.stop = stop;
                 batch.skipped = skipped(body, handled);
                 let skips = if batch.skipped > 0 { skips(body, handled) } else { Vec::new() };
+                batch.late_answers = late_answers(context, &skips);
                 self.note_methods(context, body, handled, &skips);
                 effects.round_delays_up();
                 context.check_tokens(effects)?;
@@ -167,8 +169,11 @@ impl Remote {
 
     /// Learns from a call that has handled this many messages.
     fn note_success(&mut self, context: &mut CallContext<'_, impl BaseRead>, envelopes: u32) {
-        let &mut Batch { function, took, skipped, .. } = self.calls.batch(context.index);
-        for _ in 0..skipped {
+        let &mut Batch { function, took, skipped, late_answers, .. } = self.calls.batch(context.index);
+        for _ in 0..late_answers {
+            context.outputs.count(Counter::AnswersLate);
+        }
+        for _ in late_answers..skipped {
             context.outputs.count(Counter::RecordsSkipped);
         }
         let remote = &mut self.types[function.0];
@@ -223,6 +228,15 @@ impl Remote {
         self.calls.batch(index).reply = None;
         self.calls.hold(index, 0);
     }
+}
+
+/// Counts the skipped messages that are answers.
+fn late_answers(context: &mut CallContext<'_, impl BaseRead>, skips: &[Option<Skip>]) -> u32 {
+    let mut count = 0;
+    for (skip, waiting) in skips.iter().zip(context.instance().mailbox.in_memory()) {
+        count += u32::from(skip.is_some() && waiting.envelope.value.typename == ANSWER_TYPENAME);
+    }
+    count
 }
 
 fn failure_of(error: &ReplyError) -> FunctionError {

@@ -4,6 +4,7 @@ use fogfun_core::function::effects::StateValue;
 use fogfun_core::jiff::Timestamp;
 use fogfun_core::journal::{Call, Effect, Gap, Outcome, Output};
 use fogfun_core::state::value::Envelope;
+use fogfun_core::value::question::Question;
 use fogfun_core::value::{Address, Builtin};
 use serde_json::Value;
 
@@ -129,6 +130,10 @@ fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
             one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ())
         }
         (Ok(one), Ok(other)) => {
+            // A ticket is the asker's own matter, and changes when the new code asks more.
+            if let Some((first, second)) = Question::of(&one.value).zip(Question::of(&other.value)) {
+                return one.to == other.to && first.text() == second.text();
+            }
             one.to == other.to
                 && one.published == other.published
                 && one.value.typename == other.value.typename

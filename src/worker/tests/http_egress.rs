@@ -21,6 +21,7 @@ use super::bench::*;
 use crate::io::{Broadcast, ConnectorIndex, ShellRequest, WorkerInput};
 
 mod points;
+mod questions;
 mod told;
 
 const WEB: TypeName = TypeName::from_static("test/web");
@@ -103,7 +104,7 @@ impl Rig {
 
     /// Ends a request, and returns the requests that start then.
     fn end(&mut self, request: &Request, outcome: Outcome) -> Vec<Request> {
-        let parcel = Parcel::new(Answered { number: request.number, outcome });
+        let parcel = Parcel::new(Answered { number: request.number, outcome, reply: None });
         self.bench.tell(0, WorkerInput::Parcel { connector: self.connector, parcel });
         self.requests()
     }

@@ -21,7 +21,7 @@ use super::connection::{self, Connection};
 use super::failure;
 use super::pool::{Origin, Slot};
 use super::socket::Traffic;
-use super::{MakeRequest, Route, Shared};
+use super::{MakeRequest, Route, Shared, WholeBody};
 use crate::connections::timeout::timeout;
 
 pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> CallOutcome {
@@ -62,12 +62,13 @@ pub(super) async fn send(
             return exchange.tapped.take().and_then(|it| it.tap.take()?.response()).ok_or(failure);
         }
     };
-    let (head, mut incoming) = response.into_parts();
+    let (mut head, mut incoming) = response.into_parts();
     let mut body = Vec::new();
     let read = read_beginning(&mut incoming, &mut body, route.transport.payload_bytes_max);
     if timeout(body_time_max, read).await == Some(Read::Whole) {
         drop(incoming);
         exchange.keep(lease);
+        head.extensions.insert(WholeBody);
     }
     Ok(Response::from_parts(head, body.into()))
 }

@@ -179,6 +179,10 @@ impl Shared {
     }
 }
 
+/// The extension of a response of [`HttpClient::send`] that has all of its body.
+#[derive(Clone)]
+pub(crate) struct WholeBody;
+
 /// Builds a request. It is called again if an idle connection turns out to be closed.
 type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<Whole>, Failure>;
 

@@ -80,6 +80,7 @@ impl Follower {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
         let mut sizes = SizeLimits::DEFAULT;
+        let mut has_older_board = true;
         loop {
             alarms.handle_timeout(Instant::now()).iter().for_each(|alarm| log::warn!("{alarm}"));
             // There are no workers yet, so report progress to the watchdog for them.
@@ -93,7 +94,14 @@ impl Follower {
                         let suspects = died_on.into_iter().map(suspect).collect();
                         // Leave the remaining events to the new node.
                         events.drain(..).for_each(|event| self.paths.main.push(event));
-                        return Ok(Some(Lead { up_to, handoff, suspects, sizes, is_takeover }));
+                        return Ok(Some(Lead {
+                            up_to,
+                            handoff,
+                            suspects,
+                            sizes,
+                            has_older_board,
+                            is_takeover,
+                        }));
                     }
                     Event::Member(MemberOutput::Failed { text }) => return Err(text),
                     Event::Alarm { kind, text } if alarms.count_event(Instant::now(), kind, &text) => {
@@ -109,6 +117,9 @@ impl Follower {
                         self.orders.input(ReplicatedInput::FoldWanted)
                     }
                     Event::Deliver(Delivery::EveryWorker(Broadcast::Sizes(least))) => sizes = least,
+                    Event::Deliver(Delivery::EveryWorker(Broadcast::OlderBoard(exists))) => {
+                        has_older_board = exists
+                    }
                     Event::Stop => return Ok(None),
                     _ => {}
                 }

@@ -83,6 +83,9 @@ impl ReportRouter {
             Report::Sizes(sizes) => {
                 self.main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::Sizes(sizes))))
             }
+            Report::OlderBoard(exists) => {
+                self.main.push(Event::Deliver(Delivery::EveryWorker(Broadcast::OlderBoard(exists))))
+            }
             Report::Summary(text) => {
                 log::info!("{text}");
                 self.supervisor.status(&text);

@@ -20,6 +20,7 @@ use crate::simulation::{Plan, Simulation};
 use crate::swarm::{self, Trouble};
 
 mod older;
+mod questions;
 mod restarts;
 mod start;
 

@@ -8,9 +8,10 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::message::Message;
+use fogfun_core::value::question::QUESTION_TYPENAME;
 
 use super::{damage, read_page, relayed, unbound};
-use crate::channels::{credit_of, join};
+use crate::channels::{credit_of, join, split};
 use crate::instances::{Instance, InstanceIndex};
 use crate::io::{ChannelItem, MoveItem};
 use crate::{Notes, Worker};
@@ -109,6 +110,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Some(caller) = &message.caller {
             let function = self.functions.index_of(caller.function_type());
             self.functions.flows().went_out(function, self.connectors.flow_of(egress));
+        }
+        if message.argument.typename == QUESTION_TYPENAME {
+            // Its headers say when it was asked.
+            return self.pass_question(now, egress, from, split(message).1);
         }
         self.pass_to_connector(now, egress, from, message.caller, message.argument);
     }

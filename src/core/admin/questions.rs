@@ -1,0 +1,108 @@
+//! Questions, answers, and what a Python class waits for, in words and without their tickets.
+
+use serde_json::Value;
+
+use crate::value::call::text_of_call;
+use crate::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAnswer};
+
+pub const STATE_TYPENAME: &str = "fogfun.types/questions";
+const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
+const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
+/// The tokens of the questions' timers begin with this.
+pub const TOKEN_PREFIX: &str = "fogfun.question:";
+
+/// Returns `None` for a value of another type. A long value may have been cut.
+pub fn text(typename: &str, bytes: &[u8]) -> Option<String> {
+    let json = || serde_json::from_slice::<Value>(bytes).ok();
+    let (text, kind) = match typename {
+        QUESTION_TYPENAME => (question(bytes), "a question"),
+        ANSWER_TYPENAME => (answer(bytes), "an answer"),
+        TIMEOUT_TYPENAME => (json().and_then(|it| timeout(&it)), "a timeout"),
+        CONTINUATION_TYPENAME => (json().and_then(|it| continuation(&it)), "a continuation"),
+        STATE_TYPENAME => (json().and_then(|it| state(&it)), "open questions"),
+        _ => return None,
+    };
+    let text = text.unwrap_or_else(|| kind.to_owned());
+    Some(text.replace(char::is_control, " "))
+}
+
+fn question(bytes: &[u8]) -> Option<String> {
+    let question: Question = serde_json::from_slice(bytes).ok()?;
+    Some(format!("asks {}", question.text()).trim_end().to_owned())
+}
+
+fn answer(bytes: &[u8]) -> Option<String> {
+    let answer = serde_json::from_slice(bytes).ok().or_else(|| beginning_of_answer(bytes))?;
+    let RawAnswer { question, failure, rejected, status, body, base64, value, .. } = answer;
+    let question = if question.is_empty() { "the question" } else { &question };
+    let result = body.or(base64).or_else(|| Some(value?.get().to_owned()));
+    Some(match (failure, status) {
+        (Some(reason), _) if rejected => format!("rejects {question}: {reason}"),
+        (Some(reason), _) => format!("has no answer to {question}: {reason}"),
+        (None, Some(status)) => format!("answers {question} with {status} {}", result.unwrap_or_default()),
+        (None, None) => format!("answers {question} with {}", result.as_deref().unwrap_or("null")),
+    })
+}
+
+/// Reads an answer that was cut within its last field.
+fn beginning_of_answer(bytes: &[u8]) -> Option<RawAnswer> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let splits = [r#""body":""#, r#""base64":""#, r#""value": "#].map(|key| text.split_once(key));
+    let (head, rest) = splits.into_iter().flatten().min_by_key(|(head, _)| head.len())?;
+    let answer = serde_json::from_str(&format!("{}}}", head.trim_end_matches([',', ' ']))).ok()?;
+    Some(RawAnswer { body: Some(rest.replace("\\\"", "\"")), ..answer })
+}
+
+fn timeout(timeout: &Value) -> Option<String> {
+    Some(format!("the timeout of {}", timeout["waits_for"].as_str()?))
+}
+
+fn continuation(question: &Value) -> Option<String> {
+    Some(format!("continues with {}", text_of_call(&question["then"])?))
+}
+
+fn state(state: &Value) -> Option<String> {
+    let mut all = Vec::new();
+    for question in state.as_object()?.values() {
+        let answers = question["answers"].as_array()?;
+        let missing = match answers.iter().filter(|answer| answer.is_null()).count() {
+            1 => "an answer".to_owned(),
+            count => format!("{count} answers"),
+        };
+        all.push(format!("{} waits for {missing}", text_of_call(&question["then"])?));
+    }
+    Some(all.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn told(typename: &str, json: &str) -> String {
+        text(typename, json.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn questions_are_told_without_their_tickets() {
+        let call = r#"{"method": "reserve", "args": [1]}"#;
+        assert_eq!(
+            told(QUESTION_TYPENAME, &format!(r#"{{"ticket": "7", "call": {call}}}"#)),
+            "asks reserve(1)"
+        );
+        let state = format!(r#"{{"7": {{"then": {call}, "answers": [null, {{}}, null]}}}}"#);
+        assert_eq!(told(STATE_TYPENAME, &state), "reserve(1) waits for 2 answers");
+        assert_eq!(told(STATE_TYPENAME, &state[..9]), "open questions");
+        let answer = r#"{"ticket": "7", "question": "reserve(1)", "failure": "sold out", "rejected": true}"#;
+        assert_eq!(told(ANSWER_TYPENAME, answer), "rejects reserve(1): sold out");
+        assert_eq!(text("a/b", answer.as_bytes()), None);
+    }
+
+    #[test]
+    fn a_cut_answer_shows_its_question_and_its_beginning() {
+        let answer =
+            r#"{"ticket":"7","question":"{\"body\":\"a\"}","status":200,"body":"{\"rain\": [1, 2]}"}"#;
+        assert_eq!(told(ANSWER_TYPENAME, answer), r#"answers {"body":"a"} with 200 {"rain": [1, 2]}"#);
+        let cut = &answer[..answer.len() - 6];
+        assert_eq!(told(ANSWER_TYPENAME, cut), r#"answers {"body":"a"} with 200 {"rain": [1,"#);
+    }
+}

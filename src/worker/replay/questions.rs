@@ -1,0 +1,108 @@
+//! The questions to egresses that wait for an answer: in the recording, and in the replay.
+//!
+//! A new question is the *twin* of a recorded one with the same asker, egress and value, whatever their
+//! tickets are. It gets that one's answer, in that answer's turn. A new question without a twin times out,
+//! and a recorded answer without one is left out.
+
+use fogfun_core::journal::{Call, Effect};
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::Address;
+use fogfun_core::value::question::{Question, RawAnswer};
+
+use crate::SESSION_TYPE;
+
+#[derive(Default)]
+pub(super) struct Questions(Vec<Pair>);
+
+/// At least one side has the question.
+struct Pair {
+    asker: Address,
+    egress: Address,
+    text: String,
+    recorded_ticket: Option<String>,
+    /// The new question, and the runtime time of its timeout.
+    new: Option<(Question, u64)>,
+}
+
+impl Questions {
+    pub(super) fn add_recorded(&mut self, call: &Call) {
+        for (egress, question) in questions_of(call) {
+            let pair = self.pair(&call.address, egress, &question, |pair| pair.recorded_ticket.is_none());
+            pair.recorded_ticket = Some(question.ticket);
+        }
+    }
+
+    pub(super) fn add_new(&mut self, now_ms: u64, call: &Call) {
+        for (egress, question) in questions_of(call) {
+            let due_ms = now_ms.saturating_add(question.timeout_ms.unwrap_or(0));
+            let pair = self.pair(&call.address, egress, &question, |pair| pair.new.is_none());
+            pair.new = Some((question, due_ms));
+        }
+    }
+
+    /// Returns the oldest pair of such questions that has room, or else a new one.
+    fn pair(
+        &mut self,
+        asker: &Address,
+        egress: Address,
+        question: &Question,
+        has_room: fn(&Pair) -> bool,
+    ) -> &mut Pair {
+        let text = question.text().into_owned();
+        let fits = |it: &Pair| has_room(it) && it.asker == *asker && it.egress == egress && it.text == text;
+        let position = self.0.iter().position(fits).unwrap_or(self.0.len());
+        if position == self.0.len() {
+            self.0.push(Pair { asker: asker.clone(), egress, text, recorded_ticket: None, new: None });
+        }
+        &mut self.0[position]
+    }
+
+    /// Returns what the new code gets for a recorded message. Only the answer to a replayed question changes.
+    pub(super) fn translate(&mut self, asker: &Address, message: Envelope) -> Option<Envelope> {
+        let Some(answer) = RawAnswer::of(&message.value) else { return Some(message) };
+        let is_answered = |pair: &Pair| {
+            pair.asker == *asker
+                && message.caller.as_ref() == Some(&pair.egress)
+                && pair.recorded_ticket.as_ref() == Some(&answer.ticket)
+        };
+        let Some(position) = self.0.iter().position(is_answered) else { return Some(message) };
+        let (new, _) = self.0.remove(position).new?;
+        Some(Envelope { value: RawAnswer { ticket: new.ticket, ..answer }.to_value(), ..message })
+    }
+
+    /// When the first question without a twin times out.
+    pub(super) fn first_due_ms(&self) -> Option<u64> {
+        self.0.iter().filter_map(Pair::due_ms).min()
+    }
+
+    /// Removes the first question without a twin, if it times out by then. Returns the time, the asker and
+    /// the answer.
+    pub(super) fn pop_due(&mut self, until_ms: u64) -> Option<(u64, Address, Envelope)> {
+        let first_ms = self.first_due_ms().filter(|due_ms| *due_ms <= until_ms)?;
+        let position = self.0.iter().position(|pair| pair.due_ms() == Some(first_ms))?;
+        let Pair { asker, egress, new, .. } = self.0.remove(position);
+        let answer = new?.0.answer().unknown("the timeout has passed, because a replay sends no request");
+        Some((first_ms, asker, Envelope { caller: Some(egress), value: answer.to_value(), headers: None }))
+    }
+
+    pub(super) fn forget(&mut self, asker: &Address) {
+        self.0.retain(|pair| pair.asker != *asker);
+    }
+}
+
+impl Pair {
+    fn due_ms(&self) -> Option<u64> {
+        match self {
+            Self { recorded_ticket: None, new: Some((_, due_ms)), .. } => Some(*due_ms),
+            _ => None,
+        }
+    }
+}
+
+fn questions_of(call: &Call) -> impl Iterator<Item = (Address, Question)> {
+    call.effects().iter().filter_map(|effect| {
+        let Effect::Output(output) = effect else { return None };
+        let question = Question::of(&output.value)?;
+        Some((Address::new(SESSION_TYPE, &output.to).ok()?, question))
+    })
+}

@@ -1,0 +1,262 @@
+//! Questions and their answers. The numbers Q1 to Q10 are those of the schedules in
+//! docs/internals/protocols/questions.md.
+
+use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::function::{Answer, Context, FunctionError, Handlers, PersistedValue};
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::question::Question;
+use fogfun_core::value::{Address, TypedValue};
+use fogfun_http::egress::Reply;
+
+use super::*;
+use crate::channels::join;
+
+const ASKED: &str = "url: 'http://web/{caller.id}', format: text, answers: true";
+const TIMEOUT_MS: u64 = 60_000;
+const HEARD: PersistedValue<String> = PersistedValue::new("heard");
+const OTHER: TypeName = TypeName::from_static("test/other");
+
+/// Asks with each text as value and ticket, and notes the answers in a state, which a crash rolls back.
+fn asking() -> Module {
+    fn ask(context: &mut Context<'_>, text: String) -> Result<(), FunctionError> {
+        match text.as_str() {
+            "plain" => context.egress(&WEB, text),
+            "broker" => context.ask(&OUT, text.clone(), &text, Duration::from_secs(1)),
+            "function" => context.send(Address::new(OTHER, "x")?, question(&text)),
+            _ => context.ask(&WEB, text.clone(), &text, Duration::from_millis(TIMEOUT_MS)),
+        }
+    }
+    fn note(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+        let Answer { ticket, result, .. } = Answer::<String>::of(message).ok_or("no answer")?;
+        let result = result.unwrap_or_else(|failed| {
+            format!("{}: {failed}", if failed.is_rejected { "rejected" } else { "unknown" })
+        });
+        HEARD.update(context, |heard| format!("{}{ticket} {result}\n", heard.unwrap_or_default())).map(drop)
+    }
+    let fails = |_: &mut Context<'_>, _: &TypedValue| -> Result<(), FunctionError> { Err("broken".into()) };
+    Module::new()
+        .bind(TypeName::from_static("test/a"), Handlers::new().on(ask).fallback(note))
+        .bind(OTHER, fails)
+}
+
+fn question(ticket: &str) -> TypedValue {
+    Question::new(ticket, TIMEOUT_MS, &ticket.into()).unwrap().to_value()
+}
+
+impl Rig {
+    fn asking(workers: usize, limits: WorkerLimits, spec: &str) -> Self {
+        let mut bench = Bench::new(workers, limits, asking());
+        let connector = bench.restart_with_kind(asking(), config(spec));
+        Self { bench, connector }
+    }
+
+    fn reply(&mut self, request: &Request, code: u16, body: &'static str) -> Vec<Request> {
+        let reply = Some(Reply { status: code, body: body.into() });
+        let outcome = answer(Response::builder().status(code), body);
+        let parcel = Parcel::new(Answered { number: request.number, outcome, reply });
+        let worker = self.bench.owner(&address("test/a", WEB.as_str()));
+        self.bench.tell(worker, WorkerInput::Parcel { connector: self.connector, parcel });
+        self.requests()
+    }
+
+    /// Runs and commits all that waits, and returns the answers that an id has had.
+    fn heard(&mut self, id: &str) -> Vec<String> {
+        let (function_type, name) = ("test/a".to_owned(), "heard".to_owned());
+        self.bench.settle();
+        self.bench.commit();
+        let request = AdminRequest::StateGet { function_type, id: id.to_owned(), name };
+        let Some(AdminReply::State { entries, .. }) = self.bench.ask(id, request) else { panic!("no state") };
+        let text = entries.first().and_then(|entry| fogfun_advice::value::text_of(&entry.value));
+        text.unwrap_or_default().lines().map(str::to_owned).collect()
+    }
+}
+
+fn rig() -> Rig {
+    Rig::asking(1, limits(), ASKED)
+}
+
+#[test]
+fn q1_an_answer_that_a_crash_has_undone_is_asked_for_again_with_the_same_key() {
+    let mut rig = rig();
+    let first = rig.commit(&[("a", "1")]);
+    assert_eq!((bodies(&first), first[0].is_question), (vec!["1"], true));
+    rig.reply(&first[0], 201, "lost");
+    rig.bench.settle();
+    rig.bench.restart(1);
+    assert_eq!(rig.requests(), first);
+    rig.reply(&first[0], 201, "paid");
+    assert_eq!(rig.heard("a"), ["1 paid"]);
+}
+
+#[test]
+fn q2_one_frame_deletes_the_question_and_stores_its_answer_on_any_worker() {
+    for worker in 0..2 {
+        let mut rig = Rig::asking(2, limits(), ASKED);
+        let id = id_of(worker, 2);
+        let first = rig.commit(&[(&id, "1")]);
+        rig.reply(&first[0], 200, "paid");
+        rig.bench.commit();
+        rig.bench.restart(2);
+        assert_eq!(rig.wait(2 * TIMEOUT_MS), []);
+        assert_eq!(rig.heard(&id), ["1 paid"]);
+    }
+}
+
+#[test]
+fn q3_the_timeout_ends_the_retries_through_a_restart_and_leaves_no_dead_letter() {
+    let mut rig = rig();
+    rig.commit(&[("a", "1")]);
+    rig.wait(TIMEOUT_MS - 1);
+    rig.bench.restart(1);
+    let again = rig.requests();
+    rig.end(&again[0], failed(Cause::Unreachable));
+    assert_eq!(rig.heard("a"), [""; 0]);
+    assert_eq!(rig.wait(1), []);
+    assert_eq!(rig.heard("a"), ["1 unknown: the timeout has passed, because no way"]);
+    rig.bench.restart(1);
+    assert_eq!((rig.wait(TIMEOUT_MS), rig.dead_letters()), (vec![], vec![]));
+    assert_eq!(rig.heard("a").len(), 1);
+}
+
+#[test]
+fn q4_a_request_in_flight_delays_no_timeout_and_its_late_answer_is_counted() {
+    for (code, late) in [(200, 1), (500, 0)] {
+        let mut rig = rig();
+        let first = rig.commit(&[("a", "1"), ("a", "2"), ("a", "plain")]);
+        assert_eq!(rig.wait(TIMEOUT_MS), []);
+        let timeouts = ["1 unknown: the timeout has passed", "2 unknown: the timeout has passed"];
+        assert_eq!(rig.heard("a"), timeouts);
+        let mut next = rig.reply(&first[0], code, "late");
+        next.extend(rig.wait(1_000));
+        assert_eq!(bodies(&next), ["plain"]);
+        assert_eq!((rig.heard("a").len(), rig.bench.counter(0, "answers-late")), (2, late));
+        rig.bench.restart(1);
+        assert_eq!(bodies(&rig.requests()), ["plain"]);
+    }
+}
+
+#[test]
+fn q5_a_refusal_is_a_rejection_only_if_no_earlier_attempt_can_have_counted() {
+    let fate = |before: &dyn Fn(&mut Rig, &Request), code| {
+        let mut rig = rig();
+        let first = rig.commit(&[("a", "1")]);
+        before(&mut rig, &first[0]);
+        let last = rig.wait(5_000).pop().unwrap_or_else(|| first[0].clone());
+        rig.reply(&last, code, "no");
+        assert_eq!(rig.dead_letters(), [""; 0]);
+        rig.heard("a").concat().split(':').next().unwrap().to_owned()
+    };
+    for code in [400, 402, 404, 409, 410, 422] {
+        assert_eq!(fate(&|_, _| (), code), "1 rejected", "{code}");
+    }
+    for code in [401, 403, 429, 500] {
+        assert_eq!(fate(&|_, _| (), code), "", "{code} is tried again");
+    }
+    assert_eq!(fate(&|rig, first| drop(rig.reply(first, 429, "")), 402), "1 rejected");
+    assert_eq!(fate(&|rig, first| drop(rig.end(first, failed(Cause::Unanswered))), 402), "1 unknown");
+    assert_eq!(fate(&|rig, _| rig.bench.restart(1), 402), "1 unknown");
+}
+
+#[test]
+fn q6_a_question_that_has_timed_out_in_the_backlog_is_not_sent() {
+    let mut rig = Rig::asking(1, WorkerLimits { memory_bytes: 1024 * 1024, ..limits() }, ASKED);
+    rig.flood("a", 0..400);
+    assert!(rig.bench.stored(|key| matches!(key, Key::Mailbox { .. })) > 0);
+    rig.bench.pass_time(Duration::from_millis(TIMEOUT_MS));
+    rig.bench.restart(1);
+    for _ in 0..100 {
+        rig.bench.live();
+        assert_eq!(rig.wait(1), []);
+    }
+    let tickets: Vec<_> =
+        rig.heard("a").iter().map(|line| line.split(' ').next().unwrap().to_owned()).collect();
+    assert_eq!(tickets, numbers(0..400));
+}
+
+#[test]
+fn q7_the_time_without_power_counts() {
+    let mut rig = rig();
+    rig.show_clock(NOON_MS);
+    rig.commit(&[("a", "1")]);
+    rig.bench.restart(1);
+    assert_eq!(rig.requests(), []);
+    rig.show_clock(NOON_MS + TIMEOUT_MS);
+    assert_eq!((rig.requests(), rig.heard("a")), (vec![], vec!["1 unknown: the timeout has passed".into()]));
+}
+
+#[test]
+fn q7_the_time_on_the_way_to_the_egress_counts() {
+    let mut rig = rig();
+    rig.show_clock(NOON_MS + TIMEOUT_MS);
+    let mut envelope = Envelope { caller: Some(address("test/a", "a")), value: question("1"), headers: None };
+    fogfun_core::value::message::Headers::stamp(&mut envelope.headers, NOON_MS);
+    let message = join(Address::new(crate::SESSION_TYPE, WEB.as_str()).unwrap(), envelope);
+    let now = rig.bench.now;
+    rig.bench.workers[0].take_from_gateway(now, rig.connector.0, message);
+    assert_eq!(rig.commit(&[]), []);
+    assert_eq!(rig.heard("a"), ["1 unknown: the timeout has passed"]);
+}
+
+#[test]
+fn q8_a_question_that_the_operator_removes_has_one_answer() {
+    let mut rig = Rig::asking(1, WorkerLimits { memory_bytes: 1024 * 1024, ..limits() }, ASKED);
+    rig.flood("a", 0..400);
+    let first = rig.requests();
+    rig.end(&first[0], status(500));
+    rig.set_aside();
+    assert!(rig.heard("a")[0].starts_with("0 unknown: the operator has set it aside"));
+    let drop = AdminRequest::MessageDrop {
+        function_type: crate::SESSION_TYPE.to_string(),
+        id: Some(WEB.to_string()),
+    };
+    while rig.status().outbox_entries > 0 {
+        rig.bench.ask_all(drop.clone());
+    }
+    rig.bench.live();
+    let heard = rig.heard("a");
+    let tickets: BTreeSet<_> = heard.iter().map(|line| line.split(' ').next().unwrap()).collect();
+    assert_eq!((heard.len(), tickets.len(), rig.dead_letters().len()), (400, 400, 0));
+}
+
+#[test]
+fn q9_beside_an_older_board_a_question_is_rejected_and_not_stored() {
+    let mut rig = rig();
+    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::OlderBoard(true)));
+    rig.send(&[("a", "1")]);
+    let frame = rig.bench.commit();
+    assert_eq!((of_kind(&frame, "outbox").0, rig.requests()), (vec![], vec![]), "{frame:?}");
+    assert!(rig.heard("a")[0].starts_with("1 rejected: a board of the cluster runs an older FogFun"));
+    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::OlderBoard(false)));
+    rig.send(&[("a", "2")]);
+    assert_eq!(of_kind(&rig.bench.commit(), "outbox").0.len(), 1);
+}
+
+#[test]
+fn q10_a_question_at_which_a_function_keeps_failing_is_rejected_and_no_dead_letter() {
+    let mut rig = rig();
+    rig.send(&[("a", "function")]);
+    let client = Envelope {
+        caller: Some(Address::new(REPLY_TYPE, "1").unwrap()),
+        value: question("x"),
+        headers: None,
+    };
+    let target = Address::new(OTHER, "y").unwrap();
+    let now = rig.bench.now;
+    rig.bench.workers[0].deliver(now, target.key_group(), join(target, client));
+    for _ in 0..5 {
+        rig.wait(1_000);
+        rig.bench.settle();
+    }
+    assert_eq!(rig.heard("a"), ["function rejected: broken"]);
+    assert_eq!(rig.dead_letters(), ["broken"], "what an HTTP client posts is no question");
+    assert_eq!(rig.bench.counter(0, "questions-failed"), 1);
+}
+
+#[test]
+fn an_egress_without_answers_rejects_a_question_with_the_remedy() {
+    let mut rig = Rig::asking(1, limits(), PER_ID);
+    assert_eq!(rig.commit(&[("a", "1"), ("a", "broker")]), []);
+    let remedy = "gives no answers: it must be an HTTP egress with `answers: true`";
+    let expected = [format!("1 rejected: `{WEB}` {remedy}"), format!("broker rejected: `{OUT}` {remedy}")];
+    assert_eq!(rig.heard("a"), expected);
+}
