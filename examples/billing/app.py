@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from decimal import Decimal
 
-from fogfun import App, Function, Output, on, on_request
+from fogfun import App, Failed, Function, Output, on_request
 
 PERIOD = timedelta(days=30)
 RETRIES = [timedelta(days=1), timedelta(days=3)]
@@ -16,19 +16,24 @@ app = App("billing")
 
 @dataclass
 class Charge:
-    number: int
+    customer: str
     amount: Decimal
+
+
+@dataclass
+class Receipt:
+    number: int
 
 
 class Subscription(Function, app=app):
     price: Decimal | None = None
     paid_until: datetime | None = None
-    charges: int = 0
     is_charging: bool = False
     failures: int = 0
 
-    processor = Output("payments/{id}/charge", Charge)
+    bank = Output("${BANK_URL:-http://127.0.0.1:8000/charges}", Charge, answer=Receipt)
     customer = Output("customers/{id}/notice", str)
+    accountant = Output("accounts/{id}/unclear", str)
 
     @on_request
     def start(self, *, price: Decimal) -> str:
@@ -36,9 +41,11 @@ class Subscription(Function, app=app):
             return "running already"
         self.price = price
         self.failures = 0
-        self.paid_until = max(self.paid_until or self.now, self.now)
-        self.at(self.paid_until).charge()
-        return "started"
+        if self.paid_until and self.paid_until > self.now:
+            self.at(self.paid_until).charge()
+            return "resumed"
+        self.paid_until = self.now
+        return self.charge()
 
     @on_request
     def stop(self) -> str:
@@ -46,28 +53,35 @@ class Subscription(Function, app=app):
         self.cancel(self.charge)
         return "stopped"
 
-    def charge(self) -> None:
-        if self.price is not None and not self.is_charging:
-            self.is_charging = True
-            self.charges += 1
-            self.processor(Charge(self.charges, self.price))
+    def charge(self) -> str:
+        if self.price is None or self.is_charging:
+            return "nothing to charge"
+        self.is_charging = True
+        return self.ask(self.bank, Charge(self.id, self.price), timeout=3600).then(self.charged)
 
-    @on("payments/{id}/result")
-    def result(self, *, number: int, paid: bool) -> None:
-        # The processor may repeat an answer.
-        if number != self.charges or not self.is_charging:
-            return
+    def charged(self, receipt: Receipt | Failed) -> str:
         self.is_charging = False
-        if paid:
-            self.failures = 0
-            # A late payment does not shift the following ones.
-            self.paid_until = (self.paid_until or self.now) + PERIOD
-            self.at(self.paid_until).charge()
-            self.customer(f"paid until {self.paid_until:%Y-%m-%d}")
-        elif self.failures < len(RETRIES):
-            self.after(RETRIES[self.failures]).charge()
-            self.failures += 1
-            self.customer("the payment has failed")
+        if isinstance(receipt, Failed) and receipt.rejected:
+            notice = self.retry_or_end()
         else:
+            if isinstance(receipt, Failed):
+                # The bank may have charged the customer, so another attempt could do that twice.
+                self.accountant(receipt.reason)
+            notice = self.extend()
+        self.customer(notice)
+        return notice
+
+    def extend(self) -> str:
+        self.failures = 0
+        # A late payment does not shift the following ones.
+        self.paid_until = (self.paid_until or self.now) + PERIOD
+        self.at(self.paid_until).charge()
+        return f"valid until {self.paid_until:%Y-%m-%d}"
+
+    def retry_or_end(self) -> str:
+        if self.failures == len(RETRIES):
             self.stop()
-            self.customer("the subscription has ended")
+            return "the subscription has ended"
+        self.after(RETRIES[self.failures]).charge()
+        self.failures += 1
+        return "the payment has failed"

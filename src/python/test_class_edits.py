@@ -190,7 +190,7 @@ class Declarations(unittest.TestCase):
 class Applications(unittest.TestCase):
     def test_the_billing_example_passes_its_tests(self) -> None:
         result = python(HERE.parents[1] / "examples/billing", "-m", "unittest")
-        self.assertRegex(result.stderr, r"Ran 3 tests.*\s+OK")
+        self.assertRegex(result.stderr, r"Ran 4 tests.*\s+OK")
 
     def test_publish_routes_to_functions_of_the_sdk(self) -> None:
         templates = HERE.parent / "cli/templates"

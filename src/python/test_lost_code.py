@@ -156,7 +156,7 @@ class Results(unittest.TestCase):
             "return stock.has()",
         ]:
             with self.subTest(statement), self.assertRaisesRegex(
-                TypeError, r"Stock\.\w+ has no result.*self.id"
+                TypeError, r"Stock\.\w+ has no result.*self.ask"
             ):
                 self.place(statement)
 

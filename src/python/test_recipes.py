@@ -1,13 +1,8 @@
 """Runs the code of the guide's recipes in the harness."""
 
-import os
 import unittest
 from datetime import datetime
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from threading import Thread
-from unittest import mock
-from urllib.error import HTTPError
 
 import fogfun
 from fogfun.testing import Harness
@@ -65,18 +60,6 @@ def published(title, steps):
     return [values(take(step)) for step in steps]
 
 
-class Service(BaseHTTPRequestHandler):
-    """Answers with the server's `status` and `rain_mm`."""
-
-    def do_GET(self):
-        self.send_response(self.server.status)
-        self.end_headers()
-        self.wfile.write(b'{"rain_mm": %d}' % self.server.rain_mm)
-
-    def log_message(self, *_):
-        pass
-
-
 class Recipes(unittest.TestCase):
     def test_the_automations_are_short(self):
         for title in ["Energy per day", "A motion light", "An alarm for silent sensors"]:
@@ -110,11 +93,10 @@ class Recipes(unittest.TestCase):
             (LEAK, "water_leak"),
             (FORECAST, "soil_moisture"),
         ]:
-            with self.subTest(title), mock.patch("urllib.request.urlopen") as service:
+            with self.subTest(title):
                 self.assertFalse(any(published(title, without_a_reading(field))))
                 for value in ["unavailable", "unknown", [], {}]:
                     self.assertRaisesRegex(fogfun.Reject, field, published, title, [{field: value}])
-                service.assert_not_called()
 
     def test_a_record_without_a_reading_leaves_the_heater_as_it_is(self):
         steps = [{"temperature": 21}, *without_a_reading("temperature")]
@@ -157,15 +139,12 @@ class Recipes(unittest.TestCase):
             self.assertEqual([value for each in effects for _, value in each.egress], expected, title)
 
     def test_a_record_that_has_waited_in_the_node_switches_nothing_on(self) -> None:
-        for title, record, seconds, expected in [
-            ("A motion light", {"occupancy": True}, 11, []),
-            (FORECAST, {"soil_moisture": 20}, 600, [{"state": "OFF"}]),
-        ]:
-            harness = harness_of(title)
-            received = harness.now
-            harness.advance(seconds)
-            effects = harness.publish(TOPICS[title], record, time=received)
-            self.assertEqual([value for _, value in effects.egress], expected, title)
+        harness = harness_of("A motion light")
+        received = harness.now
+        harness.advance(11)
+        self.assertEqual(
+            harness.publish(TOPICS["A motion light"], {"occupancy": True}, time=received).egress, []
+        )
 
     def test_the_alarm_lasts_as_long_as_the_silence(self):
         steps = ["1", 3599, "2", 3599, 1, 9000, "3"]
@@ -183,23 +162,24 @@ class Recipes(unittest.TestCase):
         self.assertEqual(found, [["Water in the x"], [], [], [], [], [], ["Water in the x"]])
 
     def test_a_dry_bed_is_watered_unless_rain_is_forecast(self):
-        server = HTTPServer(("127.0.0.1", 0), Service)
-        Thread(target=server.serve_forever, daemon=True).start()
-        self.addCleanup(server.server_close)
-        self.addCleanup(server.shutdown)
-        environment = {"FORECAST_URL": f"http://127.0.0.1:{server.server_port}/", "no_proxy": "*"}
-
-        def valve(moisture, status, rain_mm):
-            server.status, server.rain_mm = status, rain_mm
-            with mock.patch.dict(os.environ, environment):
-                [[command]] = published(FORECAST, [{"soil_moisture": moisture}])
+        def valve(answer, *, age=0, later=()):
+            harness = harness_of(FORECAST)
+            received = harness.now
+            harness.advance(age)
+            harness.publish(TOPICS[FORECAST], {"soil_moisture": 20}, time=received)
+            for moisture in later:
+                harness.publish(TOPICS[FORECAST], {"soil_moisture": moisture})
+            [command] = values(harness.answer("forecast", answer) if answer else harness.advance(60))
             return command["state"]
 
-        self.assertEqual(valve(20, 200, rain_mm=0), "ON")
-        self.assertEqual(valve(20, 200, rain_mm=4), "OFF")
-        self.assertEqual(valve(50, 500, rain_mm=0), "OFF")
-        with self.assertRaises(HTTPError):
-            valve(20, 500, rain_mm=0)
+        self.assertEqual([valve({"rain_mm": 0}), valve({"rain_mm": 4}), valve(None)], ["ON", "OFF", "ON"])
+        self.assertEqual([valve({"rain_mm": 0}, age=600), valve({"rain_mm": 0}, later=[50])], ["OFF", "OFF"])
+
+    def test_a_command_is_repeated_until_the_device_confirms_it(self):
+        on, command = {"state": "ON"}, ("home/x/set", "ON")
+        steps = [command, ("zigbee2mqtt/x", {"state": "OFF"}), 5, ("zigbee2mqtt/x", on), 60, command, 60]
+        expected = [[on], [], [on], [], [], [on], [on, on, "x has not confirmed ON"]]
+        self.assertEqual(published("A command that the device confirms", steps), expected)
 
     def test_the_heater_follows_the_target_that_the_user_sets(self):
         on, off = {"state": "ON"}, {"state": "OFF"}

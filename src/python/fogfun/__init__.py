@@ -59,6 +59,7 @@ from ._zones import in_zone, local_time, timer_delay
 if TYPE_CHECKING:
     from ._annotations import Key
     from ._app import App
+    from ._failed import Failed
     from ._fields import Field
     from ._function import Function
     from ._inputs import on, on_kafka, on_message, on_request, on_schedule, on_window, stored
@@ -70,7 +71,7 @@ else:
         if name not in __all__:
             raise AttributeError(f"module 'fogfun' has no attribute '{name}'")
         homes = {"App": "._app", "Field": "._fields", "Function": "._function", "Output": "._outputs"}
-        homes["Key"] = "._annotations"
+        homes.update(Key="._annotations", Failed="._failed")
         return getattr(_import_module(homes.get(name, "._inputs"), __name__), name)
 
 
@@ -78,6 +79,7 @@ __all__ = [
     "BYTES",
     "JSON",
     "App",
+    "Failed",
     "Field",
     "Function",
     "Key",

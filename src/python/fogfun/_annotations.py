@@ -13,7 +13,7 @@ from typing import Any, Dict, Final, Literal, NamedTuple, TypeVar, Union, get_ar
 from ._codecs import ANY, BASE64, Codec, Shape, choice, collection, fixed_tuple, mapping, optional
 from ._declarations import evaluate, own_annotations
 
-_UNIONS = (Union, getattr(types, "UnionType", Union))
+UNIONS = (Union, getattr(types, "UnionType", Union))
 _COLLECTIONS = {list: list, abc.Sequence: list, set: set, frozenset: frozenset, tuple: tuple}
 
 Bound = Dict[Any, Codec]
@@ -71,7 +71,7 @@ class Codecs(ABC):
             return self.of(arguments[0] if arguments else hint.__supertype__, bound)
         if type(kind).__name__ == "TypeAliasType":
             return self._of_alias(kind, self._bind(kind.__type_params__, arguments, bound))
-        if kind in _UNIONS:
+        if kind in UNIONS:
             hints = [option for option in arguments if option is not type(None)]
             either = self.of(hints[0], bound) if len(hints) == 1 else self._of_union(hints, bound)
             return optional(either) if len(hints) < len(arguments) else either

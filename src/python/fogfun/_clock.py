@@ -1,6 +1,7 @@
 """The time of a `Harness`: its timers and expirations, by the node's rules."""
 
-from dataclasses import dataclass
+import itertools
+from dataclasses import dataclass, field
 from typing import Any, Dict, Iterator, List, Tuple
 
 from statefun import Message
@@ -15,6 +16,7 @@ class Timer:
     sender: Address
     token: str
     message: Message
+    number: int = field(default_factory=itertools.count().__next__)
 
 
 class Clock:
@@ -32,6 +34,16 @@ class Clock:
             self.now_ms = max(self.now_ms, self._timers[0].due_ms)
             yield self._timers.pop(0)
         self.now_ms = end_ms
+
+    def add(self, timer: Timer) -> None:
+        self._timers = sorted([*self._timers, timer], key=lambda it: it.due_ms)
+
+    def remove(self, timer: Timer) -> None:
+        self._timers = [other for other in self._timers if other is not timer]
+
+    def set_by(self, function: str) -> List[Timer]:
+        """Returns the timers of a function type in the order in which they were set."""
+        return sorted((it for it in self._timers if it.sender[0] == function), key=lambda it: it.number)
 
     def expired(self, address: Address) -> List[str]:
         return [name for name, due_ms in self._expirations.get(address, {}).items() if due_ms <= self.now_ms]

@@ -4,6 +4,7 @@
     a record with the header `method`             that one
     a tick                                        the one that the schedule is named after
     a call from a function or a timer             the one that its value names
+    a question, an answer or a timeout            the asked one, or the continuation: see `_answers`
     a record from Kafka or an earlier module      each whose topic matches
     a timer that the SDK has set                  the one with `@stored(token=…)`
     any other                                     the one with `@on_message`
@@ -17,16 +18,21 @@ import inspect
 from functools import partial
 from typing import Any, Awaitable, Callable, Sequence
 
-from . import Windows, send, tick
+from . import Windows, tick
+from ._answers import CLIENT, TYPES, Answers, reply_with
 from ._context import RUNNING
 from ._errors import Reject, Skipped
 from ._headers import encode_headers, find_header, is_from_function
 from ._inputs import Kind
 from ._json import read_json
-from ._members import Members
+from ._members import QUESTIONS, Members
 from ._methods import CALL, Method
 from ._packing import unpack
+from ._questions import ASKING
 from ._topics import match_topic
+
+# What `_route` returns for a message that `Answers` handles. No other message pays for that check.
+_OF_QUESTION = object()
 
 
 class Dispatcher:
@@ -40,11 +46,14 @@ class Dispatcher:
             members.windows[window.state] = Windows(window.state, on_close=on_close, **window.options)
         self.specs = [spec for field in members.fields.values() for spec in field.specs]
         self.specs += members.windows.values()
+        self.specs += [QUESTIONS] if members.has_questions else []
+        self._needs_finish = bool(self._mutable) or members.has_questions
+        self._answers = Answers(members, self._named, self.handle)
         self._by_bare_call: dict[bytes, Method] = {}
         self._by_first_header = {encode_headers([("method", name)]): it for name, it in self._methods.items()}
 
     def handle(self, context: Any, message: Any, on_close: Callable[..., Any] | None = None) -> Any:
-        """With `on_close`, the message is a closed window for that method."""
+        """With `on_close`, that is called in place of the message's method, as for a closed window."""
         instance = object.__new__(self.members.cls)
         attributes = instance.__dict__
         attributes["context"] = context
@@ -59,9 +68,11 @@ class Dispatcher:
         if result is not None:
             if type(result) is Skipped:
                 return result
+            if result is _OF_QUESTION:
+                return self._answers.handle(context, message)
             if inspect.isawaitable(result):
                 return self._finish_later(instance, result, before)
-        if self._mutable or before:
+        if self._needs_finish or before:
             self._finish(instance, before)
         return result
 
@@ -82,6 +93,8 @@ class Dispatcher:
             field.store_change_in_place(instance)
         for field, stored in zip(self._published, before):
             field.publish_change(instance, stored)
+        if ASKING in instance.__dict__:
+            instance.__dict__[ASKING].finish(instance.context)
 
     def _route(self, instance: Any, message: Any) -> Any:
         headers = message._headers
@@ -94,6 +107,9 @@ class Dispatcher:
             return _pass_record(method, instance, message)
         if not headers and message._value.typename == CALL.typename and is_from_function(instance.context):
             return self._pass_call(instance, message._value.value)
+        caller = instance.context.caller
+        if caller and caller.typename != CLIENT and message._value.typename in TYPES:
+            return _OF_QUESTION
         if name := find_header(headers, "method"):
             return _pass_record(self._named(name), instance, message)
         if due := tick(message):
@@ -173,9 +189,10 @@ def _pass_record(method: Method, instance: Any, message: Any, captures: dict[str
     result = method.function(instance, **arguments)
     if not method.is_request:
         return result
-    if inspect.isawaitable(result):
-        return _reply_later(method, instance.context, result)
-    return _reply(method, instance.context, result)
+    caller = instance.context.caller
+    if caller and not is_from_function(instance.context):
+        return reply_with(method, instance.context, {"to": [caller.typename, caller.id]}, result)
+    return result if inspect.isawaitable(result) else None
 
 
 async def _pass_to_all(matching: list[tuple[Method, dict[str, str]]], instance: Any, message: Any) -> None:
@@ -184,12 +201,3 @@ async def _pass_to_all(matching: list[tuple[Method, dict[str, str]]], instance: 
         result = _pass_record(method, instance, message, captures)
         if inspect.isawaitable(result):
             await result
-
-
-def _reply(method: Method, context: Any, result: Any) -> None:
-    if context.caller and not is_from_function(context):
-        send(context, context.caller.typename, context.caller.id, method.encode_reply(result))
-
-
-async def _reply_later(method: Method, context: Any, result: Awaitable[Any]) -> None:
-    _reply(method, context, await result)

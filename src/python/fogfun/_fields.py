@@ -36,7 +36,7 @@ _UNUSED = "unused attributes"
 class FieldOptions(NamedTuple):
     default: Any
     expires: timedelta | None = None
-    output: Output[Any] | None = None
+    output: Output[Any, Any] | None = None
     name: str | None = None
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from datetime import time as TimeOfDay
 from types import MethodType
-from typing import TYPE_CHECKING, Any, Callable, ClassVar, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Callable, ClassVar, Iterable, TypeVar, cast
 
 from statefun import Context
 
@@ -17,6 +17,18 @@ from ._dispatch import Dispatcher
 from ._headers import is_from_function
 from ._members import Members
 from ._proxy import add_timer, cancel_timer, delay_until, milliseconds, own_cancellations, proxy_class
+from ._questions import Question, parts_of
+
+if TYPE_CHECKING:
+    from collections.abc import Coroutine
+
+    from typing_extensions import TypeVarTuple, Unpack, overload
+
+    from ._failed import Failed
+    from ._outputs import Output
+
+    Arguments = TypeVarTuple("Arguments")
+    R = TypeVar("R")
 
 Self = TypeVar("Self", bound="Function")
 
@@ -103,6 +115,77 @@ class Function:
                 add_timer(self.context, cancellation)
                 return
         cancel_timer(self.context, method, key)
+
+    if TYPE_CHECKING:
+
+        @overload
+        def ask(self, target: Output[None, R], /, *, timeout: timedelta | float) -> Question[R | Failed]: ...
+
+        @overload
+        def ask(
+            self,
+            target: Callable[[Unpack[Arguments]], Coroutine[Any, Any, R]],
+            /,
+            *args: Unpack[Arguments],
+            timeout: timedelta | float,
+            **kwargs: Any,
+        ) -> Question[R | Failed]: ...
+
+        @overload
+        def ask(
+            self,
+            target: Callable[[Unpack[Arguments]], R],
+            /,
+            *args: Unpack[Arguments],
+            timeout: timedelta | float,
+            **kwargs: Any,
+        ) -> Question[R | Failed]: ...
+
+    # mypy does not see that `*args: Any` takes the arguments of the overloads.
+    def ask(  # type: ignore[misc]
+        self, target: Any, /, *args: Any, timeout: timedelta | float, **kwargs: Any
+    ) -> Question[Any]:
+        """Asks a method or a web service: `self.ask(Stock.of(id).take, 1, timeout=5).then(self.taken)`.
+
+        The method that `then` names runs exactly once, with the answer or a `Failed`.
+        """
+        return Question(self, parts_of(self, [target], args, kwargs), timeout, is_list=False)
+
+    if TYPE_CHECKING:
+
+        @overload
+        def ask_all(
+            self, targets: Iterable[Output[None, R]], /, *, timeout: timedelta | float
+        ) -> Question[list[R | Failed]]: ...
+
+        @overload
+        def ask_all(
+            self,
+            targets: Iterable[Callable[[Unpack[Arguments]], Coroutine[Any, Any, R]]],
+            /,
+            *args: Unpack[Arguments],
+            timeout: timedelta | float,
+            **kwargs: Any,
+        ) -> Question[list[R | Failed]]: ...
+
+        @overload
+        def ask_all(
+            self,
+            targets: Iterable[Callable[[Unpack[Arguments]], R]],
+            /,
+            *args: Unpack[Arguments],
+            timeout: timedelta | float,
+            **kwargs: Any,
+        ) -> Question[list[R | Failed]]: ...
+
+    def ask_all(  # type: ignore[misc]
+        self, targets: Any, /, *args: Any, timeout: timedelta | float, **kwargs: Any
+    ) -> Question[Any]:
+        """Asks each of the targets, and continues once with the list of their answers, in the same order.
+
+        For arguments that differ, make each target with `functools.partial`.
+        """
+        return Question(self, parts_of(self, targets, args, kwargs), timeout, is_list=True)
 
     def _expired(self, state: str) -> None:
         for field in self._served.fields.values():

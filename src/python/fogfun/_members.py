@@ -9,6 +9,8 @@ import re
 import sys
 from typing import Any, Hashable, Iterable
 
+from statefun import ValueSpec, simple_type
+
 from ._codecs import Codec, Mismatch
 from ._declarations import Place, own_annotations
 from ._fields import FieldOptions, FieldTypes, StoredField
@@ -19,6 +21,9 @@ from ._outputs import Output
 _CONSTANT = re.compile(r"(\w+\.)?(ClassVar|Final)\b")
 _RESERVED = {"id", "now", "record", "context", "of", "after", "at", "cancel"}
 _PRIVATE = {"_message", "_cells", "_proxy", "_expired", "_cancellations"}
+
+QUESTIONS = ValueSpec("_questions", simple_type("fogfun.types/questions", bytes, bytes))
+"""The state with the open questions. Only a class that may ask has it, so that others do not pay for it."""
 
 
 class Members:
@@ -31,7 +36,7 @@ class Members:
         self.typename = f"{app.name}/{name or _snake_case(cls.__name__)}"
         self.fields: dict[str, StoredField] = {}
         self.methods: dict[str, Method] = {}
-        self.outputs: list[Output[Any]] = []
+        self.outputs: list[Output[Any, Any]] = []
         self.output_names: set[str] = set()
         self.window_methods: list[WindowMethod] = []
         self.windows: dict[str, Any] = {}
@@ -46,11 +51,16 @@ class Members:
             except (TypeError, ValueError) as error:
                 raise self.place_of(attribute).error(f"{cls.__name__}.{attribute}: {error}") from None
         self.is_async = not self.window_methods and all(it.is_async for it in self.methods.values())
+        self.hides_ask = any(name in names for name in ("ask", "ask_all"))
+        """Whether a member of the class has such a name. It may be older than questions."""
+        self.has_questions = any(method.may_ask() for method in self.methods.values())
         # Each class has this method, because its timers may outlast the field that has set them.
         self.methods["_expired"] = Method(cls.__name__, "_expired", root._expired, ())
         self.by_function = {method.function: method for method in self.methods.values()}
         """The proxy adds its stand-ins."""
         states = [spec.name for field in self.fields.values() for spec in field.specs]
+        # A field of that name may be older than questions too.
+        self.has_questions &= QUESTIONS.name not in states
         self._check_unique("fields", states + [window.state for window in self.window_methods])
         self._check_unique("methods", (method.name for method in self.methods.values()))
 

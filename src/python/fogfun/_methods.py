@@ -6,6 +6,7 @@ import inspect
 import json
 from functools import cached_property, lru_cache
 from inspect import Parameter
+from types import CodeType
 from typing import Any, Dict, Sequence, Tuple, get_args
 
 from statefun import simple_type
@@ -65,10 +66,13 @@ class Method:
         return [name for name, hint in hints.items() if Tick in (hint, *get_args(hint))]
 
     def encode_call(self, args: Sequence[Any], kwargs: dict[str, Any]) -> Value:
+        return to_value(CALL, self.plain_call(args, kwargs))
+
+    def plain_call(self, args: Sequence[Any], kwargs: dict[str, Any]) -> dict[str, Any]:
         args, kwargs = self._convert("dump", args, kwargs)
         keyed = {self.codecs[name].key or name: value for name, value in kwargs.items()}
         call = {"method": self.name, "args": args, "kwargs": keyed}
-        return to_value(CALL, {key: part for key, part in call.items() if part})
+        return {key: part for key, part in call.items() if part}
 
     def decode_call(self, call: dict[str, Any]) -> Arguments:
         try:
@@ -84,10 +88,20 @@ class Method:
 
     def encode_reply(self, result: Any) -> Any:
         """Returns the plain form of what the method has returned. Bytes stay as they are."""
-        if isinstance(result, Sent) and not _returns_value(result._method.function):
-            # `return Stock.of(sku).refill()` only ends the method.
-            return None
+        result = self.own_result(result)
         return result if isinstance(result, (bytes, bytearray)) else self._results.dump_any(result)
+
+    @staticmethod
+    def own_result(result: Any) -> Any:
+        """`return Stock.of(sku).refill()` only ends the method."""
+        return None if isinstance(result, Sent) and not _returns_value(result._method.function) else result
+
+    def may_ask(self) -> bool:
+        """Whether the method names `ask`, or takes a `Failed` as a continuation does."""
+        function = inspect.unwrap(self.function)
+        if _names_ask(function.__code__):
+            return True
+        return any("Failed" in str(it.annotation) for it in signature(function).parameters.values())
 
     @cached_property
     def bare_call(self) -> Value:
@@ -118,6 +132,11 @@ class Method:
 
         named = {name: converted(name, value) for name, value in kwargs.items()}
         return list(map(converted, self.codecs, args)), named
+
+
+def _names_ask(code: CodeType) -> bool:
+    inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
+    return not {"ask", "ask_all"}.isdisjoint(code.co_names) or any(map(_names_ask, inner))
 
 
 @lru_cache(maxsize=64)

@@ -6,6 +6,7 @@ import ast
 from typing import Iterator
 
 from ._app import App
+from ._question_mistakes import question_mistakes
 from ._sent import NO_RESULT
 from ._sources import class_trees, is_delay, timer_keys
 
@@ -22,6 +23,7 @@ def mistakes(app: App) -> Iterator[str]:
     for place, tree in class_trees(app):
         for line, text in (*_in_body(tree), *finder.in_methods(tree)):
             yield f"{place.at_line(line)}: {text}"
+    yield from dict.fromkeys(question_mistakes(app))
 
 
 def _in_body(tree: ast.ClassDef) -> Iterator[tuple[int, str]]:

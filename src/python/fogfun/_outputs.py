@@ -6,7 +6,7 @@ import builtins
 import copy
 import re
 import zlib
-from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequence, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequence, Union
 
 from . import send_egress
 from ._codecs import ANY, Codec
@@ -16,30 +16,47 @@ from ._outside import OutsideCodecs
 from ._packing import FORMATS, Packer, unpack
 from ._plain import message_json
 from ._points import without_nan
+from ._records import localise
 from ._topics import placeholders
 from ._values import LazyEgressMessage, Value
 
-T = TypeVar("T")
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    T = TypeVar("T", default=None)
+    A = TypeVar("A", default=None)
+    # In `Output.egress(…)`, pyright gives the class's own variables their defaults.
+    V = TypeVar("V", default=None)
+    W = TypeVar("W", default=None)
+else:
+    from typing import TypeVar
+
+    T = TypeVar("T")
+    A = TypeVar("A")
+
 Entities = Union[Mapping[str, Any], Sequence[Mapping[str, Any]]]
 
 # This leaves half of an egress's id for the application's name.
 _NAME_CHARACTERS_MAX = 60
 
 
-class Output(Generic[T]):
+class Output(Generic[T, A]):
     """Publishes to an MQTT topic or posts to a URL, in which `{id}` is the object's id.
 
         alert = Output("alert/{id}", str, retain=True)
 
     `self.alert("open")` sends a value, and `self.alert(None)` an empty payload. Keyword arguments fill any
     other placeholders of a topic. `name` is the name of the egress within the application.
+
+    With `answer`, the type of a web service's answer, the output is for `self.ask`. A GET needs no `type`.
     """
 
     def __init__(
         self,
         to: str,
-        type: builtins.type[T],
+        type: builtins.type[T] | None = None,
         *,
+        answer: builtins.type[A] | None = None,
         retain: bool | None = None,
         qos: Literal[0, 1, 2] | None = None,
         home_assistant: Entities | None = None,
@@ -55,32 +72,45 @@ class Output(Generic[T]):
         self._place = Place()
         self._to = to
         self._type = type
+        self._answer = answer
         self._name = name
         self._entities = home_assistant
         self._keys: dict[str, Any] = {"retain": retain, "qos": qos, "format": format, "method": method}
         self._keys.update(headers=headers, delivered=delivered, refused=refused)
-        self._keys.update(giveUpAfter=give_up_after, rate=rate)
-        self._is_http = "://" in to
+        self._keys.update(giveUpAfter=give_up_after, rate=rate, answers=None if answer is None else True)
+        self._is_http = "://" in to or (answer is not None and to.startswith("${"))
         self._levels = set() if self._is_http else set(placeholders(to)) - {"id"}
         if self._levels and (home_assistant or format):
             raise self._place.error("with `home_assistant` or `format`, the only placeholder is `{id}`")
         if not to and not name:
             raise self._place.error("the topic or URL of this output is empty")
+        if type is None and answer is None:
+            raise self._place.error(f"an output needs the type of its values, as in `Output({to!r}, str)`")
+        if answer is not None and to and not self._is_http:
+            raise self._place.error("only a web service has an `answer`. Take a device's with `@on`")
 
-    @classmethod
-    def egress(cls, id: str, type: builtins.type[T]) -> Output[T]:
+    @staticmethod
+    def egress(
+        id: str, type: builtins.type[V] | None = None, *, answer: builtins.type[W] | None = None
+    ) -> Output[V, W]:
         """Sends to an egress that module.yaml declares, such as one for Kafka."""
-        return cls("", type, name=id)
+        return Output("", type, answer=answer, name=id)
 
     # In a class of an application, the method `_publisher()` takes this object's place.
     if TYPE_CHECKING:
 
-        def __call__(self, value: T | None, /, **levels: str) -> None: ...
+        def __call__(self, value: T | None, /, **levels: str) -> A: ...
 
-    def _bound(self, namespace: str, attribute: str, codec: Codec | None = None) -> Output[T]:
+    else:
+
+        def __class_getitem__(cls, types):
+            """`Output[str]` leaves out the type of the answer, and older Pythons have no default for it."""
+            return super().__class_getitem__(types if isinstance(types, tuple) else (types, None))
+
+    def _bound(self, namespace: str, attribute: str, codec: Codec | None = None) -> Output[T, A]:
         """Returns the copy for one class, since classes of several applications may share a base class."""
         bound = copy.copy(self)
-        bound._bind(namespace, attribute, codec or OutsideCodecs(self._place.globals).of(self._type))
+        bound._bind(namespace, attribute, codec or OutsideCodecs(self._place.globals).of(self._type or str))
         return bound
 
     def _bind(self, namespace: str, attribute: str, codec: Codec) -> None:
@@ -89,6 +119,8 @@ class Output(Generic[T]):
         self._id = name if "/" in name else f"{namespace}/{name}"
         self._attribute = attribute
         self._codec = codec
+        answers = OutsideCodecs(self._place.globals, localise)
+        self._answer_codec = None if self._answer is None else answers.of(self._answer)
 
     def _publisher(self) -> Callable[..., None]:
         packer = Packer(self._attribute, self._codec, self._codec.plain, _result_json)
@@ -104,7 +136,28 @@ class Output(Generic[T]):
             else:
                 instance.context.send_egress(LazyEgressMessage(self._id, pack(value)))
 
-        return publish
+        def refuse(*_: Any, **__: Any) -> None:
+            raise TypeError(
+                f"`{self._attribute}` has an `answer`, which comes after this method has ended: write"
+                f" `self.ask(self.{self._attribute}, value, timeout=60).then(self.answered)`"
+            )
+
+        method = publish if self._answer is None else refuse
+        vars(method)["_output"] = self
+        return method
+
+    def _question(self, *values: Any) -> Any:
+        """Returns the plain form of the value that `ask` sends."""
+        if self._answer is None:
+            raise TypeError(
+                f"`{self._attribute}` cannot be asked: give the `Output` of a URL an `answer=TYPE`"
+            )
+        if len(values) != (self._type is not None):
+            wanted = "no value, since it has no type" if self._type is None else "one value"
+            raise TypeError(f"a question to `{self._attribute}` has {wanted}")
+        if not values or values[0] is None:
+            return None
+        return unpack(Packer(self._attribute, self._codec, self._codec.plain, message_json).pack(values[0]))
 
     def _topic(self, id: str, levels: dict[str, str]) -> str:
         if levels.keys() != self._levels:

@@ -31,7 +31,7 @@ class RecordReader:
         self._captures: Attributes = {}
         self._keys = KeyReader(method.title, self._fields)
         topics = [placeholders(mark.keys["topic"]) for mark in method.marked("topic")]
-        codecs = OutsideCodecs(method.globals, _localise)
+        codecs = OutsideCodecs(method.globals, localise)
         for parameter in method.parameters:
             self._add(parameter, codecs.of(annotation_of(parameter)), topics)
         is_simple = len(method.parameters) == 1 and not method.is_request
@@ -140,7 +140,7 @@ def _from_texts(codec: Codec) -> Codec:
     return codec._replace(load=lambda plain: codec.load(from_text(codec, plain)))
 
 
-def _localise(time: datetime) -> datetime:
+def localise(time: datetime) -> datetime:
     """Returns a device's time in the application's zone. One without an offset is meant in that zone."""
     try:
         return with_fixed_offset(in_zone(time, RUNNING.get().context._zone))

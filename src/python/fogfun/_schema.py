@@ -25,6 +25,7 @@ from ._declarations import Place
 from ._fields import StoredField
 from ._members import Members
 from ._methods import Method
+from ._question_mistakes import stored_calls
 from ._shapes import Comparison, Declared
 from ._sources import class_trees, timer_keys
 
@@ -59,6 +60,8 @@ class _Writer:
                 continue
             if ast.unparse(node.func.value) not in ("self", "super()"):
                 self._keywords.setdefault(node.func.attr, set()).update(it.arg or "" for it in node.keywords)
+        for attribute, keywords in stored_calls(app):
+            self._keywords.setdefault(attribute, set()).update(keywords)
 
     def of_class(self, members: Members) -> Declared:
         methods = {

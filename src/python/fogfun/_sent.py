@@ -29,9 +29,17 @@ class AwaitableSent(Sent):
         return Sent(self._method)
 
 
+class Continued(Sent):
+    """What `then` returns. A method that returns this lets the continuation give its answer."""
+
+    def __init__(self, method: Any, question: dict[str, Any]) -> None:
+        super().__init__(method)
+        self._question = question
+
+
 NO_RESULT = (
-    "has no result, because that method runs after this one has ended. Pass it `self.id`, and let it send"
-    " the answer to another method, as in `Order.of(id).answered(value)`"
+    "has no result, because that method runs after this one has ended. To go on with an answer, write"
+    " `self.ask(Stock.of(id).method, …, timeout=5).then(self.answered)`"
 )
 
 

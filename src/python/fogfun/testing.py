@@ -25,6 +25,7 @@ from statefun.request_reply_pb2 import FromFunction, ToFunction, TypedValue
 
 from . import _NOTHING_AT, RECORD_TYPE, _message, _rules, _value_or_bytes
 from ._app import App
+from ._asked import answer_question, take_question
 from ._batch import Handler
 from ._clock import Address, Clock
 from ._function import Function
@@ -32,6 +33,7 @@ from ._headers import encode_headers
 from ._idle_code import refuse_idle_code, warn_of_unserved
 from ._methods import CALL
 from ._module import Module, in_zone_of
+from ._questions import QUESTION
 from ._routing import Incoming, Published, published, route
 from ._states import JSON_TYPE, JsonCell
 from ._timetable import Timetable, time_text
@@ -58,7 +60,9 @@ class Effects:
     published: List[Published] = field(default_factory=list, compare=False, repr=False)
     """The same records as pairs of topic and value. Each also has `topic`, `value` and `time`."""
     skipped: List[str] = field(default_factory=list, compare=False, repr=False)
-    """Why a method has skipped a record."""
+    """Why a method has skipped a record, or dropped a late answer."""
+    asked: List[Published] = field(default_factory=list, compare=False, repr=False)
+    """The questions to web services, as pairs of egress and value. `Harness.answer` answers them."""
 
     @property
     def reply(self) -> Any:
@@ -172,6 +176,14 @@ class Harness:
                     headers = encode_headers([("method", method.name), ("time", str(self._unix_ms()))])
                     return self._with_consequences(self._call(message, (_rules.REPLY_TYPE, "client"), headers))
         raise ValueError(f"no method with `@on_request` has the path `{path}`: write /APP/CLASS/ID/METHOD")
+
+    def answer(self, egress: str, answer: Any = None, *, id: Optional[str] = None) -> Effects:
+        """Answers the oldest open question to a web service, and delivers the messages that follow.
+
+        `egress` is the name of the output, and `id` that of the asker. `answer` is a `Failed`, or the body: a
+        text or bytes as they are, and any other value as JSON.
+        """
+        return self._with_consequences(self._call(*answer_question(self._clock, egress, id, answer)))
 
     def state(self, function: Union[str, Type[Function]], id: str, name: str) -> Any:
         """Returns what a field, or `context.storage.NAME`, would be in the next call."""
@@ -443,9 +455,13 @@ class Harness:
         _store(result.state_mutations, states)
         self._waiting += [(message, address) for message in messages]
         # As in the node, a record that cannot be published does not undo the call.
-        for sent in result.outgoing_egresses:
-            _rules.check_published(address, sent, self._module)
         effects = _effects(result)
+        for sent in result.outgoing_egresses:
+            if sent.argument.typename == QUESTION:
+                question = take_question(self._clock, self._module, address, sent)
+                effects.asked.append(published(None, address, *question, self.now))
+            else:
+                _rules.check_published(address, sent, self._module)
         effects.published = [published(self._module, address, *sent, self.now) for sent in effects.egress]
         effects.skipped = self._skipped[:]
         self._skipped.clear()
@@ -511,7 +527,8 @@ def _effects(result: Any) -> Effects:
         else:
             effects.delayed.append((sent.delay_in_ms / 1000, *_sent(sent)))
     for sent in result.outgoing_egresses:
-        effects.egress.append((f"{sent.egress_namespace}/{sent.egress_type}", _published(sent.argument)))
+        if sent.argument.typename != QUESTION:
+            effects.egress.append((f"{sent.egress_namespace}/{sent.egress_type}", _published(sent.argument)))
     return effects
 
 

@@ -1,0 +1,220 @@
+"""Handles the messages of questions: runs an asked method, and takes answers and timeouts.
+
+    asker                                       asked
+    ask … then ────────── question ───────────▶ the method, or the request of an egress
+    ticket is open? ◀───── answer ───────────── what it returns, or why it is rejected
+    ticket is open? ◀───── timeout (a timer)
+    the last answer closes the ticket, and the continuation runs
+    if that fails: ─── continuation (to itself) ─▶ attempts and a dead letter, as for any message
+
+Invariants:
+- Only the call that closes a ticket runs or sends its continuation. So that runs exactly once.
+- A continuation that fails leaves its ticket closed. Otherwise the timeout would overtake its answer.
+- A `Reject` that has become an answer is no dead letter.
+"""
+
+from __future__ import annotations
+
+import inspect
+from functools import partial
+from typing import Any, Awaitable, Callable
+
+from . import send
+from ._continuations import Answer, answer_of, continuation_of
+from ._errors import Reject, Skipped
+from ._json import read_json
+from ._members import Members
+from ._methods import Method
+from ._plain import state_json
+from ._questions import QUESTION, TIMEOUT, TOKEN_PREFIX, call_text, load_questions, store_questions
+from ._sent import Continued
+from ._states import JsonCell
+from ._values import LazyMessage, Value
+
+ANSWER = "fogfun.types/answer"
+CONTINUATION = "fogfun.types/continuation"
+TYPES = frozenset({QUESTION, ANSWER, TIMEOUT, CONTINUATION})
+CLIENT = "fogfun/http"
+"""The function type of an HTTP client that waits."""
+EGRESS = "fogfun/session"
+"""The function type of the caller if an egress answers. The id is that of the egress."""
+TIMED_OUT = "the timeout has passed"
+
+# The HTTP ingress answers this with the status 500.
+_REQUEST_FAILED = Value("fogfun.types/request-failed", True, b"")
+# The node repeats no more of a question either.
+_QUOTE_CHARACTERS_MAX = 120
+
+
+class Answers:
+    def __init__(self, members: Members, named: Callable[[str], Method], run: Callable[..., Any]) -> None:
+        """`named` finds a method. `run(context, message, body)` calls `body(object, message)` as a method."""
+        self._members = members
+        self._named = named
+        self._run = run
+
+    def handle(self, context: Any, message: Any) -> Any:
+        typename = message._value.typename
+        content = read_json(message._value.value)
+        if typename == QUESTION:
+            return self._on_question(context, content)
+        if typename == CONTINUATION:
+            return self._continue(context, content, _raise)
+        if not self._members.has_questions:
+            raise Reject(
+                f"{self._members.cls.__name__} has lost the continuation of a question that was open: put it"
+                " back, and run `fogfun dlq retry`"
+            )
+        if typename == ANSWER:
+            return self._on_answer(context, content)
+        return self._on_timeout(context, content["ticket"])
+
+    def _on_question(self, context: Any, question: dict[str, Any]) -> Any:
+        method = self._named(question["call"]["method"])
+        args, kwargs = method.decode_call(question["call"])
+        quote = call_text(question["call"])[:_QUOTE_CHARACTERS_MAX]
+        reply = {
+            "to": [context.caller.typename, context.caller.id],
+            "ticket": question["ticket"],
+            "question": quote,
+        }
+
+        def body(instance: Any, _: None) -> Any:
+            return reply_with(method, context, reply, method.function(instance, *args, **kwargs))
+
+        return self._attempt(context, body, reply, _raise)
+
+    def _on_answer(self, context: Any, answer: Answer) -> Any:
+        ticket, _, number = answer.pop("ticket").rpartition(".")
+        quote = answer.pop("question", "") or "a question"
+        questions = load_questions(context)
+        answers = questions[ticket]["answers"] if ticket in questions else None
+        if answers is None or answers[int(number)] is not None:
+            return Skipped(f"the answer of {_name(context.caller)} to {quote} has come after its timeout")
+        if context.caller.typename == EGRESS:
+            answer["egress"] = context.caller.id
+        answers[int(number)] = answer
+        if None in answers:
+            return store_questions(context, questions)
+        context.cancel_delayed_message(TOKEN_PREFIX + ticket)
+        return self._close(context, questions, ticket)
+
+    def _on_timeout(self, context: Any, ticket: str) -> Any:
+        """Flink fires a timer that was cancelled after it had fallen due."""
+        questions = load_questions(context)
+        if ticket not in questions:
+            return None
+        answers = questions[ticket]["answers"]
+        answers[:] = [{"failure": TIMED_OUT} if answer is None else answer for answer in answers]
+        return self._close(context, questions, ticket)
+
+    def _close(self, context: Any, questions: dict[str, Any], ticket: str) -> Any:
+        question = questions.pop(ticket)
+        store_questions(context, questions)
+        return self._continue(context, question, partial(_send_continuation, context, question))
+
+    def _continue(self, context: Any, question: dict[str, Any], on_error: Callable[[Exception], None]) -> Any:
+        reply = question.get("reply")
+
+        def body(instance: Any, _: None) -> Any:
+            # These mistakes are no rejections by the continuation, which has not run.
+            try:
+                method = self._named(question["then"]["method"])
+                continuation = continuation_of(method)
+                args, kwargs = continuation.decode_call(question["then"])
+                answer = continuation.read(question, self._members)
+            except Reject as error:
+                raise _NotRun(error) from None
+            result = method.function(instance, answer, *args, **kwargs)
+            return reply_with(method, context, reply, result) if reply else result
+
+        return self._attempt(context, body, reply, on_error)
+
+    def _attempt(
+        self, context: Any, body: Callable[..., Any], reply: Any, on_error: Callable[[Exception], None]
+    ) -> Any:
+        """Runs a method. After an error its effects are undone, and the call goes on without them."""
+        undo = _prepare_undo(context)
+
+        def recover(error: Exception) -> None:
+            undo()
+            if isinstance(error, Reject) and reply and reply["to"][0] != CLIENT:
+                _send_answer(context, reply, {"failure": str(error), "rejected": True})
+            else:
+                on_error(error.args[0] if isinstance(error, _NotRun) else error)
+
+        try:
+            result = self._run(context, None, body)
+        except Exception as error:
+            return recover(error)
+        return _recovering(result, recover) if inspect.isawaitable(result) else result
+
+
+class _NotRun(Exception):
+    """Carries the `Reject` of a continuation that no longer fits its question."""
+
+
+def reply_with(method: Method, context: Any, reply: dict[str, Any], result: Any) -> Any:
+    """Passes what a method has returned to the object or the HTTP client that waits for it."""
+    if inspect.isawaitable(result):
+        return _reply_later(method, context, reply, result)
+    if isinstance(result, Continued):
+        result._question["reply"] = reply
+    elif reply["to"][0] == CLIENT:
+        send(context, CLIENT, reply["to"][1], method.encode_reply(result))
+    else:
+        _send_answer(context, reply, answer_of(method, result))
+    return None
+
+
+async def _reply_later(method: Method, context: Any, reply: dict[str, Any], result: Awaitable[Any]) -> None:
+    while inspect.isawaitable(result):
+        result = await result
+    reply_with(method, context, reply, result)
+
+
+def _send_answer(context: Any, reply: dict[str, Any], answer: Answer) -> None:
+    content = state_json({"ticket": reply["ticket"], "question": reply["question"], **answer})
+    context.send(LazyMessage(reply["to"][0], reply["to"][1], Value(ANSWER, True, content)))
+
+
+def _send_continuation(context: Any, question: dict[str, Any], error: Exception) -> None:
+    own = context.address
+    context.send(LazyMessage(own.typename, own.id, Value(CONTINUATION, True, state_json(question))))
+    to = question["reply"]["to"] if "reply" in question else None
+    if to and to[0] == CLIENT and isinstance(error, Reject):
+        context.send(LazyMessage(CLIENT, to[1], _REQUEST_FAILED))
+
+
+def _raise(error: Exception) -> None:
+    raise error
+
+
+async def _recovering(result: Awaitable[Any], recover: Callable[[Exception], None]) -> Any:
+    try:
+        return await result
+    except Exception as error:
+        return recover(error)
+
+
+def _prepare_undo(context: Any) -> Callable[[], None]:
+    """Returns a function that takes back all that the call stores or sends from now on."""
+    cells = context._storage._cells
+    before = {name: (cell.typed_value, cell.dirty) for name, cell in cells.items()}
+    sent = [context._outgoing_messages, context._outgoing_delayed_messages, context._outgoing_egress_messages]
+    counts = list(map(len, sent))
+
+    def undo() -> None:
+        for effects, count in zip(sent, counts):
+            del effects[count:]
+        for name, cell in cells.items():
+            if type(cell) is JsonCell:
+                cell.delete()
+                cell = cell.cell
+            cell.typed_value, cell.dirty = before[name]
+
+    return undo
+
+
+def _name(caller: Any) -> str:
+    return str(caller.id if caller.typename == EGRESS else f"{caller.typename}/{caller.id}")
