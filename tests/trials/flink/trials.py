@@ -19,6 +19,7 @@ from bed import JAVA, PASSWORD, USER, Kafka, until
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import ConfigResource
 from processes import Bed, Node, claim, kill
+from web_servers import KeyedService
 
 from flink import PYFLINK, Flink, jars
 
@@ -370,13 +371,20 @@ def classes():
     site, counting = Site(), Counting()
     mqtt, http = bed.port(), bed.port()
     os.environ.update(KAFKA=kafka.address, MQTT_PORT=str(mqtt), HTTP_PORT=str(http))
+    bank = KeyedService()
+    os.environ.update(BANK=f"http://127.0.0.1:{bank.port}", CLOSED=f"http://127.0.0.1:{bed.port()}")
     shutil.copy(HERE / "app.py", bed.directory)
     node = start_node("node", f"{(HERE / 'app.yaml').read_text()}---\n{site.document}")
 
-    def remind(seconds: int) -> str:
-        url = f"127.0.0.1:{http}/counting/count/0/remind"
+    def remind(seconds: int, path: str = "count/0/remind") -> str:
+        url = f"127.0.0.1:{http}/counting/{path}"
         options = ["-s", "-w", " %{http_code}", "-H", "prefer: wait=60", "-d", f"seconds={seconds}"]
         return bed.run("curl", *options, url).stdout
+
+    def ask(seconds: int) -> None:
+        """Leaves one question open for so long."""
+        assert remind(seconds, "order/0/place") == "fine rejected 200"
+        assert counting.read(1)[0][0] == "bank answered"
 
     def use_each_input(room: str) -> None:
         counting.count(range(20))
@@ -390,17 +398,23 @@ def classes():
         assert remind(1) == "1 200"
         assert counting.read(1)[0][0] == "timer"
         assert remind(-1).endswith(" 500")
+        ask(10)
+        assert counting.read(1)[0][0] == "timeout failed"
 
     use_each_input("hall")
     claim("on the node, a class takes Kafka, MQTT and HTTP, and has calls, timers and a field that expires")
     site.start("node.yaml", "--data", "node")
     site.await_checkpoint()
+    ask(30)
     remind(30)
     assert move("node")[1] == 0
-    assert counting.read(1)[0][0] == "timer"
+    assert sorted(text for text, _ in counting.read(2)) == ["timeout failed", "timer"]
     use_each_input("attic")
     assert len(dead_letters(node)) == 2
     claim("on Flink it does the same, with its fields and its timer from before the move")
+    assert counting.count(["orders"]) == ["hello"]
+    assert (len(bank.counted), bank.repeats) == (3, [])
+    claim("its questions are continued once: before the move, across it and after it")
     site.check_no_restart()
 
 
