@@ -15,7 +15,7 @@ import sys
 import urllib.error
 
 from http_egress import PYTHON_MODULE, cluster_options
-from processes import Bed, Node, claim, kill, skipped, until
+from processes import Bed, Node, claim, kill, until
 from web_servers import KeyedService, Relay, fetch
 
 CUSTOMERS = ["ada", "bob", "eve"]
@@ -177,6 +177,18 @@ def try_faults(bed: Bed, program: pathlib.Path) -> None:
     count = 4 * shop.orders * len(CUSTOMERS)
     claim(f"each of {count} questions is continued once, through 4 takeovers and 2 kills of all boards")
     claim(f"the bank has charged each order once, and has seen {len(shop.bank.repeats)} repeats")
+    check_commands(shop)
+
+
+def check_commands(shop: Shop) -> None:
+    leader = shop.leader()
+    with shop.relay.losing_answers():
+        shop.post("zoe/pay", {}, {})
+        until("the bank has answered", lambda: shop.relay.withheld, pause=0.01)
+        assert "the timeout of shop/bank {}, then paid()" in leader.ask("timers")
+        assert "paid() waits for an answer" in leader.ask("state", "get", "shop/customer", "zoe")
+    until("`why` has the answer", lambda: "answers {} with 204" in leader.ask("why", "shop/customer", "zoe"))
+    claim("`timers` and `state` show an open question, and `why` shows its answer")
 
 
 def try_earlier_board(bed: Bed, program: pathlib.Path, earlier: pathlib.Path) -> None:
@@ -202,10 +214,9 @@ def main(arguments: list[str]) -> None:
     program, *earlier = (pathlib.Path(argument).resolve(strict=True) for argument in arguments)
     with Bed() as bed:
         try_faults(bed, program)
-    if not earlier:
-        return skipped("a board of an earlier release, because none was named")
-    with Bed() as bed:
-        try_earlier_board(bed, program, *earlier)
+    if earlier:
+        with Bed() as bed:
+            try_earlier_board(bed, program, *earlier)
 
 
 if __name__ == "__main__":
