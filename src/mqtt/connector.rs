@@ -9,7 +9,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::backoff::ticks;
-use fogfun_core::connector::expiry::{Expiry, SentAt};
+use fogfun_core::connector::expiry::{Age, Expiry, SentAt};
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SocketRequest};
 use fogfun_core::connector::{
     BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, NOT_AN_EGRESS, Opening,
@@ -77,7 +77,7 @@ impl ConnectorConfig for SessionConfig {
         session.start(now);
         Box::new(MqttConnector {
             announcer: Announcer::of(&config, session.incarnation(), module),
-            expiry: config.give_up_after().map(|age| Expiry::new(now, ticks(age))),
+            expiry: config.give_up_after().map(|age| Expiry::new(now, Some(ticks(age)))),
             now,
             config,
             session,
@@ -243,7 +243,8 @@ impl Connector for MqttConnector {
     }
 
     fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
-        self.expiry.as_mut().is_some_and(|expiry| expiry.sweep(now, SentAt::read(waiting)))
+        let Some(expiry) = &mut self.expiry else { return false };
+        expiry.sweep(now, Age { sent: SentAt::read(waiting), timeout_ms: None })
     }
 
     fn handle_outgoing(

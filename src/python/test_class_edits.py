@@ -191,7 +191,7 @@ class Declarations(unittest.TestCase):
 class Applications(unittest.TestCase):
     def test_the_billing_example_passes_its_tests(self) -> None:
         result = python(HERE.parents[1] / "examples/billing", "-m", "unittest")
-        self.assertRegex(result.stderr, r"Ran 3 tests.*\s+OK")
+        self.assertRegex(result.stderr, r"Ran 4 tests.*\s+OK")
 
     def test_the_shops_example_passes_its_tests(self) -> None:
         with mock.patch.dict(os.environ, SHOP="north"):

@@ -40,6 +40,7 @@ mod listings;
 mod moving;
 mod orphans;
 mod outflow;
+mod questions;
 mod records;
 mod stored;
 
@@ -71,6 +72,8 @@ pub(super) struct Connectors {
     moving: Moving,
     /// Whether the module has a listener, on any worker.
     has_listener: bool,
+    /// Whether a member of the cluster may not know questions.
+    has_older_board: bool,
     /// Set if a backlog must be read again although no commit prompts that.
     next_read: Option<Instant>,
 }
@@ -143,6 +146,7 @@ impl Connectors {
             listings: Listings::default(),
             moving: Moving::new(find(ConnectorRole::Gateway)),
             has_listener: find(ConnectorRole::Listener).is_some(),
+            has_older_board: false,
             next_read: None,
         }
     }
