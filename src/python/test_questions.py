@@ -224,6 +224,15 @@ class Forms(unittest.TestCase):
         self.assertEqual(logged(shop.call(*ORDER, "place", 2)), ["200"])
         self.assertEqual(logged(shop.call(*ORDER, "place", 10)), ["too many"])
 
+    def test_a_reject_in_a_continuation_does_not_claim_to_have_undone_the_asked_method(self) -> None:
+        relay = """def relay(self, count: int):
+        return self.ask(Stock.of("a").reserve, count, timeout=3).then(self.relayed)
+    def relayed(self, answer: int | Failed):
+        raise Reject("no")
+    def pay("""
+        shop = Shop(('Stock.of("a").reserve', "self.relay"), ("def pay(", relay), ("{answer}", "{answer!r}"))
+        self.assertEqual(logged(shop.call(*ORDER, "place", 2)), [repr(Failed("no", rejected=False))])
+
     def test_the_open_questions_of_an_id_have_a_bound(self) -> None:
         shop = Shop()
         shop.begin("place_all", ["a"] * 1000)

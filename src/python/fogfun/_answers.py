@@ -82,7 +82,7 @@ class Answers:
         def body(instance: Any, _: None) -> Any:
             return reply_with(method, context, reply, method.function(instance, *args, **kwargs))
 
-        return self._attempt(context, body, reply, _raise)
+        return self._attempt(context, body, reply, _raise, undoes_all=True)
 
     def _on_answer(self, context: Any, answer: Answer) -> Any:
         ticket, _, number = answer.pop("ticket").rpartition(".")
@@ -128,10 +128,17 @@ class Answers:
             result = method.function(instance, answer, *args, **kwargs)
             return reply_with(method, context, reply, result) if reply else result
 
-        return self._attempt(context, body, reply, on_error)
+        # The method that has asked keeps its effects, whatever its continuation raises.
+        return self._attempt(context, body, reply, on_error, undoes_all=False)
 
     def _attempt(
-        self, context: Any, body: Callable[..., Any], reply: Any, on_error: Callable[[Exception], None]
+        self,
+        context: Any,
+        body: Callable[..., Any],
+        reply: Any,
+        on_error: Callable[[Exception], None],
+        *,
+        undoes_all: bool,
     ) -> Any:
         """Runs a method. After an error its effects are undone, and the call goes on without them."""
         undo = _prepare_undo(context)
@@ -139,7 +146,7 @@ class Answers:
         def recover(error: Exception) -> None:
             undo()
             if isinstance(error, Reject) and reply and reply["to"][0] != CLIENT:
-                _send_answer(context, reply, {"failure": str(error), "rejected": True})
+                _send_answer(context, reply, {"failure": str(error), "rejected": undoes_all})
             else:
                 on_error(error.args[0] if isinstance(error, _NotRun) else error)
 
