@@ -1,5 +1,6 @@
 //! What a replay has found, and the comparison of results.
 
+use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::jiff::Timestamp;
 use fogfun_core::journal::{Call, Effect, Gap, Outcome, Output};
@@ -78,8 +79,12 @@ impl Report {
             new.iter().filter_map(|call| call.skipped.clone()).for_each(|reason| self.skipped.push(reason));
         }
         let mut unmatched: Vec<_> = new.iter().flat_map(results_of).collect();
+        let mut expected = recorded.map(results_of).unwrap_or_default();
+        // The effects of a whole batch have all replies first.
+        unmatched.sort_by_key(|(_, result)| !is_reply(*result));
+        expected.sort_by_key(|(_, result)| !is_reply(*result));
         let mut next = 0;
-        for (call, result) in recorded.map(results_of).unwrap_or_default() {
+        for (call, result) in expected {
             match unmatched[next..].iter().position(|(_, other)| is_same(result, *other)) {
                 Some(skipped) => {
                     next += skipped;
@@ -121,6 +126,11 @@ fn results_of(call: &Call) -> Vec<(&Call, CallResult<'_>)> {
         }
     }
     results
+}
+
+fn is_reply(result: CallResult<'_>) -> bool {
+    let id = result.ok().and_then(|output| output.to.strip_prefix(REPLY_TYPE.as_str()));
+    id.is_some_and(|id| id.starts_with('/'))
 }
 
 fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
@@ -215,5 +225,30 @@ impl<T> Listed<T> {
 impl<T> Default for Listed<T> {
     fn default() -> Self {
         Self { first: Vec::new(), count: 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fogfun_core::journal::Refusal;
+    use fogfun_core::value::TypedValue;
+
+    use super::*;
+
+    fn call(receivers: &[&str]) -> Call {
+        let output =
+            |to: &&str| Output { to: (*to).to_owned(), value: TypedValue::default(), published: None };
+        let outcome = Outcome::Applied(receivers.iter().map(output).map(Effect::Output).collect());
+        let record = Envelope { caller: None, value: TypedValue::default(), headers: None };
+        let address = Address::new(REPLY_TYPE, "a").unwrap();
+        Call { outcome, ..Call::refused(address, record, 0, Refusal::Ignored, "") }
+    }
+
+    #[test]
+    fn the_reply_of_a_batch_may_come_before_the_results_of_earlier_messages() {
+        let reply = format!("{REPLY_TYPE}/1");
+        let mut report = Report::default();
+        report.compare(Some(&call(&[&reply, "test/out"])), &[call(&["test/out"]), call(&[&reply])], false);
+        assert_eq!((report.same_results, report.results.count), (2, 0));
     }
 }
