@@ -1,20 +1,22 @@
 //! The command `replica`: an HTTP server for a node, in front of the module's programs.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use fogfun_core::remote::call::{Call, CallNumber};
-use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::program::{Process, Program};
 use fogfun_core::remote::url::Url;
 use fogfun_host::http::client::HttpClient;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
-use fogfun_host::programs::Programs;
+use fogfun_host::programs::{Programs, fingerprint};
 use fogfun_http::Whole;
 use fogfun_http::replicas::Credentials;
 use fogfun_http::replicas::wire::{self, Asked};
 use fogfun_http::server::answer;
 use fogfun_http::server::request::Refusal;
+use fogfun_module::Specification;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
@@ -44,7 +46,9 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
             HttpServer::with_bodies(CONNECTIONS_MAX, RequestsPerConnection::Many, BODIES_BYTES_MAX, &inbox);
         let replica = Rc::new(Replica {
             credentials,
-            endpoints: application.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect(),
+            module: application.specification.clone(),
+            checked_start: Cell::new(None),
+            has_other_code: Cell::new(false),
             programs: programs.clone(),
             client,
             server: Rc::clone(&server),
@@ -65,7 +69,10 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
 
 struct Replica {
     credentials: Credentials,
-    endpoints: Vec<Arc<EndpointConfig>>,
+    module: Specification,
+    /// The latest start of a process after which the code was compared with the version.
+    checked_start: Cell<Option<Instant>>,
+    has_other_code: Cell<bool>,
     programs: Programs,
     client: HttpClient,
     server: Rc<HttpServer>,
@@ -76,12 +83,13 @@ impl Replica {
         let Asked::Call { endpoint, trial, reply_bytes_max } =
             wire::read_request(&self.credentials, &request)?
         else {
-            for program in self.endpoints.iter().filter_map(|endpoint| endpoint.program()) {
+            for program in self.module.endpoints.iter().filter_map(|endpoint| endpoint.program()) {
                 self.least_busy(program)?;
             }
             return Ok(wire::probe_response());
         };
-        let Some(program) = self.endpoints.get(endpoint.0).and_then(|endpoint| endpoint.program()) else {
+        let Some(program) = self.module.endpoints.get(endpoint.0).and_then(|endpoint| endpoint.program())
+        else {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "that endpoint has no program"));
         };
         let mut held = self.server.read_body(request.body_mut(), BODIES_BYTES_MAX).await?;
@@ -91,7 +99,21 @@ impl Replica {
     }
 
     fn least_busy(&self, program: &Arc<Program>) -> Result<Process, Refusal> {
-        self.programs.least_busy(program).map_err(|why| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
+        let process = self.check_code().and_then(|()| self.programs.least_busy(program));
+        process.map_err(|why| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
+    }
+
+    /// A process that starts again reads the files of that time, which the version may no longer describe.
+    fn check_code(&self) -> Result<(), String> {
+        let latest_start = self.programs.latest_start();
+        if latest_start > self.checked_start.get() && !self.has_other_code.get() {
+            self.checked_start.set(latest_start);
+            self.has_other_code.set(fingerprint::of_code(&self.module) != self.credentials.version);
+        }
+        if self.has_other_code.get() {
+            return Err("its code has changed since it started: restart the replica".to_owned());
+        }
+        Ok(())
     }
 }
 

@@ -233,6 +233,14 @@ fn messages_wait_for_a_replica_with_the_code_and_the_secret_of_the_node() {
 }
 
 #[test]
+fn a_replica_whose_process_has_started_again_with_edited_code_counts_as_down() {
+    let Some((stage, replicas)) = with_replicas::<2>("retry: {attempts: 1, backoff: 10ms}") else { return };
+    fs::write(replicas[0].folder.path().join("newer.py"), "").unwrap();
+    stage.send("counter/bad", "end");
+    ask_until(&stage, "it is named", || has_trouble(&stage, &replicas[0], "has changed since it started"));
+}
+
+#[test]
 fn a_replica_beyond_loopback_needs_a_secret_and_one_whose_program_fails_ends() {
     let stage = Stage::new("program: [sh, -c, 'echo broken; exit 3']");
     let said = |arguments: &[&str]| {

@@ -28,7 +28,7 @@ pub(super) fn of_replicas(node: &HostStatus) -> Vec<Need> {
     }
     let need = |(trouble, urls): (&str, Vec<&str>)| {
         let text = because(format!("The node leaves out the replica at {}", urls.join(", ")), trouble);
-        let advice = "Nothing is lost. Read that replica's log, and start it with the node's code and secret. During an update this is normal.";
+        let advice = "Nothing is lost. Start that replica with the node's code, time zone and secret, or read its log. During an update this is normal.";
         Need::new(AlarmKind::ReplicaDown, text, advice)
     };
     urls.into_iter().map(need).collect()

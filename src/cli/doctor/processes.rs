@@ -22,9 +22,16 @@ pub(super) fn finding(status: &Status, cores: usize) -> Option<Finding> {
         _ if processes.len() < cores => {
             "to use all cores, write `App(…, processes=\"cores\")`, or `processes: cores` beside `program` in module.yaml"
         }
+        _ if processes.iter().any(is_idle) => {
+            "another process has little to do, because each id stays with its process. More ids spread more evenly"
+        }
         _ => "each core has a process. To use other boards too, run replicas (docs/guide/cores.md)",
     };
     Some(Finding::warn(CHECK, format!("{text}, which limits its functions"), advice))
+}
+
+fn is_idle(process: &ProgramStatus) -> bool {
+    process.cpu_percent.is_none_or(|percent| percent < ONE_CORE_PERCENT.start() / 2)
 }
 
 /// Counts the ids that call a process, or wait to call it.
@@ -56,5 +63,13 @@ mod tests {
         assert!(advice(98, 9, 1).unwrap().contains("replicas"));
         assert!(advice(98, 1, 4).unwrap().contains("one id"));
         assert_eq!([advice(40, 9, 4), advice(300, 9, 4), advice(98, 0, 4)], [None, None, None]);
+    }
+
+    #[test]
+    fn an_idle_process_beside_a_full_one_needs_more_ids_and_no_more_boards() {
+        let programs = json!([{ "program": "f.py #1", "cpu_percent": 99 }, { "program": "f.py #2" }]);
+        let worker = json!({ "endpoints": [{ "program": "f.py #1", "in_flight": 5 }] });
+        let status = json!({ "node": { "programs": programs }, "workers": [worker] }).into();
+        assert!(finding(&status, 2).unwrap().advice.unwrap().contains("More ids"));
     }
 }

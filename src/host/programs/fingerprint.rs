@@ -21,7 +21,7 @@ pub(super) fn of_application(program: &Program) -> u64 {
     for (_, hash) in of_program(program) {
         sum = xxh3_64_with_seed(&hash.to_le_bytes(), sum);
     }
-    for path in sources_in(&program.directory) {
+    for path in sources_in(&program.directory, ENTRIES_MAX) {
         let name = path.strip_prefix(&program.directory).unwrap_or(&path);
         let length = path.metadata().map_or(0, |file| file.len());
         sum = xxh3_64_with_seed(name.as_os_str().as_encoded_bytes(), sum.wrapping_add(length));
@@ -30,16 +30,18 @@ pub(super) fn of_application(program: &Program) -> u64 {
     sum
 }
 
-/// Covers the programs' commands and all code in their folder except tests, but no settings and no data.
+/// Covers the programs' commands, their time zone and all code in their folder except tests, but no settings
+/// and no data.
 pub fn of_code(module: &Specification) -> u64 {
-    let mut listing = String::new();
+    // One zone has several names, so its offsets stand for it.
+    let mut listing = format!("{:?}", SOLSTICES_MS.map(|unix_ms| module.time.zone.offset_hours(unix_ms)));
     for (index, endpoint) in module.endpoints.iter().enumerate() {
         let Some(program) = endpoint.program() else { continue };
         listing += &format!("\0{index} {program}");
         for (name, hash) in of_program(program) {
             listing += &format!("\0{name} {hash}");
         }
-        for path in sources_in(&program.directory) {
+        for path in sources_in(&program.directory, CODE_ENTRIES_MAX) {
             let name = path.strip_prefix(&program.directory).unwrap_or(&path);
             if is_code(name) {
                 listing += &format!("\0{} {}", name.display(), hash(&path, 0).unwrap_or(0));
@@ -60,10 +62,10 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
 }
 
 /// The files of code and settings in a folder, without those of hidden directories and installed packages.
-fn sources_in(folder: &Path) -> BTreeSet<PathBuf> {
+fn sources_in(folder: &Path, entries_max: usize) -> BTreeSet<PathBuf> {
     let mut sources = BTreeSet::new();
     let mut unread = VecDeque::from([folder.to_owned()]);
-    let mut room = ENTRIES_MAX;
+    let mut room = entries_max;
     while let Some(directory) = unread.pop_front() {
         let Ok(entries) = directory.read_dir() else { continue };
         for entry in entries.flatten().take(room) {
@@ -160,6 +162,10 @@ const SETTINGS_EXTENSIONS: [&str; 5] = ["json", "yaml", "yml", "toml", "txt"];
 /// The entries of a folder that are looked at, from its top down. Chosen: far more than an application has,
 /// and few enough for a module that lies in a home directory.
 const ENTRIES_MAX: usize = 1024;
+/// The entries that the version of a replica looks at. Its folder may have many files of data.
+const CODE_ENTRIES_MAX: usize = 100_000;
+/// June and December 2025, on which all versions of the zones' rules since then agree.
+const SOLSTICES_MS: [u64; 2] = [1_750_464_000_000, 1_766_275_200_000];
 /// Fingerprints in a board's gossip, and files in one fingerprint.
 const FILES_MAX: usize = 32;
 const CHUNK_BYTES: u64 = 64 * 1024;
@@ -202,6 +208,25 @@ mod tests {
         for name in ["f.py", "rooms/heating.py"] {
             assert_ne!(version_with(name), plain, "{name}");
         }
+    }
+
+    #[test]
+    fn the_version_of_a_replica_has_its_time_zone_and_the_code_behind_many_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let version_in = |zone: &str| {
+            let file = directory.path().join("module.yaml").display().to_string();
+            let text = "kind: io.statefun.endpoints.v2/http\nspec: {functions: a/*, program: python3 f.py}";
+            of_code(&Specification::parse(&file, text, &|_| Some(zone.to_owned())).unwrap())
+        };
+        assert_eq!(version_in("UTC"), version_in("Etc/UTC"));
+        assert_ne!(version_in("UTC"), version_in("Europe/London"));
+        for number in 0..ENTRIES_MAX {
+            std::fs::write(directory.path().join(format!("{number}.png")), "").unwrap();
+        }
+        let before = version_in("UTC");
+        std::fs::create_dir(directory.path().join("rooms")).unwrap();
+        std::fs::write(directory.path().join("rooms/heating.py"), "").unwrap();
+        assert_ne!(version_in("UTC"), before);
     }
 
     #[test]

@@ -227,6 +227,15 @@ impl Programs {
         })
     }
 
+    /// When the newest of the serving processes began to serve.
+    pub fn latest_start(&self) -> Option<Instant> {
+        let since = |running: &Rc<Running>| match *running.state.borrow() {
+            State::Serving { since } => Some(since),
+            State::Starting { .. } | State::Away { .. } => None,
+        };
+        self.all.iter().filter_map(since).max()
+    }
+
     /// Connects to a process. Waits while it starts, but not during a long backoff.
     pub(crate) async fn connect(&self, process: &Process, time_max: Duration) -> io::Result<Stream> {
         let running = self.find(process);

@@ -174,4 +174,4 @@ const BEARER: &str = "Bearer ";
 const NOT_A_NODE: &str =
     "this is a replica, which only answers a node that was started with `--replicas URL`";
 const OTHER_SECRET: &str = "the replica has another secret than the node's `--replica-secret`";
-const OTHER_VERSION: &str = "the replica runs other code than the node";
+const OTHER_VERSION: &str = "the replica's folder has other code than the node's, or its time zone differs";
