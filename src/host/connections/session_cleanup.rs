@@ -94,7 +94,7 @@ impl SessionCleanup {
                 match outcome {
                     Outcome::Ended => log::info!(
                         "`{name}` no longer uses the broker {broker}: its MQTT session there is ended, and any \
-                         queued records are discarded"
+                         queued records are discarded, unless a hub declares that session"
                     ),
                     Outcome::InUse => {
                         log::info!("keeping the MQTT session of `{name}` at {broker}: it is still in use")

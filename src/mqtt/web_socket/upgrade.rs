@@ -106,7 +106,9 @@ impl Offer {
             return Err(UpgradeError::Status(code));
         }
         let is_proven = joined(answer.headers, "sec-websocket-accept") == Some(proof_of(&self.key));
-        if is_proven { Ok(Some(length)) } else { Err(UpgradeError::Malformed) }
+        let is_plain = joined(answer.headers, "sec-websocket-extensions").is_none();
+        let is_upgraded = lists(answer.headers, "upgrade", "websocket");
+        if is_proven && is_plain && is_upgraded { Ok(Some(length)) } else { Err(UpgradeError::Malformed) }
     }
 }
 

@@ -22,6 +22,9 @@ impl Session {
         };
         let effect = match (cause, is_ingress, unfinished) {
             (Cause::Outdated, true, _) => "queued records are kept, but some may count twice",
+            (Cause::Reconfigured, true, _) => {
+                "any records that were queued for the old session are lost, unless a hub declares it"
+            }
             (_, true, _) => "any records that were queued for the old session are lost",
             (_, false, 0) => "no record was under way",
             (_, false, _) => &format!("unconfirmed records ({unfinished}) are resent and may arrive twice"),
