@@ -220,6 +220,13 @@ explain! {
             "The data directory has Kafka's offsets, or a move to Flink, which this program cannot read.";
     }
 
+    "Declare the session":
+    "Add the client id under the listener's [`sessions`](listener.md#declared-sessions), and restart the hub. \
+     Remove the ids that the site no longer uses." {
+        SessionUndeclared =>
+            "A site is connected with a session that can expire, although the listener declares others.";
+    }
+
     "Finish a change of the module":
     "Stored data belongs to something that the module no longer names. Put that back, or [rename or delete \
      the data](commands.md#renaming-and-deleting-for-all-ids)." {
@@ -258,6 +265,9 @@ explain! {
         HttpRetry, HttpFailing =>
             "Requests of an HTTP egress fail, so results wait. You can [set one \
              aside](http.md#a-stuck-sender).";
+        QuestionsFailing =>
+            "[Questions](../guide/questions.md#when-there-is-no-answer) have failed in the last hour: a \
+             service has not answered or does not know the path, or an asked function keeps failing.";
         BacklogFilling =>
             "Waiting results fill an egress's storage, and the node stops accepting messages when it is \
              full. `fogfun messages drop EGRESS` deletes them.";

@@ -24,6 +24,7 @@ pub mod obstacles;
 mod pod;
 mod programs;
 mod progress;
+mod questions;
 mod schedules;
 mod stalls;
 mod states;
@@ -167,6 +168,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(of_programs(node, &stalls));
         needs.extend(programs::of_replicas(node));
         needs.extend(of_failing(status, &clock));
+        needs.extend(questions::of_questions(status, &clock));
         needs.extend(functions::of_lag(status));
     }
     needs.extend(obstacles::of_obstacles(cluster, &needs));

@@ -224,6 +224,18 @@ class Forms(unittest.TestCase):
         self.assertEqual(logged(shop.call(*ORDER, "place", 2)), ["200"])
         self.assertEqual(logged(shop.call(*ORDER, "place", 10)), ["too many"])
 
+    def test_a_failed_that_is_returned_to_an_http_client_is_an_error_without_its_words(self) -> None:
+        asking = """@on_request
+    def buy(self):
+        return self.ask(self.bank, 1, timeout=3).then(self.bought)
+    def bought(self, answer: str | Failed):
+        return answer
+    def pay("""
+        shop = Shop(("def pay(", asking))
+        shop.request("/shop/order/o/buy")
+        effects = shop.answer("bank", Failed("refused", True, 400, "internals"))
+        self.assertEqual([(type, value) for type, _, value in effects.messages], [("fogfun/http", b"")])
+
     def test_a_reject_in_a_continuation_does_not_claim_to_have_undone_the_asked_method(self) -> None:
         relay = """def relay(self, count: int):
         return self.ask(Stock.of("a").reserve, count, timeout=3).then(self.relayed)
@@ -282,6 +294,7 @@ class Mistakes(unittest.TestCase):
             ("self.ask(self.bank, timeout=5).then(self.paid)", "has one value"),
             ("self.ask(self.bank, 'x', timeout=5).then(self.paid)", "must be a whole number"),
             ("self.ask(self.pay, timeout=5).then(Order.of('b').paid)", "a method of `self`"),
+            ("self.ask(self.pay, 1, timeout=5).then(self.paid)", "do not fit Order.pay: too many"),
             ("self.bank(1)", r"write `self.ask\(self.bank"),
         ]:
             with self.subTest(statement), self.assertRaisesRegex((TypeError, ValueError), expected):

@@ -208,6 +208,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let invocations = (Counter::Invocations.to_string(), self.functions.invocations());
         self.connectors.add_status(WorkerStatus {
             worker: self.config.index.0,
+            failed_questions: self.failed_questions(),
             working_epoch: self.epochs.working().0,
             committed_epoch: self.epochs.committed().0,
             memory_bytes: self.memory_used() as u64,

@@ -51,6 +51,7 @@ use moving::Moving;
 pub(super) use moving::{relayed_timer, stand_in};
 use orphans::Orphan;
 use outflow::{Counts, Outflow};
+use questions::Failures;
 pub(super) use stored::StoredConnectors;
 
 pub(super) struct Connectors {
@@ -74,6 +75,7 @@ pub(super) struct Connectors {
     has_listener: bool,
     /// Whether a member of the cluster may not know questions.
     has_older_board: bool,
+    failures: Failures,
     /// Set if a backlog must be read again although no commit prompts that.
     next_read: Option<Instant>,
 }
@@ -147,6 +149,7 @@ impl Connectors {
             moving: Moving::new(find(ConnectorRole::Gateway)),
             has_listener: find(ConnectorRole::Listener).is_some(),
             has_older_board: false,
+            failures: Failures::default(),
             next_read: None,
         }
     }

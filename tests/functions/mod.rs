@@ -14,6 +14,7 @@ mod hangs;
 mod processes;
 mod programs;
 mod python;
+mod questions;
 mod recipes;
 mod records;
 mod renamed;

@@ -1,8 +1,8 @@
 //! Problems of the listener: limits that have recently cost records or kept clients out, and boards that
 //! admit no client.
 
-use fogfun_core::admin::DeclaredStatus;
 use fogfun_core::admin::status::ClusterStatus;
+use fogfun_core::admin::{ClientStatus, DeclaredStatus, ListenerStatus};
 
 use super::{AlarmKind, Need, Status, THIS_BOARD, because};
 
@@ -26,6 +26,7 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
     }
     needs.extend(of_full_queues(&listener.declared));
     needs.extend(of_unreadable_topics(&listener.declared));
+    needs.extend(of_undeclared(listener));
     let above =
         |micros| status.node.control.as_ref().map_or(0, |control| control.commit_latency.count_from(micros));
     if above(1_000_001) >= SLOW_COMMITS_MIN && above(0) < 100 * above(1_000_001) {
@@ -59,8 +60,25 @@ fn of_unreadable_topics(sessions: &[DeclaredStatus]) -> Option<Need> {
     let topic = topic.escape_debug();
     let text =
         format!("At the listener, the access list does not let `{id}` read its declared topic `{topic}`");
-    let advice = "Records that it may not read are not queued for it. Allow the topic in the access list, or narrow it under `sessions`.";
+    let advice = "Records that it may not read are not queued for it. Check its `user` and `topics` under `sessions`, or else allow the topic in the access list.";
     Some(Need::new(AlarmKind::RecordForbidden, text, advice))
+}
+
+/// Names a site that was forgotten, or whose client id has changed with a name in its application. Such an id
+/// begins with the site's user.
+fn of_undeclared(listener: &ListenerStatus) -> Option<Need> {
+    if listener.declared.is_empty() {
+        return None;
+    }
+    let is_site = |client: &&ClientStatus| {
+        let rest = client.user.as_ref().and_then(|user| client.id.strip_prefix(user));
+        client.is_kept && client.address.is_some() && rest.is_some_and(|rest| rest.starts_with('-'))
+    };
+    let is_undeclared = |client: &&ClientStatus| listener.declared.iter().all(|it| it.id != client.id);
+    let id = listener.clients.iter().filter(is_site).find(is_undeclared)?.id.escape_debug();
+    let text = format!("At the listener, the session of `{id}` is not declared");
+    let advice = "It loses its records in an outage beyond `sessionExpiry`. Add it under `sessions`, and remove the ids that its site no longer uses.";
+    Some(Need::new(AlarmKind::SessionUndeclared, text, advice))
 }
 
 /// Adds to each need that stops all input that the listener's clients are spared.
@@ -172,6 +190,19 @@ mod tests {
         assert_eq!(headline(&listener(499, &[])), headline(&json!({})));
         assert_eq!(headline(&listener(500, &[])), "Running, but one thing needs you");
         assert_eq!(headline(&listener(0, &["to/north/#"])), "Running, but one thing needs you");
+    }
+
+    #[test]
+    fn a_site_without_a_declared_session_needs_the_operator() {
+        let is_named = |id: &str, declared: &[&str]| {
+            let clients = json!([{ "id": id, "user": "north", "is_kept": true, "address": "10.0.0.2" }]);
+            let declared: Vec<_> = declared.iter().map(|id| json!({ "id": id })).collect();
+            headline(&json!({ "clients": clients, "declared": declared })) != headline(&json!({}))
+        };
+        assert!(is_named("north-store-hub", &["north-shop-hub"]));
+        assert!(!is_named("north-shop-hub", &["north-shop-hub"]));
+        assert!(!is_named("dashboard", &["north-shop-hub"]));
+        assert!(!is_named("north-shop-hub", &[]));
     }
 
     #[test]

@@ -21,6 +21,7 @@ pub use migration::{
     Action, MIGRATION_ID, Migration, MigrationCounts, MigrationStatus, NameCheck, Rename, RenameStatus,
 };
 pub use platform::Platform;
+pub use questions::FailedQuestions;
 pub use read::LineError;
 pub use replicas::ReplicaStatus;
 pub use schedules::ScheduleStatus;
@@ -378,6 +379,8 @@ pub struct WorkerStatus {
     /// The unaccepted gaps of ingresses that do not run: the node is stopped, or the module omits them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed_questions: Vec<FailedQuestions>,
     pub dead_letters: u64,
     pub dead_letter_piles: Vec<DeadLetterSummary>,
     pub addresses_retrying: u64,

@@ -1,5 +1,6 @@
 //! Questions, answers, and what a Python class waits for, in words and without their tickets.
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::value::call::text_of_call;
@@ -10,6 +11,18 @@ const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
 const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 /// The tokens of the questions' timers begin with this.
 pub const TOKEN_PREFIX: &str = "fogfun.question:";
+
+/// The questions to one egress or function type that the node has lately had to answer with a failure.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct FailedQuestions {
+    pub asked: String,
+    pub count: u64,
+    /// Why the last one has failed.
+    pub reason: String,
+    /// In milliseconds of runtime time.
+    pub last_ms: u64,
+}
 
 /// Returns `None` for a value of another type. A long value may have been cut.
 pub fn text(typename: &str, bytes: &[u8]) -> Option<String> {

@@ -81,8 +81,9 @@ impl Expiry {
         }
         self.clock = Some(clock);
         self.needs_clock = false;
+        // The reading may be later than the caller's next `now`, and no request must start before the sweep.
         if self.due < Instant::MAX {
-            self.due = self.due.min(clock.at);
+            self.due = self.start;
         }
     }
 
@@ -145,7 +146,7 @@ impl Expiry {
     }
 
     /// A result that was stored without `giveUpAfter` has no time, and ages from the start.
-    fn deadline(&self, Age { sent, timeout_ms }: Age) -> Option<Instant> {
+    pub fn deadline(&self, Age { sent, timeout_ms }: Age) -> Option<Instant> {
         let age_max_ms = self.age_max_ms.into_iter().chain(timeout_ms).min()?;
         let mut deadline_ms = sent.map_or(self.start.as_millis(), |it| it.runtime_ms) + age_max_ms;
         if let Some((clock, unix_ms)) = self.clock.zip(sent.and_then(|sent| sent.unix_ms)) {

@@ -1,7 +1,7 @@
 //! Performs the requests of the HTTP egresses, on thread 0. [`fogfun_http::egress`] decides what is sent.
 //!
 //! Invariant: every request is answered by exactly one parcel, within the egress's timeout and the time
-//! for the body.
+//! for the body. No request for a question leaves after its timeout, be it a repeat or a redirect.
 //!
 //! A redirect is followed only if it keeps the method (301, 307, 308) and stays at the same server. Another
 //! server would get the secrets in the URL, and a 302 or 303 often leads to a login page, whose 200 would
@@ -175,21 +175,21 @@ impl Egress {
         };
         if self.is_dry {
             self.show(request, &filled.url, "not sent", &secrets.mask);
-            if request.is_question {
+            if request.is_question() {
                 return (Outcome::failed(Cause::Unfit, "a dry run sends no request".to_owned()), None);
             }
             return (Outcome::Taken, None);
         }
         let answer = self.follow(request, &filled).await;
         let outcome = match &answer {
-            Ok(response) if request.is_question && is_cut_short(response) => {
+            Ok(response) if request.is_question() && is_cut_short(response) => {
                 Outcome::failed(Cause::Unanswered, "the body of the answer is incomplete".to_owned())
             }
             Ok(response) => Outcome::of_response(response, &self.config.meaning, &secrets.mask, wall_ms()),
             Err(failure) => Outcome::of_failure(failure, &secrets.mask),
         };
         let reply = match &answer {
-            Ok(response) if request.is_question => {
+            Ok(response) if request.is_question() => {
                 Some(Reply { status: response.status().as_u16(), body: response.body().clone() })
             }
             _ => None,
@@ -212,12 +212,17 @@ impl Egress {
     async fn follow(&self, request: &Request, filled: &Filled) -> Result<Response<Bytes>, Failure> {
         let deadline = Instant::now() + self.config.timeout;
         let meaning = &self.config.meaning;
-        let needs_body = request.is_question || meaning.field.is_some();
+        let needs_body = request.is_question() || meaning.field.is_some();
         let body_time_max = if needs_body { self.config.timeout } else { BODY_TIME_MAX };
         let send = async |url: &Url| {
-            let request =
-                || filled.to(url).map_err(|error| Failure::new(CallFailure::Malformed, error.to_string()));
-            self.client.send(&self.route, url, &request, deadline, body_time_max).await
+            let is_sent = Cell::new(false);
+            let make = || {
+                if let Some(ends) = request.question_ends {
+                    check_question(ends, is_sent.replace(true))?;
+                }
+                filled.to(url).map_err(|error| Failure::new(CallFailure::Malformed, error.to_string()))
+            };
+            self.client.send(&self.route, url, &make, deadline, body_time_max).await
         };
         let mut moved = None;
         for _ in 0..REDIRECTS_MAX {
@@ -256,6 +261,18 @@ impl Egress {
         let line = format!("http {method} {place} {} -> {status}", mask.quote(&body));
         let _terminal_closed = writeln!(std::io::stdout(), "{line}");
     }
+}
+
+/// Decides whether a question may leave on a connection that is ready. The client would repeat a request
+/// whose idle connection has broken, but the egress must learn that the server may have carried that out.
+fn check_question(ends: embassy_time::Instant, is_repeat: bool) -> Result<(), Failure> {
+    if is_repeat {
+        return Err(Failure::new(CallFailure::Broken, "the server has closed the connection"));
+    }
+    if embassy_time::Instant::now() >= ends {
+        return Err(Failure::new(CallFailure::TimedOut, "the timeout of the question has passed"));
+    }
+    Ok(())
 }
 
 /// Whether a repeat may bring the rest of a success. It would not help if the body is too long.

@@ -28,6 +28,7 @@ use super::config::{BodyFormat, EgressConfig};
 use super::expiry::Expiry;
 use super::lanes::{Circumstances, Disposition, Lanes, Numbered, Removed};
 use super::outcome::{Answered, Cause, Failure, Outcome};
+use super::pace::Pace;
 use super::point_times::PointTimes;
 use super::questions::{End, Questions};
 use super::record::{Record, Sender};
@@ -73,7 +74,7 @@ struct Stop {
 
 impl Egress {
     pub(super) fn new(now: Instant, config: Arc<EgressConfig>, opening: Opening<'_>) -> Self {
-        let mut lanes = Lanes::new(ticks(config.spacing));
+        let mut lanes = Lanes::new(Pace::new(ticks(config.spacing), config.answers));
         let mut expiry = Expiry::new(now, config.give_up_after.map(ticks));
         let mut tally = Tally::default();
         let mut next = 0;
@@ -244,7 +245,11 @@ impl Egress {
     fn start_requests(&mut self, worker: &mut dyn WorkerApi) {
         while let Some((number, sender, records)) = self.lanes.start(self.now) {
             let request = match sender {
-                Sender::Caller(_) => records[0].1.request(number),
+                Sender::Caller(_) => {
+                    let record = &records[0].1;
+                    let question_ends = self.expiry.deadline(record.age()).filter(|_| record.is_question());
+                    Request { question_ends, ..record.request(number) }
+                }
                 Sender::Points => Request::of_points(number, self.batches.form(&mut records.iter()).into()),
                 Sender::Suspects => Request::of_points(number, self.search.form(records).into()),
             };

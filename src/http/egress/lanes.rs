@@ -138,7 +138,7 @@ pub(super) struct Circumstances {
 }
 
 impl Lanes {
-    pub(super) fn new(spacing: Duration) -> Self {
+    pub(super) fn new(pace: Pace) -> Self {
         Self {
             lanes: BTreeMap::new(),
             ready: VecDeque::new(),
@@ -146,7 +146,7 @@ impl Lanes {
             was_repeat: false,
             resting: BTreeSet::new(),
             in_flight: BTreeMap::new(),
-            pace: Pace::new(spacing),
+            pace,
             started: 0,
             taken: 0,
             refused: 0,

@@ -7,6 +7,9 @@
 //!
 //! A busy server that names no pause takes a request now and then. There a success only shortens the pause,
 //! which so settles near the server's limit.
+//!
+//! An egress that is asked pauses for a second at most, unless the server names a pause. Otherwise questions
+//! would time out unsent after the server has recovered.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
@@ -17,6 +20,7 @@ use super::outcome::{Cause, Failure};
 pub(super) struct Pace {
     /// The time between two requests; zero while requests succeed.
     pause: Duration,
+    pause_max: Duration,
     paused_until: Instant,
     /// The end of the server's `Retry-After`, which no success shortens.
     asked_until: Instant,
@@ -28,9 +32,10 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn new(spacing: Duration) -> Self {
+    pub(super) fn new(spacing: Duration, is_asked: bool) -> Self {
         Self {
             pause: Duration::MIN,
+            pause_max: if is_asked { OF_SENDER.max } else { OF_SERVER.max },
             paused_until: Instant::MIN,
             asked_until: Instant::MIN,
             busy_until: Instant::MIN,
@@ -70,7 +75,7 @@ impl Pace {
             _ => OF_SENDER,
         };
         let pause = if pause_at_start == self.pause { backoff.after(self.pause) } else { self.pause };
-        self.pause = pause.clamp(backoff.first, backoff.max);
+        self.pause = pause.clamp(backoff.first, backoff.max).min(self.pause_max);
         self.paused_until = now + self.pause;
         if let Some(wait) = failure.retry_after {
             self.asked_until = self.asked_until.max(now + wait);

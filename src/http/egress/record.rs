@@ -204,14 +204,13 @@ impl Record {
     /// The request for this record alone.
     pub(super) fn request(&self, number: u64) -> Request {
         let body = self.body.to_bytes();
-        let is_question = self.is_question();
         Request {
             number,
             caller: self.caller.clone(),
             key: Some(self.key()),
             format: self.format,
             body,
-            is_question,
+            question_ends: None,
         }
     }
 
@@ -307,7 +306,7 @@ mod tests {
             format!("8602647465787465312d322d338263612f62616375{typename}582a{json}")
         );
         let request = Record::decode(&bytes).unwrap().request(0);
-        assert_eq!((request.is_question, &*request.body), (true, &b"on"[..]));
+        assert_eq!(&*request.body, b"on");
     }
 
     #[test]

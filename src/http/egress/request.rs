@@ -1,6 +1,7 @@
 //! One attempt at a request, as the connector passes it to the shell, and its URL and headers.
 
 use bytes::Bytes;
+use embassy_time::Instant;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::Address;
 use fogfun_core::value::credentials::Secret;
@@ -23,8 +24,8 @@ pub struct Request {
     pub key: Option<String>,
     pub format: BodyFormat,
     pub body: Bytes,
-    /// Whether a function waits for the whole body of the answer.
-    pub is_question: bool,
+    /// Only a question has this. Its asker waits for the whole body of the answer, and gives up at this time.
+    pub question_ends: Option<Instant>,
 }
 
 /// A request whose placeholders are filled. It contains secrets, so it has no `Debug`.
@@ -38,7 +39,11 @@ pub struct Filled {
 impl Request {
     /// A batch of points, or an empty one that tests the URL.
     pub fn of_points(number: u64, lines: Bytes) -> Self {
-        Self { number, caller: None, key: None, format: BodyFormat::Influx, body: lines, is_question: false }
+        Self { number, caller: None, key: None, format: BodyFormat::Influx, body: lines, question_ends: None }
+    }
+
+    pub fn is_question(&self) -> bool {
+        self.question_ends.is_some()
     }
 
     /// Fills URL and headers. `files` has the contents of the egress's secret files.

@@ -22,6 +22,7 @@ from typing import Any, Awaitable, Callable
 from . import send
 from ._continuations import Answer, answer_of, continuation_of
 from ._errors import Reject, Skipped
+from ._failed import Failed
 from ._json import read_json
 from ._members import Members
 from ._methods import Method
@@ -167,6 +168,9 @@ def reply_with(method: Method, context: Any, reply: dict[str, Any], result: Any)
         return _reply_later(method, context, reply, result)
     if isinstance(result, Continued):
         result._question["reply"] = reply
+    elif reply["to"][0] == CLIENT and isinstance(result, Failed):
+        # Its reason and body may be those of a service, which the client is not meant to read.
+        context.send(LazyMessage(CLIENT, reply["to"][1], _REQUEST_FAILED))
     elif reply["to"][0] == CLIENT:
         send(context, CLIENT, reply["to"][1], method.encode_reply(result))
     else:

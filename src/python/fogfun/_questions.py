@@ -122,7 +122,7 @@ class Question(Generic[A]):
         continuation = continuation_of(found)
         continuation.check_form(is_list=self._is_list)
         question: dict[str, Any] = {
-            "then": continuation.plain_call(args, kwargs),
+            "then": _plain_call(continuation, args, kwargs),
             "answers": [None] * len(self._parts),
         }
         if self._is_list:
@@ -240,7 +240,14 @@ def _part(instance: Any, target: Any, args: tuple[Any, ...], kwargs: dict[str, A
         )
     if isinstance(owner, Proxy) and owner.__route__[2] is not None:
         raise TypeError("a timer cannot be asked: set a timer whose method asks")
-    return _Part(owner._served.typename, owner.id, {"call": method.plain_call(args, kwargs)})
+    return _Part(owner._served.typename, owner.id, {"call": _plain_call(method, args, kwargs)})
+
+
+def _plain_call(method: Method, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+    try:
+        return method.plain_call(args, kwargs)
+    except TypeError as error:
+        raise TypeError(f"the arguments do not fit {method.title}: {error}") from None
 
 
 def _request(value: Any) -> dict[str, Any]:

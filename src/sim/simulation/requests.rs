@@ -92,7 +92,7 @@ impl Simulation {
         if let Some(asker) = asker {
             let at = self.now + Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
             let receipt = || Bytes::from([b"receipt for ", &request.body[..]].concat());
-            let reply = request.is_question.then(|| Reply { status, body: receipt() });
+            let reply = request.is_question().then(|| Reply { status, body: receipt() });
             self.answer_with(at, asker, judged(status, None, body.into()), reply);
         }
     }

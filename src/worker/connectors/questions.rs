@@ -9,7 +9,7 @@
 //! docs/internals/protocols/questions.md has the schedules.
 
 use embassy_time::Instant;
-use fogfun_core::admin::Counter;
+use fogfun_core::admin::{Counter, FailedQuestions};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
@@ -22,7 +22,32 @@ use crate::channels::credit_of;
 use crate::io::ConnectorIndex;
 use crate::{Notes, SESSION_TYPE, Worker};
 
+/// The latest failures for `status`, which would show no other trace of them. The oldest is first.
+#[derive(Default)]
+pub(super) struct Failures(Vec<FailedQuestions>);
+
+impl Failures {
+    /// A service that declines a request works, and so ends its failures as a success does. A path that it
+    /// does not know may be a mistake.
+    fn note(&mut self, now: Instant, asked: &Address, answer: &RawAnswer) {
+        let is_egress = *asked.function_type() == SESSION_TYPE;
+        let asked = if is_egress { asked.id() } else { asked.function_type().as_str() };
+        let earlier = self.0.extract_if(.., |it| it.asked == asked).next();
+        let is_declined = answer.rejected && answer.status.is_some_and(|it| ![404, 410].contains(&it));
+        let Some(reason) = answer.failure.clone().filter(|_| !is_declined) else { return };
+        if self.0.len() == FAILURES_MAX {
+            self.0.remove(0);
+        }
+        let count = earlier.map_or(1, |earlier| earlier.count + 1);
+        self.0.push(FailedQuestions { asked: asked.to_owned(), count, reason, last_ms: now.as_millis() });
+    }
+}
+
 impl<B: BaseRead, N: Notes> Worker<B, N> {
+    pub(crate) fn failed_questions(&self) -> Vec<FailedQuestions> {
+        self.connectors.failures.0.clone()
+    }
+
     /// Says whether a member of the cluster may not know questions. Call it before the first `run`.
     pub fn set_has_older_board(&mut self, has_older_board: bool) {
         self.connectors.has_older_board = has_older_board;
@@ -91,6 +116,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if answer.failure.is_some() {
             self.outputs.count(Counter::QuestionsFailed);
         }
+        self.connectors.failures.note(now, &asked, answer);
         let message =
             Message { target: asker, caller: Some(asked), argument: answer.to_value(), headers: None };
         self.epochs.add_dirty(credit_of(&message) as usize);
@@ -108,5 +134,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
+/// The egresses and function types whose failures are kept. Chosen: more than `status` can usefully show.
+const FAILURES_MAX: usize = 16;
 const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not been heard since its upgrade: \
                            see `fogfun status`, and upgrade or remove that board";

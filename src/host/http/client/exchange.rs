@@ -58,7 +58,8 @@ pub(super) async fn send(
         Ok(answered) => answered,
         // A status line decides, whatever follows it.
         Err(failure) => {
-            return exchange.tapped.take().and_then(|it| it.tap.take()?.response()).ok_or(failure);
+            let response = exchange.tapped.take().and_then(|it| it.tap.take()?.response());
+            return response.ok_or_else(|| exchange.in_doubt(failure));
         }
     };
     let (mut head, mut incoming) = response.into_parts();
@@ -81,13 +82,7 @@ pub(super) async fn fetch(
     bytes_max: usize,
 ) -> Result<Response<Bytes>, Failure> {
     let exchange = Exchange::new(shared, route);
-    let (response, lease) = exchange.ask(url, request).await.map_err(|failure| match failure.kind {
-        // The server has gone since it got the request, which may be the cause.
-        CallFailure::Unreachable if exchange.was_sent.get() => {
-            Failure { kind: CallFailure::Broken, ..failure }
-        }
-        _ => failure,
-    })?;
+    let (response, lease) = exchange.ask(url, request).await.map_err(|failure| exchange.in_doubt(failure))?;
     exchange.read_whole(response, lease, bytes_max).await
 }
 
@@ -120,6 +115,12 @@ impl<'a> Exchange<'a> {
 
     fn transport(&self) -> &Transport {
         &self.route.transport
+    }
+
+    /// A server that is unreachable for the repeat of a request may have carried out the first attempt.
+    fn in_doubt(&self, failure: Failure) -> Failure {
+        let has_gone = failure.kind == CallFailure::Unreachable && self.was_sent.get();
+        if has_gone { Failure { kind: CallFailure::Broken, ..failure } } else { failure }
     }
 
     fn late(&self) -> Failure {

@@ -79,7 +79,7 @@ fn rig() -> Rig {
 fn q1_an_answer_that_a_crash_has_undone_is_asked_for_again_with_the_same_key() {
     let mut rig = rig();
     let first = rig.commit(&[("a", "1")]);
-    assert_eq!((bodies(&first), first[0].is_question), (vec!["1"], true));
+    assert_eq!((bodies(&first), first[0].is_question()), (vec!["1"], true));
     rig.reply(&first[0], 201, "lost");
     rig.bench.settle();
     rig.bench.restart(1);
@@ -185,6 +185,18 @@ fn q7_the_time_without_power_counts() {
 }
 
 #[test]
+fn q7_a_clock_that_was_read_after_the_turn_began_ends_the_question_before_its_request() {
+    let mut rig = rig();
+    rig.show_clock(NOON_MS);
+    rig.commit(&[("a", "1")]);
+    rig.bench.restart(1);
+    let at = rig.bench.now + embassy_time::Duration::from_millis(1);
+    let clock = WallClock { at, unix_ms: NOON_MS + 2 * TIMEOUT_MS, source: ClockSource::Synchronised };
+    rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::Notice(Notice::Clock(clock))));
+    assert_eq!(rig.requests(), []);
+}
+
+#[test]
 fn q7_the_time_on_the_way_to_the_egress_counts() {
     let mut rig = rig();
     rig.show_clock(NOON_MS + TIMEOUT_MS);
@@ -250,6 +262,37 @@ fn q10_a_question_at_which_a_function_keeps_failing_is_rejected_and_no_dead_lett
     assert_eq!(rig.heard("a"), ["function rejected: broken"]);
     assert_eq!(rig.dead_letters(), ["broken"], "what an HTTP client posts is no question");
     assert_eq!(rig.bench.counter(0, "questions-failed"), 1);
+    let failed = rig.bench.status(0).failed_questions.remove(0);
+    assert_eq!((&*failed.asked, &*failed.reason), ("test/other", "broken"));
+}
+
+#[test]
+fn a_question_leaves_within_a_second_after_a_long_outage() {
+    let mut rig = rig();
+    let mut requests = rig.commit(&[("a", "1")]);
+    for _ in 0..TIMEOUT_MS / 500 {
+        requests = requests.iter().flat_map(|request| rig.reply(request, 503, "")).collect();
+        requests.extend(rig.wait(500));
+    }
+    let mut requests = rig.commit(&[("b", "2")]);
+    requests.extend(rig.wait(1_000));
+    assert_eq!(bodies(&requests), ["2"]);
+}
+
+#[test]
+fn status_names_failed_questions_until_the_service_answers_or_declines() {
+    let mut rig = rig();
+    let mut alarms_after = |code| {
+        let request = rig.commit(&[("a", "1")]).remove(0);
+        rig.reply(&request, code, "no");
+        rig.heard("a");
+        rig.alarms().concat()
+    };
+    assert!(alarms_after(404).starts_with(&format!("questions-failing A question to {WEB} has failed")));
+    assert!(alarms_after(404).contains("2 questions"));
+    assert_eq!(alarms_after(402), "");
+    assert!(alarms_after(404).contains("A question"));
+    assert_eq!(alarms_after(200), "");
 }
 
 #[test]
