@@ -53,7 +53,8 @@ def main() -> None:
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("what", choices=["processes", "boards"])
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=2, help="of each measurement")
+    # The readings under way take two seconds, at whose end one process idles.
+    parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     arguments = parser.parse_args()
     os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
     os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
