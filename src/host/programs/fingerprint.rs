@@ -1,7 +1,7 @@
 //! Fingerprints of the code that a node runs.
 //!
-//! Boards compare the narrow ones of [`of_programs`], because their folders may differ in other files. A node
-//! compares the wide one of [`of_application`] with those of its own earlier starts. A replica compares that
+//! Boards compare the narrow ones of `of_programs`, because their folders may differ in other files. A node
+//! compares the wide one of `of_application` with those of its own earlier starts. A replica compares that
 //! of [`of_code`] with the node's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
