@@ -7,7 +7,7 @@ import random
 import unittest
 from typing import Any
 
-from fogfun import Failed, Reject
+from fogfun import Failed, Output, Reject
 from fogfun._values import LazyMessage, Value
 from fogfun.testing import Effects, Harness
 from test_class_edits import DOOR, load
@@ -255,6 +255,12 @@ class Forms(unittest.TestCase):
         own = ("def still_open", "def ask(self): pass\n    def still_open")
         for app in [load(DOOR), load(DOOR, own)]:
             self.assertEqual([it.name for it in app._functions["home/door"].storage_spec.specs], ["count"])
+
+    def test_an_egress_of_a_subclass_of_output_has_that_class(self) -> None:
+        class Own(Output[str]):
+            pass
+
+        self.assertIsInstance(Own.egress("shop/bank", str), Own)
 
     def test_the_harness_names_the_open_questions(self) -> None:
         shop = Shop()

@@ -6,7 +6,7 @@ import builtins
 import copy
 import re
 import zlib
-from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequence, Union
+from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequence, Union, cast
 
 from . import send_egress
 from ._codecs import ANY, Codec
@@ -94,12 +94,12 @@ class Output(Generic[T, A]):
         if answer is not None and to and not self._is_http:
             raise self._place.error("only a web service has an `answer`. Take a device's with `@on`")
 
-    @staticmethod
+    @classmethod
     def egress(
-        id: str, type: builtins.type[V] | None = None, *, answer: builtins.type[W] | None = None
+        cls, id: str, type: builtins.type[V] | None = None, *, answer: builtins.type[W] | None = None
     ) -> Output[V, W]:
         """Sends to an egress that module.yaml declares, such as one for Kafka."""
-        return Output("", type, answer=answer, name=id)
+        return cast("builtins.type[Output[V, W]]", cls)("", type, answer=answer, name=id)
 
     # In a class of an application, the method `_publisher()` takes this object's place.
     if TYPE_CHECKING:
