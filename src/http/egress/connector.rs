@@ -247,7 +247,8 @@ impl Egress {
             let request = match sender {
                 Sender::Caller(_) => {
                     let record = &records[0].1;
-                    let question_ends = self.expiry.deadline(record.age()).filter(|_| record.is_question());
+                    let question_ends =
+                        if record.is_question() { self.expiry.deadline(record.age()) } else { None };
                     Request { question_ends, ..record.request(number) }
                 }
                 Sender::Points => Request::of_points(number, self.batches.form(&mut records.iter()).into()),
@@ -257,13 +258,9 @@ impl Egress {
         }
     }
 
-    fn held_until(&self) -> Instant {
-        self.expiry.held_until()
-    }
-
     fn may_start(&self) -> bool {
         !self.is_paused
-            && self.now >= self.held_until()
+            && self.now >= self.expiry.held_until()
             && self.stop.is_none_or(|stop| self.now < stop.last_start)
     }
 
@@ -321,7 +318,7 @@ impl Connector for Egress {
         let stop = self.stop.into_iter().flat_map(|stop| [stop.last_start, stop.deadline]);
         let lanes = if self.may_start() { self.lanes.poll_timeout() } else { None };
         let expiry = if self.is_paused { None } else { self.expiry.poll_timeout() };
-        stop.chain([self.held_until()]).filter(|at| self.now < *at).chain(lanes).chain(expiry).min()
+        stop.chain([self.expiry.held_until()]).filter(|at| self.now < *at).chain(lanes).chain(expiry).min()
     }
 
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
@@ -390,7 +387,7 @@ impl Connector for Egress {
 
     fn condition(&self) -> Condition {
         let bytes = self.tally.memory_bytes() + self.outbox.memory_bytes() + self.lanes.memory_bytes();
-        let is_away = self.lanes.is_held_up() || self.now < self.held_until();
+        let is_away = self.lanes.is_held_up() || self.now < self.expiry.held_until();
         let has_work =
             self.lanes.in_flight().len() > 0 || self.tally.count() > 0 && !is_away && self.may_start();
         Condition {
@@ -442,7 +439,7 @@ impl Connector for Egress {
         let mut status = ConnectorStatus { outbox_in_flight: in_flight.sum(), is_on_demand: true, ..general };
         status.published = status.published.saturating_sub(self.undelivered);
         if self.lanes.unreachable().is_none() && self.lanes.troubles().next().is_none() {
-            status.unmoved_since_ms = Some(self.lanes.next_start().max(self.held_until()).as_millis());
+            status.unmoved_since_ms = Some(self.lanes.next_start().max(self.expiry.held_until()).as_millis());
         }
         status.last_error = self.lanes.unreachable().cloned();
         if status.last_error.is_none() {

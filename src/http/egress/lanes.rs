@@ -66,6 +66,10 @@ struct Lane {
 }
 
 impl Lane {
+    fn last_failure(&self) -> Option<&String> {
+        self.streak.as_ref().map(|streak| &streak.last.text)
+    }
+
     fn extract(&mut self, chosen: &mut dyn FnMut(&Numbered) -> bool) -> Vec<Numbered> {
         let mut records = Vec::from(std::mem::take(&mut self.records));
         let extracted = records.extract_if(.., |record| chosen(record)).collect();
@@ -305,7 +309,7 @@ impl Lanes {
         for (sender, lane) in &mut self.lanes {
             let records = lane.extract(&mut |record| chosen(sender, record));
             if !records.is_empty() {
-                let failure = self.unreachable.as_ref().or(lane.streak.as_ref().map(|it| &it.last.text));
+                let failure = self.unreachable.as_ref().or(lane.last_failure());
                 all.push(Removed { sender: sender.clone(), records, failure: failure.cloned() });
             }
         }
@@ -392,7 +396,7 @@ impl Lanes {
 
     /// What has last kept a sender's records from leaving.
     pub(super) fn last_failure(&self, sender: &Sender) -> Option<&String> {
-        self.unreachable.as_ref().or(self.lanes[sender].streak.as_ref().map(|it| &it.last.text))
+        self.unreachable.as_ref().or(self.lanes[sender].last_failure())
     }
 
     pub(super) fn unreachable(&self) -> Option<&String> {

@@ -300,13 +300,15 @@ mod tests {
         let json = br#"{"ticket":"7","timeout_ms":9,"value":"on"}"#;
         let question = TypedValue::new(QUESTION_TYPENAME, &json[..]);
         let bytes = stored(&record(BodyFormat::Single(Format::Text), "c", question));
-        let (typename, json) = (hex::encode(QUESTION_TYPENAME), hex::encode(json));
+        let typename = hex::encode(QUESTION_TYPENAME);
+        let json = hex::encode(json);
         assert_eq!(
             hex::encode(&bytes),
             format!("8602647465787465312d322d338263612f62616375{typename}582a{json}")
         );
-        let request = Record::decode(&bytes).unwrap().request(0);
-        assert_eq!(&*request.body, b"on");
+        let record = Record::decode(&bytes).unwrap();
+        assert!(record.is_question());
+        assert_eq!(&*record.request(0).body, b"on");
     }
 
     #[test]

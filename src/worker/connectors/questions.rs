@@ -34,7 +34,10 @@ impl Failures {
         let asked = if is_egress { asked.id() } else { asked.function_type().as_str() };
         let earlier = self.0.extract_if(.., |it| it.asked == asked).next();
         let is_declined = answer.rejected && answer.status.is_some_and(|it| ![404, 410].contains(&it));
-        let Some(reason) = answer.failure.clone().filter(|_| !is_declined) else { return };
+        if is_declined {
+            return;
+        }
+        let Some(reason) = answer.failure.clone() else { return };
         if self.0.len() == FAILURES_MAX {
             self.0.remove(0);
         }

@@ -61,7 +61,8 @@ impl Rig {
 
     /// Runs and commits all that waits, and returns the answers that an id has had.
     fn heard(&mut self, id: &str) -> Vec<String> {
-        let (function_type, name) = ("test/a".to_owned(), "heard".to_owned());
+        let function_type = "test/a".to_owned();
+        let name = "heard".to_owned();
         self.bench.settle();
         self.bench.commit();
         let request = AdminRequest::StateGet { function_type, id: id.to_owned(), name };
