@@ -26,7 +26,6 @@ use fogfun_process::signals::Reload;
 use fogfun_schedule::SchedulesConfig;
 use fogfun_schedule::rule::Rule;
 use fogfun_storage::base::is_of_first_version;
-use rustix::process::{Signal, set_parent_process_death_signal};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::arguments::{Check, Command, Program, Run};
@@ -44,10 +43,6 @@ use crate::loading::{keep_first_client_ids, link, specification};
 use crate::{Module, loading};
 
 pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
-    if is_under_dev() {
-        // Stops the node if `dev` is killed.
-        let _unsupported = set_parent_process_death_signal(Some(Signal::TERM));
-    }
     let board = board_with(&arguments.board, arguments.workers)?;
     let metrics = arguments.metrics.as_deref().map(metrics_address).transpose()?;
     let page = page_address(&arguments.page)?;

@@ -1,6 +1,7 @@
 //! A private directory for the files of a dry run, a temporary broker or a deployment.
 
 use std::fs::{self, DirBuilder};
+use std::io::{self, PipeWriter, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -9,8 +10,9 @@ use std::process::{Child, Command, Stdio};
 /// Dropping this value removes the directory.
 pub(super) struct TemporaryDirectory {
     pub(super) path: PathBuf,
-    /// Removes the directory when its standard input closes.
+    /// Removes the directory when it reads a line, or when all writers of its input have ended.
     guard: Child,
+    to_guard: PipeWriter,
 }
 
 impl TemporaryDirectory {
@@ -18,6 +20,7 @@ impl TemporaryDirectory {
     pub(super) fn guarded() -> Result<Self, String> {
         let name = format!("fogfun-dev-{}-{:08x}", std::process::id(), fastrand::u32(..));
         let path = std::env::temp_dir().join(name);
+        let (input, to_guard) = io::pipe().map_err(|error| format!("cannot make a pipe: {error}"))?;
         DirBuilder::new()
             .mode(0o700)
             .create(&path)
@@ -27,21 +30,29 @@ impl TemporaryDirectory {
         // Neither Ctrl-C nor a terminal's hang-up reaches another process group.
         shell.process_group(0);
         // The guard shares the standard output, so a pipe from this process ends only after the removal.
-        shell.stdin(Stdio::piped()).stderr(Stdio::null());
+        shell.stdin(input).stderr(Stdio::null());
         let guard = shell.spawn().map_err(|error| {
             let _left_behind = fs::remove_dir(&path);
             format!("cannot run /bin/sh: {error}")
         })?;
-        Ok(Self { path, guard })
+        Ok(Self { path, guard, to_guard })
+    }
+
+    /// If a signal ends this process, keeps the directory until `user` has ended too, which could otherwise
+    /// create it again. Takes the standard input of `user`.
+    pub(super) fn outlive(&self, user: &mut Command) -> io::Result<()> {
+        user.stdin(self.to_guard.try_clone()?);
+        Ok(())
     }
 }
 
 impl Drop for TemporaryDirectory {
     fn drop(&mut self) {
         let _left_behind = fs::remove_dir_all(&self.path);
-        let _closes_its_input = self.guard.wait();
+        let _guard_has_ended = writeln!(self.to_guard);
+        let _already_reaped = self.guard.wait();
     }
 }
 
-/// A node that is still stopping may add a file during the removal, which then fails.
+/// A process that is still stopping may add a file during the removal, which then fails.
 const GUARD: &str = r#"read -r _; for _ in 1 2 3 4 5 6 7 8 9 10; do rm -rf -- "$0" && break; sleep 1; done"#;

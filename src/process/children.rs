@@ -1,14 +1,18 @@
-//! Child processes: which descriptors they inherit, and how the orphans among them end.
+//! Child processes: which descriptors they inherit, and how they and the orphans among them end.
 //!
 //! The kernel hands an orphan to the nearest subreaper, or else to process 1. A program's shim is a
 //! subreaper, and in a container the node is process 1. Both find their children in `/proc`.
 
 use std::fs;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::io::Errno;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, wait, waitid, waitpid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, getppid, kill_process,
+    set_parent_process_death_signal, wait, waitid, waitpid,
 };
 use smol::Timer;
 
@@ -29,6 +33,23 @@ pub fn close_on_exec(is_selected: impl Fn(&Path) -> bool) {
             // SAFETY: the call touches no memory, and merely fails on a descriptor that is closed by now.
             unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
         }
+    }
+}
+
+/// Makes the kernel send `signal` to the process of `command` when the thread that spawns it ends.
+///
+/// A child that asked for the signal itself would miss a parent that is killed while the child starts.
+#[expect(unsafe_code, reason = "std has no parent-death signal")]
+pub fn end_with_parent(command: &mut Command, signal: Signal) {
+    let parent = getpid();
+    // SAFETY: the closure only makes system calls and does not allocate, so it is safe between fork and exec.
+    unsafe {
+        command.pre_exec(move || {
+            // Until the exec, a handler of the parent would swallow the signal.
+            libc::signal(signal.as_raw(), libc::SIG_DFL);
+            set_parent_process_death_signal(Some(signal))?;
+            if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
+        });
     }
 }
 

@@ -52,9 +52,6 @@ pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {
 
 /// Runs the node in the demo's child process.
 pub(super) fn node(arguments: &[&str]) -> Result<Exit, Failure> {
-    // Stops the node when the demo dies. If the kernel refuses, the node is left behind only after a SIGKILL
-    // of the demo.
-    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM));
     let run = Run::from_args(&[NODE_COMMAND], arguments).map_err(|early| Failure::usage(early.output))?;
     load::run(Module::new().bind(fridge::FRIDGE, fridge::fridge(PATIENCE)), &run)
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use fogfun_core::admin::{AdminRequest, Status};
 use fogfun_host::cluster::key::ClusterKey;
 use fogfun_host::operator::{PAGE_WORDS, admin};
+use fogfun_process::children::end_with_parent;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -77,7 +78,8 @@ impl NodeProcesses {
     pub(super) fn start(&mut self) -> io::Result<()> {
         let log = File::options().create(true).append(true).open(self.log_path())?;
         for board in self.boards.iter_mut().filter(|board| board.child.is_none()) {
-            let child = Command::new(std::env::current_exe()?)
+            let mut command = Command::new(std::env::current_exe()?);
+            command
                 .arg(NODE_COMMAND)
                 .arg(self.directory.join("module.yaml"))
                 .arg("--data")
@@ -88,9 +90,9 @@ impl NodeProcesses {
                 .stdout(log.try_clone()?)
                 .stderr(log.try_clone()?)
                 // Keeps Ctrl-C from the node: the demo stops it.
-                .process_group(0)
-                .spawn()?;
-            board.child = Some(child);
+                .process_group(0);
+            end_with_parent(&mut command, Signal::TERM);
+            board.child = Some(command.spawn()?);
         }
         Ok(())
     }

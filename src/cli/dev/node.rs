@@ -8,6 +8,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::status::Status;
 use fogfun_host::operator::admin;
 use fogfun_host::programs::DEV_VARIABLE;
+use fogfun_process::children::end_with_parent;
 use fogfun_storage::dev_mark;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -79,10 +80,12 @@ impl<'a> NodeProcess<'a> {
         let Dev { module, page, board, .. } = self.arguments;
         let data = self.data();
         command.arg("run").args(module).arg("--data").arg(data).args(["--page", page, "--board", board]);
-        if self.dry_data.is_some() {
+        if let Some(directory) = &self.dry_data {
+            directory.outlive(&mut command).map_err(failed)?;
             // A program with an older FogFun refuses an option. It would ignore a variable, and run live.
             command.arg("--for-dry-run");
         } else {
+            command.stdin(Stdio::null());
             dev_mark::set_if_new(data).map_err(|error| format!("{}: {error}", data.display()))?;
         }
         // Python's bytecode cache misses a second edit of the same length within one second.
@@ -94,8 +97,9 @@ impl<'a> NodeProcess<'a> {
         if let Some(debugger) = &self.debugger {
             debugger.offer_to(&mut command);
         }
+        end_with_parent(&mut command, Signal::TERM);
         // A group of its own keeps Ctrl-C from the node, which must stop before a temporary broker does.
-        self.child = Some(command.stdin(Stdio::null()).process_group(0).spawn().map_err(failed)?);
+        self.child = Some(command.process_group(0).spawn().map_err(failed)?);
         Ok(())
     }
 

@@ -19,11 +19,10 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use fogfun_process::children::{close_on_exec, kill_descendants};
+use fogfun_process::children::{close_on_exec, end_with_parent, kill_descendants};
 use rustix::io::retry_on_intr;
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper,
-    set_parent_process_death_signal, wait,
+    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
 };
 
 use super::script::Script;
@@ -80,7 +79,6 @@ fn reap_until(program: Pid) -> io::Result<ExitStatus> {
     }
 }
 
-#[expect(unsafe_code, reason = "std has no parent-death signal")]
 fn start(program: &str, arguments: &[&str]) -> Result<Child, String> {
     let script = Script::find(program);
     let mut command = match &script {
@@ -88,10 +86,7 @@ fn start(program: &str, arguments: &[&str]) -> Result<Child, String> {
         None => Command::new(program),
     };
     command.args(arguments).stdin(Stdio::null()).process_group(0);
-    // SAFETY: the closure makes one system call and does not allocate, so it is safe between fork and exec.
-    unsafe {
-        command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
-    }
+    end_with_parent(&mut command, Signal::KILL);
     command.spawn().map_err(|error| cannot_start(program, script.as_ref(), &error))
 }
 

@@ -179,5 +179,25 @@ fn a_dry_run_that_is_killed_leaves_no_folder() {
     user.expect("fogfun why --data");
     user.run("ls ../fogfun-dev-*").unwrap();
     user.kill();
-    crate::support::wait_until("the folder is gone", PATIENCE, || user.run("! ls ../fogfun-dev-*").is_ok());
+    wait_until("the folder is gone", PATIENCE, || user.run("! ls ../fogfun-dev-*").is_ok());
+}
+
+#[test]
+fn a_node_that_is_still_starting_ends_with_dev_and_leaves_no_folder() {
+    // Stands for a node that has no signal handler of FogFun yet, and that creates its directory late.
+    const CARGO: &str = r#"#!/bin/sh
+        [ "$1" = run ] || exit 0
+        while [ "$1" != --data ]; do shift; done
+        trap 'sleep 1; mkdir -p "$2/log"; touch ended; exit' TERM
+        touch started
+        for _ in $(seq 700); do sleep 0.1; done"#;
+    let Some((mut user, _broker)) = user_with_broker() else { return };
+    user.save("Cargo.toml", "");
+    user.save("../bin/cargo", CARGO);
+    user.run("chmod +x ../bin/cargo").unwrap();
+    user.start_as(DRY_RUN);
+    wait_until("the node starts", PATIENCE, || user.directory.join("started").exists());
+    user.kill();
+    wait_until("the node ends", PATIENCE, || user.directory.join("ended").exists());
+    wait_until("the folder is gone", PATIENCE, || user.run("! ls ../fogfun-dev-*").is_ok());
 }
