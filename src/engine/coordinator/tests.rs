@@ -142,6 +142,7 @@ fn name(output: &CoordinatorOutput) -> String {
             Broadcast::GiveWay(..)
             | Broadcast::Notice(_)
             | Broadcast::Serving(..)
+            | Broadcast::ReplicaAnswers(_)
             | Broadcast::Reloaded
             | Broadcast::NameChecked(..)
             | Broadcast::Sizes(_)

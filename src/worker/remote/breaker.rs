@@ -145,6 +145,11 @@ impl<T> CircuitBreaker<T> {
         }
     }
 
+    /// Closes the breaker, because others have probed the URL. Drain [`released`](Self::released) afterwards.
+    pub(crate) fn close(&mut self) {
+        self.mode = Mode::Closed;
+    }
+
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }

@@ -43,6 +43,22 @@ impl Remote {
         }
     }
 
+    /// Lets all addresses of an endpoint call. A single call could meet the one replica that hangs.
+    pub(crate) fn close_breakers(
+        &mut self,
+        now: Instant,
+        endpoint: EndpointIndex,
+        instances: &mut Instances,
+    ) {
+        for function in 0..self.types.len() {
+            if self.types[function].endpoint == endpoint {
+                let breaker = self.types[function].breaker;
+                self.breakers[breaker].breaker.close();
+                self.release(now, breaker, instances);
+            }
+        }
+    }
+
     /// Queues the addresses that a circuit breaker admits. Must be called whenever a call ends.
     pub(super) fn release(&mut self, now: Instant, breaker: usize, instances: &mut Instances) {
         self.breakers[breaker].breaker.afford(self.budget.window(breaker));

@@ -170,8 +170,12 @@ impl Replicas {
         }
         if self.roster.borrow().has_usable(clock::now()) && self.owes_notice.take() {
             for (index, _) in self.endpoints.iter().enumerate().filter(|(_, config)| config.is_program()) {
-                let serving = Broadcast::Serving(EndpointIndex(index), ProcessIndex(0));
-                self.shared.inbox.push(Event::Deliver(Delivery::EveryWorker(serving)));
+                let endpoint = EndpointIndex(index);
+                for news in
+                    [Broadcast::ReplicaAnswers(endpoint), Broadcast::Serving(endpoint, ProcessIndex(0))]
+                {
+                    self.shared.inbox.push(Event::Deliver(Delivery::EveryWorker(news)));
+                }
             }
         }
     }

@@ -238,6 +238,30 @@ fn an_endpoint_that_is_up_again_is_told_once_with_how_long_it_was_down_and_who_w
 }
 
 #[test]
+fn after_an_outage_of_replicas_no_address_waits_for_the_call_of_another() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear, 1);
+    bench.send(&address("remote/a", "a"), "count");
+    bench.settle();
+    let replicas = bench.calls[0].1.endpoint;
+    answer_all(&mut bench, &mut endpoint());
+    for id in ["a", "b"] {
+        bench.send(&address("remote/a", id), "count");
+    }
+    bench.settle();
+    while !bench.calls.is_empty() {
+        bench.end_call(|_| failed(CallFailure::Unreachable));
+        bench.settle();
+    }
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Serving(replicas, ProcessIndex(0))));
+    bench.settle();
+    assert_eq!(bench.calls.len(), 1, "the breaker is still open");
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::ReplicaAnswers(replicas)));
+    bench.settle();
+    assert_eq!(bench.calls.len(), 2);
+}
+
+#[test]
 fn when_functions_begin_to_serve_the_backoff_ends() {
     let ear = Ear::default();
     let mut endpoint = endpoint();
