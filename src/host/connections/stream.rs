@@ -61,7 +61,8 @@ impl Stream {
     /// Performs the handshake of WebSocket. All later bytes travel in frames, except those of `poll_write`.
     pub(crate) async fn upgraded(self, host: &str, port: u16, path: &str) -> io::Result<Self> {
         let offer = Offer::new(random()?);
-        self.write_all(&mut VecDeque::from([offer.request(host, port, path).into()])).await?;
+        let request = offer.request(host, port, self.tls.is_some(), path);
+        self.write_all(&mut VecDeque::from([request.into()])).await?;
         let mut answer = Vec::new();
         let mut buffer = vec![0; ANSWER_READ_BYTES];
         loop {

@@ -71,9 +71,19 @@ fn other_requests_are_refused_and_nothing_behind_them_is_read() {
 }
 
 #[test]
+fn the_host_has_its_port_unless_that_is_the_default_of_the_scheme() {
+    for (port, is_encrypted, host) in
+        [(80, false, "hub"), (443, true, "hub"), (443, false, "hub:443"), (80, true, "hub:80")]
+    {
+        let request = Offer::new([1; 16]).request("hub", port, is_encrypted, "/");
+        assert!(request.contains(&format!("\r\nHost: {host}\r\n")), "{request}");
+    }
+}
+
+#[test]
 fn the_client_accepts_only_the_answer_to_its_own_key() {
     let offer = Offer::new([1; 16]);
-    let request = offer.request("fe80::1%eth0", 9001, "/mqtt?a=b");
+    let request = offer.request("fe80::1%eth0", 9001, false, "/mqtt?a=b");
     assert!(request.starts_with("GET /mqtt?a=b HTTP/1.1\r\nHost: [fe80::1]:9001\r\n"), "{request}");
     let unwritten = &mut VecDeque::new();
     assert_eq!(Server::default().receive(request.into(), unwritten).origin, None);

@@ -81,11 +81,12 @@ impl Offer {
     }
 
     /// The request has no `Origin`, because the node is no web page.
-    pub fn request(&self, host: &str, port: u16, path: &str) -> String {
+    pub fn request(&self, host: &str, port: u16, is_encrypted: bool, path: &str) -> String {
         // The interface of a link-local address means nothing to the server.
         let host = host.split('%').next().unwrap_or(host);
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        let port = if [80, 443].contains(&port) { String::new() } else { format!(":{port}") };
+        let default_port = if is_encrypted { 443 } else { 80 };
+        let port = if port == default_port { String::new() } else { format!(":{port}") };
         format!(
             "GET {path} HTTP/1.1\r\nHost: {host}{port}\r\n{UPGRADE}Sec-WebSocket-Key: {}\r\n\
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n",
