@@ -99,6 +99,7 @@ fn add_letter(DlqAdd { egress, data }: DlqAdd) -> Result<Exit, Failure> {
         return Err(Failure(Exit::NotFound, text));
     }
     print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
+    print("A question is not listed there: its sender gets the failure as its answer.");
     Ok(Exit::Done)
 }
 
