@@ -25,6 +25,7 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
         }
     }
     needs.extend(of_full_queues(&listener.declared));
+    needs.extend(of_refused_logins(&listener.declared));
     needs.extend(of_unreadable_topics(&listener.declared));
     needs.extend(of_undeclared(listener));
     let above =
@@ -51,6 +52,13 @@ fn of_full_queues(sessions: &[DeclaredStatus]) -> Option<Need> {
     let text = format!("At the listener, the queue of `{id}` is {percent} % full{others}");
     let advice = "A full queue loses its oldest records. Bring the client back, or raise the session's `queueBytesMax`. All queues share a quarter of `base_bytes`.";
     Some(Need::new(AlarmKind::ClientQueueFilling, text, advice))
+}
+
+/// Anybody can fail a login, but a declared client is one that the operator expects.
+fn of_refused_logins(sessions: &[DeclaredStatus]) -> Option<Need> {
+    let refusal = sessions.iter().find_map(|session| session.refusal.as_ref())?;
+    let advice = "Its declared session is away, and its records wait. Compare the client's user and password with `sessions` and the `usersFile`.";
+    Some(Need::new(AlarmKind::LoginRefused, format!("At the listener, {refusal}"), advice))
 }
 
 fn of_unreadable_topics(sessions: &[DeclaredStatus]) -> Option<Need> {
@@ -190,6 +198,12 @@ mod tests {
         assert_eq!(headline(&listener(499, &[])), headline(&json!({})));
         assert_eq!(headline(&listener(500, &[])), "Running, but one thing needs you");
         assert_eq!(headline(&listener(0, &["to/north/#"])), "Running, but one thing needs you");
+    }
+
+    #[test]
+    fn a_declared_client_whose_login_is_refused_needs_the_operator() {
+        let listener = json!({ "declared": [{ "refusal": "the client `north` has a wrong password" }] });
+        assert_eq!(headline(&listener), "Running, but one thing needs you");
     }
 
     #[test]

@@ -94,6 +94,8 @@ pub struct DeclaredStatus {
     pub dropped: u64,
     /// The declared topics that the access list does not let the client read.
     pub unreadable: Vec<String>,
+    /// Why a login with this client id was last refused, during the present absence.
+    pub refusal: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

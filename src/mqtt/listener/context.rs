@@ -1,5 +1,6 @@
 //! What all parts of the listener use during one call: time, storage, the wire, and the list of troubles.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -34,6 +35,8 @@ pub(super) struct Common {
     pub(super) retry_at: Option<Instant>,
     /// The counters and troubles. The other fields are set on request.
     pub(super) status: ListenerStatus,
+    /// The last refused login of each declared client id, since its session last had a connection.
+    pub(super) refusals: BTreeMap<String, String>,
     pub(super) pool: Pool,
     pub(super) held: HeldRecords,
     pub(super) retained: Retained,
@@ -152,6 +155,14 @@ impl ListenerContext<'_> {
         let count = before.map_or(1, |before| before.count + 1);
         let last_ms = self.now.as_millis();
         troubles.push(ListenerTrouble { kind: kind.into(), text: text.to_owned(), count, last_ms });
+    }
+
+    /// Logs a refused login, and keeps the text for `status` if the client has a declared session.
+    pub(super) fn note_refused_login(&mut self, client_id: &str, text: String) {
+        self.event(AlarmKind::LoginRefused, &text);
+        if self.common.config.declared(client_id).is_some() {
+            self.common.refusals.insert(client_id.to_owned(), text);
+        }
     }
 
     /// Passes the outputs of this turn to the sockets.

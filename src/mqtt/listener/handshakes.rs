@@ -108,7 +108,7 @@ impl Handshakes {
         {
             self.0.remove(&connection);
             let text = format!("{} at {} {lack}", session(&connect.client_id), peer.ip());
-            context.event(AlarmKind::LoginRefused, &text);
+            context.note_refused_login(&connect.client_id, text);
             return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.common.wire);
         }
         context.common.wire.push(Output::Admit { connection, login: connect.login.clone() });
@@ -158,13 +158,9 @@ impl Handshakes {
         let Connect { client_id, login, version, .. } = &arrival.connect;
         let id = session(client_id);
         let user = quoted(login.as_ref().map_or("", |login| &login.user));
-        context.event(
-            AlarmKind::LoginRefused,
-            &format!(
-                "{id} at {} has a wrong password for {user}, or that user is unknown",
-                arrival.peer.ip()
-            ),
-        );
+        let address = arrival.peer.ip();
+        let text = format!("{id} at {address} has a wrong password for {user}, or that user is unknown");
+        context.note_refused_login(client_id, text);
         turn_away(connection, *version, code::WRONG_LOGIN, &mut context.common.wire);
         None
     }

@@ -58,17 +58,19 @@ impl Server {
         let status = |declared: &Arc<DeclaredSession>| {
             let session = self.sessions.with_id(&declared.client_id)?;
             let is_unreadable = |topic: &&String| !common.allows(session.identity(), Action::Read, topic);
+            let is_away = session.connection.is_none();
             let queued_bytes = session.queue.stored_bytes();
             Some(DeclaredStatus {
                 id: declared.client_id.clone(),
                 user: declared.user.clone(),
                 has_connected: session.has_connected,
-                away_since_ms: session.connection.is_none().then(|| session.absent_since.as_millis()),
+                away_since_ms: is_away.then(|| session.absent_since.as_millis()),
                 queued: session.queue.records(),
                 queued_bytes,
                 queued_bytes_max: declared.queue_bytes_max.min(queued_bytes + room),
                 dropped: session.dropped,
                 unreadable: declared.topics.iter().filter(is_unreadable).cloned().collect(),
+                refusal: common.refusals.get(&declared.client_id).filter(|_| is_away).cloned(),
             })
         };
         common.config.sessions.iter().filter_map(status).collect()
@@ -114,16 +116,24 @@ impl Server {
 pub(super) fn refusal_of_declared(arrival: &Arrival, context: &mut ListenerContext<'_>) -> Option<u8> {
     let declared = context.common.config.declared(&arrival.connect.client_id)?;
     let user = arrival.connect.login.as_ref().map(|login| &login.user);
-    let (kind, reason, why) = if user != declared.user.as_ref() {
-        (AlarmKind::LoginRefused, code::NOT_AUTHORIZED, "the listener declares its session for another user")
-    } else if context.common.is_damaged {
-        (AlarmKind::ListenerUnread, code::UNAVAILABLE, "its declared session is in damaged storage")
-    } else {
-        return None;
+    let refused = |why: &str| {
+        format!(
+            "the client {} at {} is refused, because {why}",
+            quoted(&declared.client_id),
+            arrival.peer.ip()
+        )
     };
-    let id = quoted(&declared.client_id);
-    context.event(kind, &format!("the client {id} at {} is refused, because {why}", arrival.peer.ip()));
-    Some(reason)
+    if user != declared.user.as_ref() {
+        let text = refused("the listener declares its session for another user");
+        context.note_refused_login(&arrival.connect.client_id, text);
+        return Some(code::NOT_AUTHORIZED);
+    }
+    if context.common.is_damaged {
+        let text = refused("its declared session is in damaged storage");
+        context.event(AlarmKind::ListenerUnread, &text);
+        return Some(code::UNAVAILABLE);
+    }
+    None
 }
 
 /// Drops the unfinished handshakes of a declared session whose client has no state, or must forget it.

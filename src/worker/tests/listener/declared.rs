@@ -136,6 +136,33 @@ fn another_user_is_refused_and_does_not_disturb_the_client() {
 }
 
 #[test]
+fn a_refused_login_is_in_the_status_only_while_it_may_explain_the_absence() {
+    let mut rig = hub(NORTH);
+    for (login, why) in [(("north", "wrong"), "wrong password"), (("nroth", "right"), "another user")] {
+        let hello = Hello { login: Some(login), ..SITE };
+        rig.begin(hello);
+        rig.live();
+        assert!(rig.declared().refusal.unwrap().contains(why));
+        let site = rig.connect(SITE);
+        rig.begin(hello);
+        rig.live();
+        assert_eq!(rig.declared().refusal, None);
+        rig.hang_up(site);
+        assert_eq!(rig.declared().refusal, None);
+    }
+}
+
+#[test]
+fn connack_tells_the_client_that_its_session_never_expires() {
+    const SESSION_EXPIRY_NEVER: [u8; 5] = [0x11, 0xff, 0xff, 0xff, 0xff];
+    let mut rig = hub(NORTH);
+    let site = rig.begin(SITE.v5());
+    rig.live();
+    let connack = rig.sockets[site].bytes.to_vec();
+    assert!(connack.windows(5).any(|property| property == SESSION_EXPIRY_NEVER), "{connack:?}");
+}
+
+#[test]
 fn the_client_cannot_leave_or_weaken_a_declared_topic() {
     let mut rig = hub(NORTH);
     let site = rig.connect(SITE);
