@@ -2,14 +2,10 @@
 //!
 //! A *persistent* session (`is_persistent`) is stored and outlives its connection; its client is then
 //! *absent*. A *clean* session writes nothing but a [retained will](super::will) and its entry in the
-//! [roster](super::roster). An answer waits for the commit of what it claims:
-//!
-//! | answer | waits |
-//! |---|---|
-//! | PUBACK, PUBREC | for the record's effects, its copies for persistent sessions, and its retained value |
-//! | PUBCOMP, PUBREL, SUBACK, UNSUBACK | if the session is persistent |
-//! | CONNACK | if a stored session with its client id has ended, or a declared one begins anew |
-//! | PINGRESP | never |
+//! [roster](super::roster).
+
+mod packets;
+mod sending;
 
 use std::sync::Arc;
 
@@ -20,24 +16,20 @@ use fogfun_core::state::value::to_cbor;
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::access::{Action, Identity};
+use super::access::Identity;
 use super::config::DeclaredSession;
 use super::connection::{Arrival, Connection};
 use super::context::{LAZILY, ListenerContext, quoted};
-use super::cursor::{Refusal, Version, code, refuse};
-use super::delivery::Delivery;
-use super::filters::{Filters, Pause, Subscriber};
+use super::cursor::{Refusal, code};
+use super::filters::Filters;
 use super::queue::Queue;
-use super::reader::{Packet, Publish};
-use super::record::{Parts, Record};
+use super::reader::Publish;
+use super::record::Record;
 use super::stored::{StoredDeclaration, StoredSession, client_key};
-use super::tree::{Options, Tree};
 use super::unreleased::UnreleasedIds;
 use super::waiting::WaitingBounds;
 use super::will::Will;
-use super::writer::{Answer, Welcome};
-use crate::codec::fields::kind;
-use crate::config::Qos;
+use super::writer::Welcome;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -221,222 +213,6 @@ impl Session {
         }
     }
 
-    /// Handles one packet, or lets one PUBLISH that waits go on.
-    pub(super) fn step(
-        &mut self,
-        allowance: Allowance,
-        tree: &mut Tree,
-        context: &mut ListenerContext<'_>,
-    ) -> Result<Step, Refusal> {
-        let Some(connection) = self.connection.as_deref_mut() else { return Ok(Step::Done) };
-        let has_quota = connection.writer.unanswered() < context.common.config.receive_maximum.into();
-        if connection.has_waiting()
-            && allowance.may_publish
-            && has_quota
-            && context.worker.is_intake_open()
-            && let Some(publish) = connection.pop_waiting(context)
-        {
-            return self.on_publish(publish, context);
-        }
-        let dropped = connection.unblock(allowance.waiting, context);
-        if dropped > 0 {
-            self.note_unpassed(dropped, "the node accepts no records", context);
-            return Ok(Step::Again);
-        }
-        if connection.is_throttled {
-            match context.common.retained.congested_until(context.now) {
-                Some(until) => context.retry_at(until),
-                None => connection.is_throttled = false,
-            }
-        }
-        match connection.next(context.now, allowance.waiting)? {
-            None if connection.is_over(context.now, allowance.waiting) => return Ok(Step::Left),
-            None => return Ok(Step::Done),
-            Some(Packet::Publish(publish)) => {
-                if publish.qos == Qos::AtMostOnce {
-                    connection.uses_qos_0 = true;
-                    if !connection.holds(publish.topic) {
-                        return Ok(Step::Relay(publish));
-                    }
-                }
-                // Some devices repeat a record each second, on the same connection. One PUBACK answers all.
-                if !publish.is_dup || !connection.has_copy_of(&publish) {
-                    connection.push_waiting(context.now, publish);
-                } else {
-                    context.common.status.repeats += 1;
-                }
-            }
-            // The damaged storage may hold the id, so the client must release it again after the repair.
-            Some(Packet::Ack { kind: kind::PUBREL, .. }) if context.common.is_damaged => {}
-            Some(Packet::Ack { kind: kind::PUBREL, id, .. }) => {
-                let held = self.unreleased.release(id, context);
-                if held.is_some() {
-                    connection.forget_waiting(id);
-                }
-                let waits = self.is_persistent || held.is_some_and(|held| held.is_repeated);
-                let answer =
-                    Answer::new(kind::PUBCOMP, id, held.map_or(code::ID_NOT_FOUND, |_| code::SUCCESS));
-                connection.writer.answer(
-                    if waits { context.awaited() } else { Epoch::default() },
-                    answer,
-                    context,
-                );
-            }
-            Some(Packet::Ack { kind, id, reason }) => {
-                self.queue.on_ack(kind, id, reason, &mut connection.writer, context)
-            }
-            Some(Packet::Subscribe { id, filters }) => {
-                return Ok(Step::Subscribed(self.subscribe(id, filters, allowance.room, tree, context)));
-            }
-            Some(Packet::Unsubscribe { id, filters }) => {
-                let named = filters.iter().map(|(filter, _)| filter);
-                let is_removed = |filter: &&SmolStr| self.filters.contains(filter) && !self.declares(filter);
-                let removed = named.filter(is_removed).cloned().collect();
-                let reasons =
-                    filters.iter().map(|(filter, _)| self.unsubscribe(filter, tree, context)).collect();
-                self.answer_filters(Answer { reasons, ..Answer::new(kind::UNSUBACK, id, 0) }, context);
-                return Ok(Step::Unsubscribed(removed));
-            }
-            Some(Packet::Ping) => {
-                connection.writer.answer(Epoch::default(), Answer::new(kind::PINGRESP, 0, 0), context)
-            }
-            Some(Packet::Disconnect { reason, expiry_s }) => {
-                if self.expiry_s == 0 && expiry_s.is_some_and(|seconds| seconds > 0) {
-                    return refuse(code::PROTOCOL_ERROR, "a session expiry at the end of a clean session");
-                }
-                self.expiry_s =
-                    expiry_s.map_or(self.expiry_s, |seconds| self.granted_expiry_s(seconds, context));
-                self.will.take_if(|_| reason == code::SUCCESS);
-                return Ok(Step::Left);
-            }
-        }
-        Ok(Step::Again)
-    }
-
-    /// Checks that the client may write the record's topic, and also its response topic, on which another
-    /// client would answer for it. Counts the record otherwise.
-    pub(super) fn may_publish(&self, record: &Record, context: &mut ListenerContext<'_>) -> bool {
-        if context.common.access.is_none() {
-            return true;
-        }
-        let parts = record.parts();
-        // The dispatcher refuses these topics to all clients.
-        if parts.topic.starts_with('$') {
-            return true;
-        }
-        let mut topics = std::iter::once(parts.topic).chain(parts.response_topic());
-        let Some(topic) = topics.find(|topic| !context.common.allows(self.identity(), Action::Write, topic))
-        else {
-            return true;
-        };
-        let login = self
-            .user
-            .as_deref()
-            .map_or_else(|| "no login".to_owned(), |user| format!("the user {}", quoted(user)));
-        let text = format!(
-            "{}, with {login}, may not write {}, so its record is dropped",
-            self.name(),
-            quoted(topic)
-        );
-        context.event(AlarmKind::RecordForbidden, &text);
-        context.common.status.forbidden += 1;
-        false
-    }
-
-    /// Answers a PUBLISH, once all that has happened so far is committed.
-    pub(super) fn acknowledge(&mut self, publish: &Publish, reason: u8, context: &mut ListenerContext<'_>) {
-        if publish.qos == Qos::AtMostOnce {
-            return;
-        }
-        let Some(connection) = &mut self.connection else {
-            return;
-        };
-        let kind = if publish.qos == Qos::AtLeastOnce { kind::PUBACK } else { kind::PUBREC };
-        // A failure ends the handshake [4.3.3-9].
-        if kind == kind::PUBREC && reason >= code::FAILURE && connection.writer.version == Version::V5 {
-            self.unreleased.release(publish.id, context);
-        }
-        connection.writer.answer(
-            context.awaited(),
-            Answer { hash: publish.hash, ..Answer::new(kind, publish.id, reason) },
-            context,
-        );
-    }
-
-    /// Queues a record that leaves after `awaited`, and enforces the bounds of the queue.
-    pub(super) fn deliver(
-        &mut self,
-        delivery: Delivery,
-        parts: &Parts<'_>,
-        awaited: Epoch,
-        context: &mut ListenerContext<'_>,
-    ) {
-        // A retained record has replaced the value that is still to be read.
-        if self.filters.is_reading() && !parts.retain {
-            let (filters, mut subscriber) = self.as_subscriber();
-            if filters.send_ahead(parts.topic, &mut subscriber, context) {
-                let text = format!("{} reads its retained values too slowly, and misses some", self.name());
-                context.event(AlarmKind::ClientQueueFull, &text);
-            }
-        }
-        // MQTT allows a record before its SUBACK, which may be far off while the node accepts no records.
-        let is_urgent = parts.is_relayed() && !context.worker.is_intake_open();
-        let awaited =
-            if is_urgent { awaited } else { awaited.max(self.filters.awaited(parts.topic, context)) };
-        // An absent client gets QoS 0 only while the listener expects it back.
-        let is_in_memory = self.connection.is_some() || delivery.qos == Qos::AtMostOnce;
-        self.queue.push(delivery, is_in_memory.then_some(awaited), context);
-        // Dropping some more makes the next drop, and its event, rare.
-        let bytes_max =
-            self.declared.as_ref().map_or(context.common.config.queue_bytes_max, |it| it.queue_bytes_max);
-        if self.queue.stored_bytes() > bytes_max {
-            let dropped = self.queue.drop_from_storage(bytes_max - bytes_max / 16, context);
-            self.note_dropped(dropped, "exceeds `queueBytesMax`", context);
-        }
-        let bytes_max = context.common.config.queue_memory_bytes_max();
-        if self.queue.entry_bytes() > bytes_max {
-            let dropped = self.queue.drop_from_memory(bytes_max / 16 * 15);
-            self.note_dropped(dropped, &format!("exceeds {} MiB of memory", bytes_max >> 20), context);
-        }
-    }
-
-    pub(super) fn note_dropped(&mut self, dropped: u64, why: &str, context: &mut ListenerContext<'_>) {
-        if dropped > 0 {
-            self.dropped += dropped;
-            context.common.status.dropped += dropped;
-            let text = format!("the queue of {} {why}, so its oldest records are dropped", self.name());
-            context.event(AlarmKind::ClientQueueFull, &text);
-        }
-    }
-
-    /// Ends the client's turn: sends what may leave.
-    pub(super) fn finish(&mut self, allowance: Allowance, context: &mut ListenerContext<'_>) {
-        if self.owes_will {
-            self.store(context);
-        }
-        self.send(context);
-        if self.filters.is_reading() && self.connection.as_deref().is_some_and(Connection::is_open) {
-            let pause = self.read_retained(context);
-            self.send(context);
-            if pause == Pause::Done && self.wants_retained() {
-                context.resume_soon();
-            }
-        }
-        if let Some(connection) = &mut self.connection {
-            connection.finish(allowance.waiting, context);
-        }
-    }
-
-    /// Whether the client can go on without an input or a commit: once the dispatcher or storage can.
-    pub(super) fn is_blocked(&self) -> bool {
-        let can_send = |connection: &Connection| {
-            connection.writer.has_room() && (self.wants_retained() || self.queue.is_unread())
-        };
-        self.connection.as_deref().is_some_and(|connection| {
-            connection.has_waiting() || connection.is_throttled || can_send(connection)
-        })
-    }
-
     pub(super) fn awaits_commit(&self, context: &ListenerContext<'_>) -> bool {
         self.connection
             .as_ref()
@@ -585,33 +361,6 @@ impl Session {
         }
     }
 
-    fn send(&mut self, context: &mut ListenerContext<'_>) {
-        let Some(connection) = self.connection.as_deref_mut().filter(|it| it.is_open()) else { return };
-        let skipped = self.queue.give_up_skipped(&mut connection.writer, context);
-        context.common.status.discarded += self.queue.send(&mut connection.writer, context);
-        if skipped > 0 {
-            self.dropped += skipped;
-            context.common.status.dropped += skipped;
-            let text =
-                format!("{} has acknowledged later records but not this one, which is given up", self.name());
-            context.event(AlarmKind::RecordUnacknowledged, &text);
-        }
-    }
-
-    fn read_retained(&mut self, context: &mut ListenerContext<'_>) -> Pause {
-        let (filters, mut subscriber) = self.as_subscriber();
-        filters.read_retained(&mut subscriber, context)
-    }
-
-    fn as_subscriber(&mut self) -> (&mut Filters, Subscriber<'_>) {
-        let identity = Identity { client_id: &self.id, user: self.user.as_deref() };
-        let is_connected = self.connection.is_some();
-        (
-            &mut self.filters,
-            Subscriber { identity, origin: self.origin, is_connected, queue: &mut self.queue },
-        )
-    }
-
     /// Holds the will back for a while, in case the connection ends. A takeover meanwhile discards it.
     fn await_return(&mut self, now: Instant) {
         if self.will.is_some()
@@ -621,102 +370,8 @@ impl Session {
         }
     }
 
-    fn on_publish(&mut self, publish: Publish, context: &mut ListenerContext<'_>) -> Result<Step, Refusal> {
-        if publish.qos != Qos::ExactlyOnce {
-            return Ok(Step::Publish(publish));
-        }
-        self.uses_qos_2 = true;
-        if !self.unreleased.hold(&publish, context) {
-            context.common.status.repeats += 1;
-            context.common.status.repeats_without_dup += u64::from(!publish.is_dup);
-            self.acknowledge(&publish, code::SUCCESS, context);
-            return Ok(Step::Again);
-        }
-        // A resumed session may bring more than it is allowed, and would return with the same for ever.
-        let knows_maximum =
-            self.connection.as_ref().is_some_and(|it| it.writer.version == Version::V5 && !it.is_resumed);
-        if knows_maximum && self.unreleased.count() > usize::from(context.common.config.receive_maximum) {
-            self.unreleased.release(publish.id, context);
-            return refuse(
-                code::RECEIVE_MAXIMUM_EXCEEDED,
-                "more unreleased records than the Receive Maximum",
-            );
-        }
-        Ok(Step::Publish(publish))
-    }
-
-    /// Returns the filters that are new.
-    fn subscribe(
-        &mut self,
-        id: u16,
-        filters: Vec<(SmolStr, Options)>,
-        mut room: usize,
-        tree: &mut Tree,
-        context: &mut ListenerContext<'_>,
-    ) -> Vec<SmolStr> {
-        let of_bridge = if self.connection.as_ref().is_some_and(|connection| connection.is_bridge) {
-            Options::OF_BRIDGE
-        } else {
-            0
-        };
-        // A device needs few filters, and gets them even if others have filled the memory.
-        room = room.max(SMALL_SESSION_BYTES.saturating_sub(self.filters.memory_bytes()));
-        let mut reasons = Vec::with_capacity(filters.len());
-        let mut added = Vec::new();
-        for (filter, options) in filters {
-            let is_new = !self.filters.contains(&filter);
-            let options = Options { bits: options.bits | of_bridge, ..options };
-            let options = if self.declares(&filter) { options.queueing() } else { options };
-            let reason = self.filters.subscribe((filter.clone(), options), &mut room, tree, context);
-            if reason >= code::FAILURE && reasons.last() != Some(&reason) {
-                let text = format!("{} cannot subscribe to {}", self.name(), quoted(&filter));
-                match reason {
-                    code::QUOTA_EXCEEDED => {
-                        context.event(AlarmKind::ListenerMemory, &format!("{text}: memory is full"))
-                    }
-                    _ => context
-                        .event(AlarmKind::FilterRefused, &format!("{text}, which is invalid or shared")),
-                }
-            }
-            reasons.push(reason);
-            if is_new && reason < code::FAILURE {
-                added.push(filter);
-            }
-        }
-        self.answer_filters(Answer { reasons: reasons.into(), ..Answer::new(kind::SUBACK, id, 0) }, context);
-        // The retained values precede what the client's next packets cause.
-        self.read_retained(context);
-        added
-    }
-
-    fn unsubscribe(&mut self, filter: &str, tree: &mut Tree, context: &mut ListenerContext<'_>) -> u8 {
-        if self.declares(filter) {
-            code::NOT_AUTHORIZED
-        } else {
-            self.filters.unsubscribe(filter, tree, context)
-        }
-    }
-
-    fn declares(&self, filter: &str) -> bool {
-        self.declared.as_ref().is_some_and(|declared| declared.topics.iter().any(|topic| topic == filter))
-    }
-
     fn granted_expiry_s(&self, wanted_s: u32, context: &ListenerContext<'_>) -> u32 {
         if self.declared.is_some() { NEVER_EXPIRES } else { granted_expiry_s(wanted_s, context) }
-    }
-
-    fn answer_filters(&mut self, answer: Answer, context: &mut ListenerContext<'_>) {
-        if let Some(connection) = &mut self.connection {
-            connection.writer.answer(
-                if self.is_persistent { context.awaited() } else { Epoch::default() },
-                answer,
-                context,
-            );
-        }
-    }
-
-    fn wants_retained(&self) -> bool {
-        self.filters.is_reading() && self.queue.is_short()
     }
 
     /// Returns `None` for a declared session, and while a session only holds a will whose time is not known.
