@@ -52,7 +52,8 @@ fn read_request(stream: &TcpStream) -> Option<String> {
 }
 
 fn respond(mut stream: &TcpStream, head: &str) {
-    write!(stream, "HTTP/1.1 {head}\r\ncontent-length: 4\r\n\r\npaid").unwrap();
+    // A second write would fail if the node has closed the connection.
+    stream.write_all(format!("HTTP/1.1 {head}\r\ncontent-length: 4\r\n\r\npaid").as_bytes()).unwrap();
 }
 
 #[test]
@@ -67,6 +68,16 @@ fn a_refusal_after_a_lost_answer_on_a_kept_connection_is_no_rejection() {
     });
     assert_eq!(stage.ask("order/a/pay", "20"), "paid");
     assert_eq!(stage.ask("order/a/pay", "21"), "unknown");
+    server.join().unwrap();
+}
+
+#[test]
+fn a_request_that_hangs_ends_with_its_question_and_keeps_no_other_waiting() {
+    let Some((stage, bank)) = with_bank() else { return };
+    assert_eq!(stage.ask("order/a/pay", "3"), "unknown");
+    let (_hanging, _) = next_request(&bank);
+    let server = thread::spawn(move || respond(&next_request(&bank).0, "200 OK"));
+    assert_eq!(stage.ask("order/a/pay", "20"), "paid");
     server.join().unwrap();
 }
 

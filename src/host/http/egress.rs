@@ -34,7 +34,7 @@ use fogfun_process::clock::wall_ms;
 use fogfun_process::inbox::Inbox;
 use fogfun_storage::files::read_small;
 use hyper::{Method, Response};
-use smol::LocalExecutor;
+use smol::{LocalExecutor, Timer};
 
 use super::client::{HttpClient, Route, WholeBody};
 use crate::connections::driver::{ConnectorDriver, DriverStart};
@@ -180,7 +180,7 @@ impl Egress {
             }
             return (Outcome::Taken, None);
         }
-        let answer = self.follow(request, &filled).await;
+        let answer = smol::future::or(self.follow(request, &filled), outlast_question(request)).await;
         let outcome = match &answer {
             Ok(response) if request.is_question() && is_cut_short(response) => {
                 Outcome::failed(Cause::Unanswered, "the body of the answer is incomplete".to_owned())
@@ -275,6 +275,15 @@ fn check_question(ends: embassy_time::Instant, is_repeat: bool) -> Result<(), Fa
     Ok(())
 }
 
+/// Ends the request of a question soon after its timeout. A server that hangs would otherwise hold all
+/// connections with questions that have failed already.
+async fn outlast_question(request: &Request) -> Result<Response<Bytes>, Failure> {
+    let Some(ends) = request.question_ends else { return std::future::pending().await };
+    let left = ends.saturating_duration_since(embassy_time::Instant::now());
+    Timer::after(Duration::from_micros(left.as_micros()) + LATE_ANSWER_TIME_MAX).await;
+    Err(Failure::new(CallFailure::TimedOut, "no answer within the timeout of a question"))
+}
+
 /// Whether a repeat may bring the rest of a success. It would not help if the body is too long.
 fn is_cut_short(response: &Response<Bytes>) -> bool {
     response.status().is_success()
@@ -312,6 +321,8 @@ const JSON_BYTES_MAX: usize = 256 * 1024;
 const _: () = assert!(JSON_BYTES_MAX > BODY_BYTES_MAX);
 /// How long a request waits for a body that only explains the status.
 const BODY_TIME_MAX: Duration = Duration::from_secs(2);
+/// Chosen: a server that is only a little late keeps its connection, and its answer is counted.
+const LATE_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 const REDIRECTS_MAX: usize = 5;
 /// Secret files are read again after this time, and after each failure.
 const SECRETS_AGE_MAX: Duration = Duration::from_secs(60);

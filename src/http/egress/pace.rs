@@ -8,8 +8,8 @@
 //! A busy server that names no pause takes a request now and then. There a success only shortens the pause,
 //! which so settles near the server's limit.
 //!
-//! An egress that is asked pauses for a second at most, unless the server names a pause. Otherwise questions
-//! would time out unsent after the server has recovered.
+//! An egress that is asked pauses only briefly, unless the server names a pause. Otherwise questions would
+//! time out unsent after the server has recovered, or behind those of senders that fail.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
@@ -35,7 +35,7 @@ impl Pace {
     pub(super) fn new(spacing: Duration, is_asked: bool) -> Self {
         Self {
             pause: Duration::MIN,
-            pause_max: if is_asked { OF_SENDER.max } else { OF_SERVER.max },
+            pause_max: if is_asked { OF_SERVER.first } else { OF_SERVER.max },
             paused_until: Instant::MIN,
             asked_until: Instant::MIN,
             busy_until: Instant::MIN,

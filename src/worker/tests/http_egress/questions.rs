@@ -268,7 +268,7 @@ fn q10_a_question_at_which_a_function_keeps_failing_is_rejected_and_no_dead_lett
 }
 
 #[test]
-fn a_question_leaves_within_a_second_after_a_long_outage() {
+fn a_question_leaves_within_a_quarter_of_a_second_after_a_long_outage() {
     let mut rig = rig();
     let mut requests = rig.commit(&[("a", "1")]);
     for _ in 0..TIMEOUT_MS / 500 {
@@ -276,7 +276,7 @@ fn a_question_leaves_within_a_second_after_a_long_outage() {
         requests.extend(rig.wait(500));
     }
     let mut requests = rig.commit(&[("b", "2")]);
-    requests.extend(rig.wait(1_000));
+    requests.extend(rig.wait(250));
     assert_eq!(bodies(&requests), ["2"]);
 }
 
