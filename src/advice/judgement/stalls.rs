@@ -17,6 +17,7 @@ pub(super) struct Stall<'a> {
     waiting: u64,
     /// The address of the oldest unanswered call.
     oldest: Option<&'a str>,
+    has_replicas: bool,
 }
 
 pub(super) fn find<'a>(status: &'a Status, clock: &Clock) -> Vec<Stall<'a>> {
@@ -26,7 +27,8 @@ pub(super) fn find<'a>(status: &'a Status, clock: &Clock) -> Vec<Stall<'a>> {
             by_program.entry(program).or_default().push(endpoint);
         }
     }
-    by_program.iter().filter_map(|(program, endpoints)| Stall::of(program, endpoints, clock)).collect()
+    let stalls = by_program.iter().filter_map(|(program, endpoints)| Stall::of(program, endpoints, clock));
+    stalls.map(|stall| Stall { has_replicas: !status.node.replicas.is_empty(), ..stall }).collect()
 }
 
 impl<'a> Stall<'a> {
@@ -47,6 +49,7 @@ impl<'a> Stall<'a> {
             since_ms: overdue.into_iter().min()?,
             waiting: methods.iter().map(|method| method.waiting).sum(),
             oldest: calls.min().map(|(_, address)| address),
+            has_replicas: false,
         })
     }
 
@@ -56,7 +59,11 @@ impl<'a> Stall<'a> {
         if let Some(address) = self.oldest {
             text = format!("{text}; the oldest call is that of {address}");
         }
-        let advice = "Nothing is lost. Look for a call without a timeout that holds a lock, or that blocks in an `async` function. The node replaces a hung program by itself, which takes minutes unless you lower `call`.";
+        let advice = if self.has_replicas {
+            "Nothing is lost. Read the logs of the replicas: the program may keep ending there, or hang."
+        } else {
+            "Nothing is lost. Look for a call without a timeout that holds a lock, or that blocks in an `async` function. The node replaces a hung program by itself, which takes minutes unless you lower `call`."
+        };
         let need = Need::new(AlarmKind::EndpointSlow, text, advice).halting();
         Need { since_ms: clock.wall(self.since_ms), ..need }
     }
@@ -109,6 +116,12 @@ mod tests {
         assert_eq!(judgement.headline, "Stalled: one thing needs you");
         let text = "`f.py` answers no call, although 2 ids wait; the oldest call is that of a/f/60";
         assert_eq!(judgement.needs[0].text, text);
+    }
+
+    #[test]
+    fn the_advice_for_a_stall_of_replicas_names_their_logs() {
+        let status = status(json!({ "replicas": [{ "url": "http://attic/" }] }), &[waits(70), waits(60)]);
+        assert!(judge(&status, 0).needs[0].advice.contains("the logs of the replicas"));
     }
 
     #[test]
