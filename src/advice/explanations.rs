@@ -222,9 +222,9 @@ explain! {
 
     "Declare the session":
     "Add the client id under the listener's [`sessions`](listener.md#declared-sessions), and restart the hub. \
-     Remove the ids that the site no longer uses." {
+     Remove an id that the site no longer uses once its queue is empty." {
         SessionUndeclared =>
-            "A site is connected with a session that can expire, although the listener declares others.";
+            "A site has a session that can expire, although the listener declares others.";
     }
 
     "Finish a change of the module":

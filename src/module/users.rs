@@ -89,6 +89,10 @@ impl Users {
         self.users().next().is_none()
     }
 
+    pub fn contains(&self, name: &str) -> bool {
+        self.user(name).is_some()
+    }
+
     /// Adds a user or changes a password. `salt` must be random.
     pub fn set(
         &mut self,

@@ -203,6 +203,20 @@ fn check_warns_if_the_rest_of_a_topic_takes_the_records_of_an_egress() {
 }
 
 #[test]
+fn check_warns_of_a_declared_session_whose_user_is_unknown() {
+    let user = User::new();
+    user.run("fogfun passwd --file users --random north").unwrap();
+    for (name, warns) in [("north", false), ("nroth", true)] {
+        let module = format!(
+            "kind: fogfun.mqtt.v1/listener\nspec: {{usersFile: users, sessions: [{{clientId: a, user: {name}}}]}}\n"
+        );
+        fs::write(user.directory.join("module.yaml"), module).unwrap();
+        let said = user.run("fogfun check").unwrap();
+        assert_eq!(said.contains("lacks the user `nroth`"), warns, "{said}");
+    }
+}
+
+#[test]
 fn check_names_what_it_has_found_in_a_new_application() {
     let Some(mut user) = User::with_python() else { return };
     user.create("");

@@ -56,9 +56,14 @@ fn of_full_queues(sessions: &[DeclaredStatus]) -> Option<Need> {
 
 /// Anybody can fail a login, but a declared client is one that the operator expects.
 fn of_refused_logins(sessions: &[DeclaredStatus]) -> Option<Need> {
-    let refusal = sessions.iter().find_map(|session| session.refusal.as_ref())?;
+    let mut refusals = sessions.iter().filter_map(|session| session.refusal.as_ref());
+    let first = refusals.next()?;
+    let text = match refusals.count() {
+        0 => format!("At the listener, {first}"),
+        others => format!("At the listener, {first}. Other declared clients that are refused: {others}"),
+    };
     let advice = "Its declared session is away, and its records wait. Compare the client's user and password with `sessions` and the `usersFile`.";
-    Some(Need::new(AlarmKind::LoginRefused, format!("At the listener, {refusal}"), advice))
+    Some(Need::new(AlarmKind::LoginRefused, text, advice))
 }
 
 fn of_unreadable_topics(sessions: &[DeclaredStatus]) -> Option<Need> {
@@ -72,20 +77,30 @@ fn of_unreadable_topics(sessions: &[DeclaredStatus]) -> Option<Need> {
     Some(Need::new(AlarmKind::RecordForbidden, text, advice))
 }
 
-/// Names a site that was forgotten, or whose client id has changed with a name in its application. Such an id
-/// begins with the site's user.
+/// Names the sites that were forgotten, or whose client ids have changed with a name in their application.
+/// Such an id consists of the site's user, and the two parts of the id of an ingress or egress.
 fn of_undeclared(listener: &ListenerStatus) -> Option<Need> {
     if listener.declared.is_empty() {
         return None;
     }
     let is_site = |client: &&ClientStatus| {
-        let rest = client.user.as_ref().and_then(|user| client.id.strip_prefix(user));
-        client.is_kept && client.address.is_some() && rest.is_some_and(|rest| rest.starts_with('-'))
+        let rest = client.user.as_ref().and_then(|user| client.id.strip_prefix(user)?.strip_prefix('-'));
+        rest.is_some_and(|rest| rest.contains('-'))
     };
-    let is_undeclared = |client: &&ClientStatus| listener.declared.iter().all(|it| it.id != client.id);
-    let id = listener.clients.iter().filter(is_site).find(is_undeclared)?.id.escape_debug();
-    let text = format!("At the listener, the session of `{id}` is not declared");
-    let advice = "It loses its records in an outage beyond `sessionExpiry`. Add it under `sessions`, and remove the ids that its site no longer uses.";
+    let is_at_risk = |client: &&ClientStatus| {
+        let is_declared = listener.declared.iter().any(|it| it.id == client.id);
+        client.is_kept && !is_declared && (client.address.is_some() || client.queued > 0)
+    };
+    let name = |client: &ClientStatus| match client.queued {
+        0 => format!("`{}`", client.id.escape_debug()),
+        queued => format!("`{}` ({queued} queued)", client.id.escape_debug()),
+    };
+    let names: Vec<_> = listener.clients.iter().filter(is_site).filter(is_at_risk).map(name).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let text = format!("At the listener, no session is declared for {}", names.join(", "));
+    let advice = "Its records are lost in an outage beyond `sessionExpiry`. Add each id under `sessions`. If a site has a new id, its old queue is delivered only under the old one.";
     Some(Need::new(AlarmKind::SessionUndeclared, text, advice))
 }
 
@@ -217,6 +232,20 @@ mod tests {
         assert!(!is_named("north-shop-hub", &["north-shop-hub"]));
         assert!(!is_named("dashboard", &["north-shop-hub"]));
         assert!(!is_named("north-shop-hub", &[]));
+        assert!(!is_named("north-laptop", &["north-shop-hub"]));
+    }
+
+    #[test]
+    fn undeclared_sites_are_named_together_and_also_while_records_wait_for_them() {
+        let client =
+            |id: &str, queued: u64| json!({ "id": id, "user": "west", "is_kept": true, "queued": queued });
+        let clients = [client("west-shop-hub", 5), client("west-shop-old", 0), client("west-shop-log", 1)];
+        let listener = json!({ "clients": clients, "declared": [{ "id": "north-shop-hub" }] });
+        let need = of_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
+        assert!(
+            need.text.ends_with("for `west-shop-hub` (5 queued), `west-shop-log` (1 queued)"),
+            "{need:?}"
+        );
     }
 
     #[test]

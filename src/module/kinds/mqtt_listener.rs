@@ -1,5 +1,6 @@
 //! `fogfun.mqtt.v1/listener`: the node's own MQTT server, and the ingresses and egresses at it.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -106,7 +107,7 @@ fn read_tls(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Opt
     Some(TlsConfig { port, certificate_file: certificate_file?, key_file: key_file? })
 }
 
-fn check_users(file: &NamedFile, bytes: &[u8], report: &mut Report) {
+fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: &mut Report) {
     let path = file.path.display();
     match Users::read(bytes) {
         Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
@@ -114,7 +115,17 @@ fn check_users(file: &NamedFile, bytes: &[u8], report: &mut Report) {
             let help = format!("`fogfun passwd --file {path} NAME` adds one");
             report.warn(file.place, format!("`{path}` has no user"), help);
         }
-        Ok(_) => {}
+        Ok(users) => {
+            let declared = config.sessions.iter().filter_map(|session| session.user.as_deref());
+            for user in declared.filter(|user| !users.contains(user)).collect::<BTreeSet<_>>() {
+                let message = format!("`{path}` lacks the user `{user}` of a declared session");
+                let help = format!(
+                    "correct the name, because a session loses its queue when its user changes; or else \
+                     `fogfun passwd --file {path} {user}` adds it"
+                );
+                report.warn(file.place, message, help);
+            }
+        }
     }
 }
 
@@ -145,7 +156,7 @@ impl Specification {
         for file in &listener.files {
             let Some(bytes) = file.read(read, report) else { continue };
             match file.used_as {
-                FileUse::Users => check_users(file, &bytes, report),
+                FileUse::Users => check_users(file, &bytes, listener, report),
                 FileUse::Access => check_access_list(file, &bytes, listener, report),
                 _ => file.check_pem(&bytes, report),
             }

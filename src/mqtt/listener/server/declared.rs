@@ -124,7 +124,12 @@ pub(super) fn refusal_of_declared(arrival: &Arrival, context: &mut ListenerConte
         )
     };
     if user != declared.user.as_ref() {
-        let text = refused("the listener declares its session for another user");
+        let name = |user: Option<&String>| user.map_or_else(|| "none".to_owned(), |user| quoted(user));
+        let text = refused(&format!(
+            "the listener declares its session for another user: {} instead of {}",
+            name(declared.user.as_ref()),
+            name(user)
+        ));
         context.note_refused_login(&arrival.connect.client_id, text);
         return Some(code::NOT_AUTHORIZED);
     }
