@@ -159,6 +159,7 @@ fn a_clean_start_forgets_unreleased_packet_ids() {
         let client = rig.connect(hello);
         rig.send(client, publish(QOS_2, 1, "in/a", "same"));
         rig.live();
+        assert_eq!(rig.status().clients[0].is_kept, !hello.is_clean, "a clean start ends the stored session");
     }
     assert_eq!(rig.ear.take(), ["a same"; 3]);
     assert!(rig.status().clients.iter().any(|client| client.uses_qos_2 && !client.is_kept));
