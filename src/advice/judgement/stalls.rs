@@ -27,12 +27,20 @@ pub(super) fn find<'a>(status: &'a Status, clock: &Clock) -> Vec<Stall<'a>> {
             by_program.entry(program).or_default().push(endpoint);
         }
     }
-    let stalls = by_program.iter().filter_map(|(program, endpoints)| Stall::of(program, endpoints, clock));
-    stalls.map(|stall| Stall { has_replicas: !status.node.replicas.is_empty(), ..stall }).collect()
+    let has_replicas = !status.node.replicas.is_empty();
+    by_program
+        .iter()
+        .filter_map(|(program, endpoints)| Stall::of(program, endpoints, has_replicas, clock))
+        .collect()
 }
 
 impl<'a> Stall<'a> {
-    fn of(program: &'a str, endpoints: &[&'a EndpointStatus], clock: &Clock) -> Option<Self> {
+    fn of(
+        program: &'a str,
+        endpoints: &[&'a EndpointStatus],
+        has_replicas: bool,
+        clock: &Clock,
+    ) -> Option<Self> {
         let answered_ms = endpoints.iter().filter_map(|endpoint| endpoint.answered_ms).max().unwrap_or(0);
         let methods = joined(endpoints.iter().copied());
         let mut overdue = Vec::new();
@@ -49,7 +57,7 @@ impl<'a> Stall<'a> {
             since_ms: overdue.into_iter().min()?,
             waiting: methods.iter().map(|method| method.waiting).sum(),
             oldest: calls.min().map(|(_, address)| address),
-            has_replicas: false,
+            has_replicas,
         })
     }
 

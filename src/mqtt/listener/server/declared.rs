@@ -70,7 +70,7 @@ impl Server {
                 queued_bytes_max: declared.queue_bytes_max.min(queued_bytes + room),
                 dropped: session.dropped,
                 unreadable: declared.topics.iter().filter(is_unreadable).cloned().collect(),
-                refusal: common.refusals.get(&declared.client_id).filter(|_| is_away).cloned(),
+                refusal: if is_away { common.refusals.get(&declared.client_id).cloned() } else { None },
             })
         };
         common.config.sessions.iter().filter_map(status).collect()
