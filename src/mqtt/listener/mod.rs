@@ -13,7 +13,7 @@
 //! | `cursor`, `connect`, `reader`, `writer` | the strict codec, built on `codec::fields` |
 //! | `handshakes`, `outdated`, `connection` | a connection before, at and after its admission |
 //! | `waiting`, `held` | the records that wait in one connection, and their order among all |
-//! | `session`, `filters`, `unreleased`, `will`, `inherited` | one session |
+//! | `session`, `filters`, `unreleased`, `interrupted`, `will`, `inherited` | one session |
 //! | `queue`, `unnumbered`, `topics`, `delivery` | the records that wait for one session |
 //! | `dispatcher`, `tree`, `connectors`, `access` | the way of a record to all that take it |
 //! | `retained`, `unwritten` | the retained values |
@@ -44,6 +44,7 @@ mod filters;
 mod handshakes;
 mod held;
 mod inherited;
+mod interrupted;
 pub mod io;
 mod missed;
 mod notes;

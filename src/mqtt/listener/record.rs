@@ -10,7 +10,7 @@ use fogfun_core::value::TypedValue;
 use fogfun_core::value::payload::Payload;
 use minicbor::{Decode, Encode};
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, Property};
 use crate::codec::MESSAGE_ID_PROPERTY;
 use crate::codec::fields::{property, put_binary};
 use crate::config::Qos;
@@ -204,9 +204,18 @@ impl<'a> Parts<'a> {
     }
 
     pub(super) fn response_topic(&self) -> Option<&'a str> {
+        self.text_of(|one| one.id == property::RESPONSE_TOPIC)
+    }
+
+    pub(super) fn message_id(&self) -> Option<&'a str> {
+        self.text_of(|one| one.name == MESSAGE_ID_PROPERTY)
+    }
+
+    /// Returns the text of the first property that is wanted.
+    fn text_of(&self, is_wanted: fn(&Property<'a>) -> bool) -> Option<&'a str> {
         let mut properties = Cursor(self.properties);
         let mut all = std::iter::from_fn(|| properties.property().ok());
-        all.find(|one| one.id == property::RESPONSE_TOPIC).map(|one| one.text)
+        all.find(is_wanted).map(|one| one.text)
     }
 
     pub(super) fn is_expired(&self, now: Instant) -> bool {

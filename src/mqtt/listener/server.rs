@@ -161,9 +161,7 @@ impl Server {
             }
             (Kind::Queued, Some(session)) => session.queue.recover(number_of(key), value),
             (Kind::Held, Some(session)) => {
-                session
-                    .unreleased
-                    .recover(key.last_chunk().map_or(0, |id| u16::from_be_bytes(*id)), number_of(value));
+                session.unreleased.recover(key.last_chunk().map_or(0, |id| u16::from_be_bytes(*id)), value);
             }
             (_, Some(session)) => {
                 if let Ok(stored) = minicbor::decode(value) {
@@ -456,6 +454,9 @@ impl Server {
             self.publish(record.clone(), context)
         };
         if let Some(session) = self.sessions.get_mut(session_number) {
+            if reason < code::FAILURE {
+                session.unreleased.on_accepted(publish.id);
+            }
             session.acknowledge(publish, reason, context);
         }
     }

@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | Client | client id | [`StoredSession`] |
 //! | Filter | session number · XXH3-128 of the filter | [`StoredFilter`] |
-//! | Held | session number · packet id | the hash of topic and payload, u64 BE |
+//! | Held | session number · packet id | a fingerprint, if any · the hash of topic and payload, u64 BE |
+//! | Held | session number · 0 | the fingerprints of a site's [interrupted](super::interrupted) records |
 //! | Queued | session number · number | [`StoredDelivery`] |
 //! | Retained | topic; beyond 480 bytes: those, and its XXH3-128 | a [record](super::record) |
 //!
@@ -110,6 +111,8 @@ pub(super) struct StoredDelivery<'a> {
 }
 
 pub(super) const DISPATCHER: u64 = 0;
+/// No packet has this id. An older version takes its key for a handshake that the client has forgotten.
+pub(super) const INTERRUPTED_ID: u16 = 0;
 
 pub(super) fn client_key(id: &str) -> Vec<u8> {
     listener_key(Kind::Client, &[id.as_bytes()])
@@ -157,7 +160,7 @@ pub(super) fn session_number_of(key: &[u8]) -> u64 {
     key.get(PREFIX_BYTES..).and_then(<[u8]>::first_chunk).map_or(DISPATCHER, |it| u64::from_be_bytes(*it))
 }
 
-/// The number at the end of a key of kind Queued or of the roster, or the value of one of kind Held.
+/// The number at the end of a key of kind Queued or of the roster.
 pub(super) fn number_of(bytes: &[u8]) -> u64 {
     bytes.last_chunk().map_or(0, |number| u64::from_be_bytes(*number))
 }

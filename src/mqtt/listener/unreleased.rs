@@ -3,22 +3,29 @@
 //! A held id makes a PUBLISH a repeat if it comes on the same connection, or has the same content [4.3.3-10].
 //! Otherwise the device has rebooted and forgotten its ids, and the record is new. DUP does not decide,
 //! because FogFun's own egress repeats without it.
+//!
+//! Two boards may share the packet ids of a site. So the content of a site's record includes its message id,
+//! and [`InterruptedRecords`] outlasts the packet ids.
 
 use super::context::{LAZILY, ListenerContext};
+use super::interrupted::{Fingerprint, InterruptedRecords};
 use super::reader::Publish;
 use super::small_map::SmallMap;
-use super::stored::held_key;
+use super::stored::{INTERRUPTED_ID, held_key};
 
 #[derive(Debug, Default)]
 pub(super) struct UnreleasedIds {
     /// The session's number, if it is persistent.
     stored_as: Option<u64>,
     ids: SmallMap<u16, Entry>,
+    interrupted: InterruptedRecords,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
     hash: u64,
+    /// Set for a site's record that has a message id.
+    fingerprint: Option<Fingerprint>,
     /// Whether the current connection has sent a PUBLISH with the id.
     is_mentioned: bool,
     /// Whether a second PUBREC was due. PUBCOMP must not overtake that.
@@ -27,26 +34,53 @@ pub(super) struct Entry {
 
 impl UnreleasedIds {
     pub(super) fn new(stored_as: Option<u64>) -> Self {
-        Self { stored_as, ids: SmallMap::default() }
+        Self { stored_as, ..Self::default() }
     }
 
-    pub(super) fn recover(&mut self, id: u16, hash: u64) {
-        self.ids.insert(id, Entry { hash, is_mentioned: false, is_repeated: false });
+    pub(super) fn recover(&mut self, id: u16, value: &[u8]) {
+        if id == INTERRUPTED_ID {
+            self.interrupted.recover(value);
+        } else if let Some(entry) = Entry::decode(value) {
+            self.ids.insert(id, entry);
+        }
     }
 
     /// Holds the record's id. Returns false if the record is a repeat.
-    pub(super) fn hold(&mut self, publish: &Publish, context: &mut ListenerContext<'_>) -> bool {
+    pub(super) fn hold(
+        &mut self,
+        publish: &Publish,
+        fingerprint: Option<Fingerprint>,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
         let Publish { id, hash, .. } = *publish;
-        if let Some(entry) = self.ids.get_mut(&id).filter(|entry| entry.is_mentioned || entry.hash == hash) {
+        if let Some(entry) = self.ids.get_mut(&id)
+            && (entry.is_mentioned || entry.has_content(hash, fingerprint))
+        {
             entry.is_mentioned = true;
             entry.is_repeated = true;
             return false;
         }
-        self.ids.insert(id, Entry { hash, is_mentioned: true, is_repeated: false });
+        let is_repeated = fingerprint.is_some_and(|it| self.interrupted.is_resent(it));
+        let entry = Entry { hash, fingerprint, is_mentioned: true, is_repeated };
+        self.ids.insert(id, entry);
         if let Some(session_number) = self.stored_as {
-            context.write(held_key(session_number, id), Some(hash.to_be_bytes().to_vec()));
+            context.write(held_key(session_number, id), Some(entry.encode()));
         }
-        true
+        !is_repeated
+    }
+
+    /// Notes that the record with this id was neither a repeat nor refused.
+    pub(super) fn on_accepted(&mut self, id: u16) {
+        if self.ids.get(&id).is_some_and(|entry| entry.fingerprint.is_some() && entry.is_mentioned) {
+            self.interrupted.on_new_record();
+        }
+    }
+
+    /// Lets the unreleased records outlast their ids, because another board may get the session.
+    pub(super) fn keep_fingerprints(&mut self, context: &mut ListenerContext<'_>) {
+        let Some(session_number) = self.stored_as else { return };
+        let unreleased = self.ids.iter().filter_map(|(_, entry)| entry.fingerprint);
+        self.interrupted.add(unreleased, session_number, context);
     }
 
     pub(super) fn release(&mut self, id: u16, context: &mut ListenerContext<'_>) -> Option<Entry> {
@@ -59,6 +93,7 @@ impl UnreleasedIds {
 
     pub(super) fn on_disconnected(&mut self) {
         self.ids.iter_mut().for_each(|(_, entry)| entry.is_mentioned = false);
+        self.interrupted.on_disconnected();
     }
 
     /// Forgets all ids of an absent client.
@@ -83,6 +118,33 @@ impl UnreleasedIds {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.ids.len() * size_of::<(u16, Entry)>()
+        self.ids.len() * size_of::<(u16, Entry)>() + self.interrupted.memory_bytes()
+    }
+}
+
+impl Entry {
+    fn has_content(&self, hash: u64, fingerprint: Option<Fingerprint>) -> bool {
+        match (self.fingerprint, fingerprint) {
+            (Some(held), Some(new)) => held == new,
+            _ => self.hash == hash,
+        }
+    }
+
+    /// The hash comes last, because older versions read only the last eight bytes.
+    fn encode(&self) -> Vec<u8> {
+        match self.fingerprint {
+            Some(fingerprint) => [fingerprint.encode(), self.hash.to_be_bytes()].concat(),
+            None => self.hash.to_be_bytes().to_vec(),
+        }
+    }
+
+    fn decode(value: &[u8]) -> Option<Self> {
+        let (fingerprint, hash) = value.split_last_chunk()?;
+        Some(Self {
+            hash: u64::from_be_bytes(*hash),
+            fingerprint: Fingerprint::decode(fingerprint),
+            is_mentioned: false,
+            is_repeated: false,
+        })
     }
 }

@@ -16,7 +16,7 @@ from typing import Any
 from connection import Connection, dial
 from light_sites import LightSite, LightSites, lines_of_users, names
 from processes import Bed, Node, claim, serving, until
-from rack import ADDRESSES, Board, build_network, plug_in, run
+from rack import ADDRESSES, Board, build_network, drop_at_switch, drop_data_for, plug_in, run
 from sites import ACCESS, APP, expect_runs, order, password
 
 PROGRAM = sys.argv[1]
@@ -63,6 +63,9 @@ class Site(Node):
 
     def books(self) -> Any:
         return order(ADDRESS_OF[self.name], self.user, self.sent_up)
+
+    def is_connected(self) -> bool:
+        return bool(self.sessions().get("trial/hub", {}).get("connection") == "connected")
 
 
 class Trial:
@@ -205,6 +208,26 @@ class Trial:
         clone.kill()
         self.expect_all_well("when the clone has stopped")
 
+    def check_clone_in_an_outage(self) -> None:
+        """A second board has the session while records of the first lack their acknowledgements."""
+        north = self.sites["north"]
+        self.check_books_of(north)
+        drop_data_for(ADDRESS_OF["north"])
+        north.sent_up += BATCH
+        north.books()
+        self.check_books_of(north)
+        drop_at_switch(["forward"], ADDRESS_OF["north"])
+        shutil.rmtree(self.bed.directory / "clone")
+        clone = Site(self.bed, "clone", "north")
+        until("the clone has the session", clone.is_connected)
+        clone.kill()
+        # The old connection would still bring the acknowledgements.
+        until("north gives its connection up", lambda: not north.is_connected(), pause=1)
+        drop_at_switch([], ADDRESS_OF["north"])
+        self.send()
+        self.check_books_of(north)
+        claim("records in flight count once, although a clone has had the session")
+
     def check_takeover(self) -> None:
         self.send_to_all()
         old = self.active
@@ -214,13 +237,14 @@ class Trial:
         self.expect_all_well("at the next active board")
         self.send_to_all()
 
+    def check_books_of(self, site: Site) -> None:
+        expect_runs(f"{site.name} has all", site.books, [[1, site.sent_down]])
+        expect_runs(f"the hub has all of {site.name}", lambda: self.books_at_hub(site), [[1, site.sent_up]])
+        assert not json.loads(site.ask("dlq", "list", "--json"))["letters"]
+
     def check_books(self) -> None:
         for site in self.sites.values():
-            expect_runs(f"{site.name} has all", site.books, [[1, site.sent_down]])
-            expect_runs(
-                f"the hub has all of {site.name}", lambda it=site: self.books_at_hub(it), [[1, site.sent_up]]
-            )
-            assert not json.loads(site.ask("dlq", "list", "--json"))["letters"]
+            self.check_books_of(site)
         numbers = list(range(1, self.rounds + 1))
         until("the light sites have all", lambda: all(site.received == numbers for site in self.light.sites))
         books = [{"sent": self.rounds, "runs": [[1, self.rounds]]}] * LIGHT_SITES
@@ -243,6 +267,7 @@ def main() -> None:
             trial.check_full_disk()
             trial.check_dead_site()
             trial.check_clone()
+            trial.check_clone_in_an_outage()
             trial.check_takeover()
             trial.check_books()
         finally:

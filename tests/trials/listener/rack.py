@@ -38,7 +38,15 @@ def plug_in(namespace: str, address: str) -> None:
 
 def drop_at_switch(hooks: list[str], address: str) -> None:
     """Drops the frames from and to this address in these hooks of the bridge, and no others."""
-    rules = f"ip saddr {address} drop; ip daddr {address} drop;"
+    set_rules(hooks, f"ip saddr {address} drop; ip daddr {address} drop;")
+
+
+def drop_data_for(address: str) -> None:
+    """Lets this address send to other hosts, but get only their bare TCP acknowledgements of 52 bytes."""
+    set_rules(["forward"], f"ip daddr {address} ip length > 52 drop;")
+
+
+def set_rules(hooks: list[str], rules: str) -> None:
     chains = "".join(f"chain {hook} {{ type filter hook {hook} priority 0; {rules} }}\n" for hook in hooks)
     run("nft", "-f", "-", script=f"flush ruleset\ntable bridge cut {{\n{chains}}}\n")
 

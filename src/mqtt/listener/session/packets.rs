@@ -17,6 +17,7 @@ use crate::config::Qos;
 use crate::listener::access::Action;
 use crate::listener::context::{ListenerContext, quoted};
 use crate::listener::cursor::{Refusal, Version, code, refuse};
+use crate::listener::interrupted::Fingerprint;
 use crate::listener::queue::UNUSED_ID;
 use crate::listener::reader::{Packet, Publish};
 use crate::listener::record::Record;
@@ -184,7 +185,8 @@ impl Session {
             return Ok(Step::Publish(publish));
         }
         self.uses_qos_2 = true;
-        if !self.unreleased.hold(&publish, context) {
+        let fingerprint = if self.is_site() { Fingerprint::of(&publish) } else { None };
+        if !self.unreleased.hold(&publish, fingerprint, context) {
             context.common.status.repeats += 1;
             context.common.status.repeats_without_dup += u64::from(!publish.is_dup);
             self.acknowledge(&publish, code::SUCCESS, context);

@@ -1,4 +1,4 @@
-//! A hub's sites. The heads of the listener's `sites.rs` and `rivals.rs` list these schedules.
+//! A hub's sites. The head of the listener's `sites.rs` lists these schedules.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,7 @@ use fogfun_mqtt::listener::AccessList;
 use super::*;
 
 const PATTERN: &str = "sites: {except: office, sessions: [{clientId: '%u-hub', topics: ['to/%u/#']}]}";
-const NORTH: Hello<'static> = site("north-hub", "north");
-const PROBE: &str = "PUBREL 65535";
+pub(super) const NORTH: Hello<'static> = site("north-hub", "north");
 
 const fn site<'a>(id: &'a str, user: &'a str) -> Hello<'a> {
     Hello { login: Some((user, "right")), ..persistent(id) }
@@ -20,7 +19,7 @@ fn hub_module(keys: &str) -> String {
     format!("{MODULE}---\nkind: fogfun.mqtt.v1/listener\nspec: {{{keys}}}")
 }
 
-fn hub(users: &str) -> Rig {
+pub(super) fn hub(users: &str) -> Rig {
     let mut rig = Rig::of(1, limits(), &hub_module(PATTERN), |_| ());
     rig.set_users(users);
     rig
@@ -36,7 +35,7 @@ impl Rig {
         self.live();
     }
 
-    fn crash_with(&mut self, users: &str) {
+    pub(super) fn crash_with(&mut self, users: &str) {
         self.crash();
         self.set_users(users);
     }
@@ -281,82 +280,4 @@ fn a_subscriber_that_may_not_read_a_record_is_no_receiver() {
     rig.subscriber(site("south-hub", "south"), "#", 1);
     let north = rig.connect(NORTH.v5());
     assert_eq!(rig.publish_v5(north, QOS_1, "from/north/a", "1"), ["PUBACK 1 0x90"]);
-}
-
-#[test]
-fn a_second_board_is_refused_while_the_first_answers_and_gets_no_record() {
-    let mut rig = hub("north");
-    let first = rig.connect(NORTH);
-    for _ in 0..2 {
-        let second = rig.begin(Hello { is_clean: true, ..NORTH }.v5());
-        assert_eq!(rig.hears(first), [PROBE]);
-        rig.send(first, ack(PUBCOMP, 65_535));
-        assert_eq!(rig.hears(second), ["CONNACK 0x85", "closed"]);
-        rig.wait(6_000);
-    }
-    let rival = rig.declared().rival.unwrap();
-    assert_eq!((rival.last_refused_ms - rival.first_refused_ms, &*rival.holder_address), (6_000, "10.0.0.0"));
-    rig.send_north("1");
-    assert_eq!(rig.drain(first), ["1"]);
-}
-
-#[test]
-fn a_site_that_has_lost_its_connection_gets_its_session_and_is_no_rival() {
-    for (is_reset, wait_ms) in [(true, 200), (false, 3_200)] {
-        let mut rig = hub("north");
-        let old = rig.connect(NORTH);
-        let new = rig.begin(NORTH);
-        // These bytes have been under way since before the probe.
-        rig.send(old, PINGREQ);
-        assert_eq!(rig.hears(new), NOTHING);
-        if is_reset {
-            rig.hang_up(old);
-        }
-        rig.wait(wait_ms);
-        assert_eq!((rig.hears(new), rig.declared().rival), (vec!["CONNACK present".to_owned()], None));
-    }
-}
-
-#[test]
-fn a_late_answer_shows_that_two_boards_have_had_the_session() {
-    for is_alive in [true, false] {
-        let mut rig = hub("north");
-        let slow = rig.connect(NORTH);
-        let second = rig.begin(NORTH);
-        rig.wait(3_200);
-        assert_eq!(rig.hears(second), ["CONNACK present"]);
-        rig.send(slow, publish(QOS_1, 1, "in/a", "late"));
-        assert_eq!(rig.hears(slow), [PROBE]);
-        if is_alive {
-            rig.send(slow, ack(PUBCOMP, 65_535));
-        } else {
-            rig.wait(21_000);
-        }
-        assert_eq!((rig.hears(slow), rig.status().received), (vec!["closed".to_owned()], 0));
-        assert_eq!(rig.declared().rival.is_some_and(|rival| rival.taken_ms.is_some()), is_alive);
-    }
-}
-
-#[test]
-fn a_refused_board_that_gets_the_session_later_is_known_by_its_address() {
-    let mut rig = hub("north");
-    let first = rig.connect(NORTH);
-    let knock = |rig: &mut Rig| {
-        let second = rig.sockets.len();
-        rig.sockets.push(Socket::default());
-        let connection = ConnectionNumber(second as u64);
-        let reached = Reached::At(rig.bench.now);
-        rig.input(Input::Opened { connection, peer: ([10, 0, 1, 1], 1_000).into(), reached });
-        rig.send(second, NORTH.encode());
-        rig.live();
-    };
-    for _ in 0..2 {
-        knock(&mut rig);
-        rig.send(first, ack(PUBCOMP, 65_535));
-        rig.wait(6_000);
-    }
-    assert_eq!(rig.declared().rival.unwrap().taken_ms, None);
-    rig.hang_up(first);
-    knock(&mut rig);
-    assert!(rig.declared().rival.unwrap().taken_ms.is_some());
 }

@@ -9,7 +9,7 @@ use fogfun_store::Base;
 
 use super::*;
 
-fn stored(rig: &mut Rig, kind: Kind) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(super) fn stored(rig: &mut Rig, kind: Kind) -> Vec<(Vec<u8>, Vec<u8>)> {
     rig.wait(11_000);
     rig.bench.fold();
     rig.bench.base.values().into_iter().filter(|(key, _)| key[..3] == [0, 0, kind as u8]).collect()
