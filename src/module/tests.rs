@@ -151,6 +151,7 @@ fn every_key_means_what_it_says() {
         receive_maximum: 7,
         packet_bytes_max: 1000,
         shared: None,
+        is_at_hub: false,
         role: Role::Ingress {
             subscriptions: vec![
                 Subscription {

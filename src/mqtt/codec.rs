@@ -80,6 +80,8 @@ pub struct Connect {
     pub topic_alias_maximum: u16,
     /// User name and password.
     pub login: Option<(String, String)>,
+    /// A random text that changes with each start of a site. By it a hub tells two boards from one.
+    pub run_id: Option<String>,
 }
 
 /// The message that a broker publishes if the client leaves without DISCONNECT. It is retained, with QoS 0.
@@ -111,6 +113,8 @@ pub struct ConnAck {
 pub const REPORT_TOPIC: &str = "$fogfun/report";
 /// The user property of a CONNACK that asks for reports. Its value is their topic.
 pub(crate) const REPORT_PROPERTY: &str = "report";
+/// The user property of a CONNECT that has a site's [run id](Connect::run_id).
+pub(crate) const RUN_ID_PROPERTY: &str = "fogfun-run-id";
 
 /// One subscription in a SUBSCRIBE.
 #[derive(Debug, Clone, PartialEq)]

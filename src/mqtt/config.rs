@@ -31,6 +31,8 @@ pub struct SessionConfig {
     pub role: Role,
     /// Set if the broker has one session for all its ingresses and egresses.
     pub shared: Option<SharedSession>,
+    /// Whether the broker has `report: true`, and so is known to be a hub.
+    pub is_at_hub: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -53,6 +53,7 @@ fn config(name: &'static str, protocol: Protocol, role: Role) -> Arc<SessionConf
         packet_bytes_max: 100_000,
         role,
         shared: None,
+        is_at_hub: false,
     })
 }
 
@@ -109,6 +110,7 @@ impl Client {
             packet_bytes_max: None,
             topic_alias_maximum: 0,
             login: None,
+            run_id: None,
         }));
         client
     }

@@ -514,6 +514,7 @@ mod tests {
             receive_maximum: 100,
             packet_bytes_max: 1000,
             shared: None,
+            is_at_hub: false,
             role: Role::Egress(EgressConfig {
                 keyed_topics: Vec::new(),
                 topic: None,

@@ -47,6 +47,7 @@ pub(super) fn session(
         packet_bytes_max: packet_bytes_max.unwrap_or(board.packet_bytes_max),
         role,
         shared: None,
+        is_at_hub: false,
     };
     Some((config, files))
 }

@@ -1,6 +1,7 @@
 //! The listener's key `sites`, which makes a node a hub, and a broker's key `report`, by which a site reports
 //! to one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::SiteReport;
@@ -83,13 +84,16 @@ impl Specification {
         }
     }
 
-    /// Chooses the first session at each broker that has `report: true`.
+    /// Marks the sessions at each broker that has `report: true`, and chooses the first for the reports.
     pub(crate) fn choose_reporters(&mut self, documents: &[Yaml], report: &mut Report) {
         let brokers = documents.iter().filter(|document| mqtt_broker::kind_of(document) == mqtt_broker::KIND);
         for broker in brokers.filter_map(|document| document.find("spec")) {
             let Some(node) = broker.find("report").filter(|node| node.value != Value::Null) else { continue };
             if fields::boolean(node, report) != Some(true) {
                 continue;
+            }
+            for session in self.at_brokers.iter_mut().filter(|session| is_at(&session.spec, broker)) {
+                Arc::make_mut(&mut session.config).is_at_hub = true;
             }
             let first = self.sessions().find(|session| is_at(&session.spec, broker));
             match first.map(|session| (session.name.clone(), session.broker.protocol)) {

@@ -120,6 +120,7 @@ fn the_first_session_at_a_hub_carries_the_reports_except_under_dev() {
     ] {
         let mut module = parse(&with_one_session(keys, &two)).unwrap();
         assert_eq!(Vec::from_iter(module.reporters.iter().map(|name| name.as_str())), reporters);
+        assert!(module.sessions().all(|session| session.is_at_hub != reporters.is_empty()));
         module.use_own_client_ids();
         assert!(module.reporters.is_empty());
     }

@@ -23,6 +23,7 @@ impl Connect {
             packet_bytes_max: None,
             topic_alias_maximum: 0,
             login: None,
+            run_id: None,
         }
     }
 

@@ -61,7 +61,7 @@ mod renewal;
 mod stale_ids;
 
 use catch_up::CatchUp;
-use connection::peer_of;
+use connection::{peer_of, run_id_of};
 use held::{HeldPublishes, Incoming};
 use identity::Identity;
 use keep_alive::KeepAlive;
@@ -122,6 +122,7 @@ pub struct Session {
     moved_at: Option<Instant>,
     catch_up: CatchUp,
     reports: Reports,
+    run_id: Option<String>,
     stopping: Option<Instant>,
     received_by_qos: [u64; 3],
     /// The time since which the session has not been ready.
@@ -196,6 +197,7 @@ impl Session {
             moved_at: None,
             catch_up: CatchUp::default(),
             reports: Reports::default(),
+            run_id: config.is_at_hub.then(|| run_id_of(seed)),
             stopping: None,
             received_by_qos: [0; 3],
             away_since: None,

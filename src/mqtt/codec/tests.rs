@@ -30,6 +30,7 @@ fn packets(protocol: Protocol) -> Vec<Packet> {
             packet_bytes_max: v5.then_some(70_000),
             topic_alias_maximum: if v5 { 16 } else { 0 },
             login: Some(("user".into(), "secret".into())),
+            run_id: v5.then(|| "7f".into()),
         }),
         Packet::ConnAck(ConnAck {
             session_present: true,

@@ -6,7 +6,7 @@ use rumqttc::v5::mqttbytes::{QoS as QosV5, qos as qos_v5, v5};
 
 use super::{
     CodecError, ConnAck, Connect, Filter, Packet, RECEIVE_MAXIMUM_V311, REPORT_PROPERTY, REPORT_TOPIC,
-    RetainHandling, Will, malformed,
+    RUN_ID_PROPERTY, RetainHandling, Will, malformed,
 };
 use crate::config::{Protocol, Qos};
 
@@ -43,6 +43,7 @@ fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
     Ok(match packet {
         v5::Packet::Connect(connect, _, login) => {
             let properties = connect.properties.unwrap_or_else(v5::ConnectProperties::new);
+            let run_id = properties.user_properties.into_iter().find(|(name, _)| name == RUN_ID_PROPERTY);
             Packet::Connect(Connect {
                 clean_start: connect.clean_start,
                 keep_alive_seconds: connect.keep_alive,
@@ -51,6 +52,7 @@ fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
                 packet_bytes_max: properties.max_packet_size,
                 topic_alias_maximum: properties.topic_alias_max.unwrap_or(0),
                 login: login.map(|login| (login.username, login.password)),
+                run_id: run_id.map(|(_, id)| id),
                 ..Connect::new(Protocol::V5, connect.client_id)
             })
         }
@@ -148,6 +150,9 @@ fn to_v5(packet: &Packet, will: Option<Will<'_>>) -> Option<v5::Packet> {
             properties.receive_maximum = Some(connect.receive_maximum);
             properties.max_packet_size = connect.packet_bytes_max;
             properties.topic_alias_max = Some(connect.topic_alias_maximum);
+            if let Some(run_id) = &connect.run_id {
+                properties.user_properties.push((RUN_ID_PROPERTY.to_owned(), run_id.clone()));
+            }
             let packet = v5::Connect {
                 keep_alive: connect.keep_alive_seconds,
                 client_id: connect.client_id.clone(),

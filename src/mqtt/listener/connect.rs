@@ -5,7 +5,9 @@ use smol_str::SmolStr;
 use super::cursor::{CLIENT_ID_BYTES_MAX, Cursor, Header, Refusal, Version, code, is_name, refuse};
 use super::io::Login;
 use super::record::{Parts, Record};
+use super::runs::RunId;
 use super::will::Will;
+use crate::codec::RUN_ID_PROPERTY;
 use crate::codec::fields::{kind, property};
 use crate::web_socket::is_request;
 
@@ -24,6 +26,7 @@ pub(super) struct Connect {
     pub(super) packet_bytes_max: u32,
     pub(super) will: Option<Will>,
     pub(super) login: Option<Login>,
+    pub(super) run_id: Option<RunId>,
 }
 
 impl Connect {
@@ -82,6 +85,7 @@ impl Connect {
         let mut packet_bytes_max = u32::MAX;
         let mut has_method = false;
         let mut has_data = false;
+        let mut run_id = None;
         let limits = [SESSION_EXPIRY, RECEIVE_MAXIMUM, PACKET_MAXIMUM, ALIAS_MAXIMUM];
         let allowed = [limits, [WANTS_PROBLEMS, WANTS_RESPONSE, METHOD, METHOD_DATA]];
         body.properties(version, allowed.as_flattened(), &mut |one| match one.id {
@@ -90,6 +94,7 @@ impl Connect {
             PACKET_MAXIMUM => packet_bytes_max = one.number,
             METHOD => has_method = true,
             METHOD_DATA => has_data = true,
+            USER if one.name == RUN_ID_PROPERTY => run_id = Some(RunId::of(one.text)),
             _ => {}
         })?;
         let client_id = body.text()?;
@@ -122,6 +127,7 @@ impl Connect {
             will,
             // Some clients send an empty name if they have no login.
             login: (!user.is_empty()).then(|| Login { user: user.to_owned(), password: password.to_vec() }),
+            run_id,
         })
     }
 }

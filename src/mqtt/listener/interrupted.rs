@@ -1,7 +1,8 @@
 //! Recognises the records that a site resends after a second board has had its session.
 //!
-//! A packet id protects a record only while one client has the session. So each new connection of a site
-//! first notes the [`Fingerprint`] of every record that is still unreleased. No packet removes one.
+//! A packet id protects a record only while one client has the session. So before another
+//! [run](super::runs) of a site gets it, the hub notes the [`Fingerprint`] of each unreleased record. No
+//! packet removes one.
 //!
 //! | schedule | rule |
 //! |---|---|

@@ -20,7 +20,7 @@
 //! | `record`, `shared`, `stored`, `cleanup` | a record in memory, and what is stored |
 //! | `catch_up` | the clients for which timers wait after a start |
 //! | `roster`, `missed` | the subscribers that are expected back, and the results that wait for them |
-//! | `pattern`, `notes` | what module.yaml declares of a session, and what was noticed about its client |
+//! | `pattern`, `notes`, `runs` | what module.yaml declares of a session, and what is known of its client |
 //! | `server`, `sessions`, `context`, `status` | the wiring, and its description |
 //!
 //! Invariant: an answer or a record leaves only when what it claims is committed. A client's record with
@@ -55,6 +55,7 @@ mod reader;
 pub(super) mod record;
 mod retained;
 mod roster;
+mod runs;
 mod server;
 mod session;
 mod sessions;

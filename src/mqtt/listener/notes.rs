@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use embassy_time::Instant;
 use fogfun_core::admin::{RivalStatus, SiteReport};
 
+use super::runs::Runs;
+
 #[derive(Default)]
 pub(super) struct Notes {
     /// The last refused login since the session last had a connection.
@@ -18,12 +20,13 @@ pub(super) struct Notes {
     /// Whether the newest report could not be read, so that there is none.
     pub(super) has_invalid_report: bool,
     pub(super) rival: Option<RivalStatus>,
+    pub(super) runs: Runs,
 }
 
 impl Notes {
     /// The client may have been updated, and has its faults anew if they remain. A site reports again.
     pub(super) fn on_connected(&mut self, now: Instant, address: IpAddr) {
-        *self = Self { rival: self.rival.take(), ..Self::default() };
+        *self = Self { rival: self.rival.take(), runs: std::mem::take(&mut self.runs), ..Self::default() };
         // Behind one address, the rival cannot be told from the holder.
         if let Some(rival) = &mut self.rival
             && rival.persists(now.as_millis())

@@ -225,6 +225,7 @@ class Trial:
         until("north gives its connection up", lambda: not north.is_connected(), pause=1)
         drop_at_switch([], ADDRESS_OF["north"])
         self.send()
+        self.expect_named("north", "site-runs-twice", "which have both had its session")
         self.check_books_of(north)
         claim("records in flight count once, although a clone has had the session")
 

@@ -38,6 +38,7 @@ pub(crate) fn session(
         packet_bytes_max: 65_536,
         role: Role::Ingress { subscriptions: vec![] },
         shared: None,
+        is_at_hub: false,
     })
 }
 

@@ -1,6 +1,7 @@
 //! Opens and closes a session's connections, and reads the broker's limits from CONNACK.
 
 use fogfun_core::admin::AlarmKind;
+use ring::digest::{SHA256, digest};
 
 use super::identity::Cause;
 use super::*;
@@ -43,6 +44,7 @@ impl Session {
         self.wire.send(&Packet::Connect(Connect {
             clean_start: self.clean_start && !self.listens_first,
             topic_alias_maximum: TOPIC_ALIAS_MAXIMUM,
+            run_id: self.run_id.clone(),
             ..Connect::of_session(config, config.client_id.clone()).with_password(self.password.as_ref())
         }));
     }
@@ -319,6 +321,11 @@ impl Session {
 /// An unanswered CONNECT of this or an earlier process may still arrive, and create a session unnoticed.
 /// Linux keeps retransmitting for a closed socket for about this long.
 const CONNECT_LATE_MAX: Duration = Duration::from_secs(120);
+
+/// The hash hides the seed, from which the node's listener derives the client ids that it assigns.
+pub(super) fn run_id_of(seed: u64) -> String {
+    hex::encode(&digest(&SHA256, &seed.to_be_bytes()).as_ref()[..8])
+}
 
 pub(super) fn peer_of(config: &SessionConfig, ack: Option<&ConnAck>) -> Peer {
     let announced = match config.broker.protocol {

@@ -47,6 +47,7 @@ pub(super) fn config(name: &'static str, protocol: Protocol, role: Role) -> Sess
         packet_bytes_max: 100_000,
         role,
         shared: None,
+        is_at_hub: false,
     }
 }
 

@@ -127,7 +127,7 @@ impl Server {
         if let Some(session) = self.sessions.touch(session_number) {
             let ends = self.ending.iter().filter(|(origin, _)| *origin == session.origin);
             let ended_in = ends.map(|(_, epoch)| *epoch).fold(self.ended_at_start, Epoch::max);
-            session.unreleased.keep_fingerprints(context);
+            rivals::note_run(session, &arrival, context);
             let begins_anew = connect.is_clean_start || !session.has_connected;
             let awaited = match resumed {
                 None => Some(ended_in),

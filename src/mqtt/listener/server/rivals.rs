@@ -15,6 +15,7 @@
 //! | ends | gets the session at once |
 //! | stays silent | gets the session after [`ANSWER_TIME`], as it would have without a probe |
 //! | answers after that | keeps the session, and `status` names the site |
+//! | is of a [run](crate::listener::runs) that later gets the session back | is named by `status` then |
 
 use embassy_time::Duration;
 use fogfun_core::admin::AlarmKind;
@@ -28,6 +29,8 @@ use crate::listener::context::{ListenerContext, advance};
 use crate::listener::cursor::code;
 use crate::listener::handshakes::Replaced;
 use crate::listener::queue::UNUSED_ID;
+use crate::listener::runs::Succession;
+use crate::listener::session::Session;
 use crate::listener::writer::{Answer, turn_away};
 
 impl Server {
@@ -91,6 +94,26 @@ impl Server {
         let session = self.sessions.touch(session.session_number)?;
         session.connection.as_deref_mut().filter(|connection| connection.is_open())
     }
+}
+
+/// Prepares the session of a site for a connection that may come from another board than the last one.
+pub(super) fn note_run(session: &mut Session, arrival: &Arrival, context: &mut ListenerContext<'_>) {
+    if !session.is_site() {
+        return;
+    }
+    let Some(notes) = context.common.notes.get_mut(&session.id) else { return };
+    let address = arrival.peer.ip();
+    match notes.runs.on_connected(arrival.connect.run_id, address) {
+        Succession::Continues => return,
+        Succession::Begins => {}
+        Succession::ReturnsAfter(other) => {
+            notes.on_taken(context.now, other, address);
+            let name = session.name();
+            let text = format!("a second board at {other} has had the session of {name} at {address}");
+            context.worker.event(AlarmKind::SiteRunsTwice, &text);
+        }
+    }
+    session.unreleased.keep_fingerprints(context);
 }
 
 /// Chosen: a mobile link answers within it, and Tasmota waits 4 s for its CONNACK.

@@ -44,6 +44,12 @@ impl Rig {
         assert_eq!(self.hears(client).len(), usize::from(count));
     }
 
+    /// Connects with a run id, unless that is `-`.
+    fn connect_run(&mut self, run_id: &str) -> usize {
+        let properties = if run_id == "-" { Vec::new() } else { user_property("fogfun-run-id", run_id) };
+        self.connect(Hello { properties: &properties, ..NORTH.v5() })
+    }
+
     fn visit_with_new_card(&mut self) {
         let client = self.connect(Hello { is_clean: true, ..NORTH }.v5());
         self.hang_up(client);
@@ -218,4 +224,37 @@ fn a_refused_board_that_gets_the_session_later_is_known_by_its_address() {
     rig.hang_up(first);
     knock(&mut rig);
     assert!(rig.declared().rival.unwrap().taken_ms.is_some());
+}
+
+#[test]
+fn only_a_run_that_returns_after_another_shows_two_boards() {
+    for (run_ids, rival) in [
+        ("a a b b c", None),
+        ("- a - -", None),
+        ("a b a", Some("10.0.0.1")),
+        ("a - a", Some("10.0.0.1")),
+        ("a b c c a a", Some("10.0.0.3")),
+    ] {
+        let mut rig = hub("north");
+        for run_id in run_ids.split(' ') {
+            let client = rig.connect_run(run_id);
+            rig.hang_up(client);
+            rig.wait(60_000);
+        }
+        let taken = rig.declared().rival.filter(|rival| rival.has_taken(rig.bench.now.as_millis()));
+        assert_eq!(taken.map(|rival| rival.address).as_deref(), rival, "{run_ids}");
+    }
+}
+
+#[test]
+fn the_bad_link_of_one_run_takes_no_room_among_the_interrupted_records() {
+    let mut rig = hub("north");
+    for (run_id, message_id) in [("a", "1"), ("b", "2"), ("b", "3"), ("b", "4")] {
+        let client = rig.connect_run(run_id);
+        rig.sell(client, message_id);
+        rig.hang_up(client);
+    }
+    assert_eq!(stored(&mut rig, Kind::Held)[0].1.len(), 8);
+    let first = rig.connect_run("a");
+    assert_eq!(rig.sell(first, "1"), 0);
 }

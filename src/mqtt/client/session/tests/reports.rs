@@ -109,3 +109,22 @@ fn a_broker_that_does_not_ask_gets_no_report_and_the_log_says_so_once() {
     assert_eq!(bench.events, ["publish-refused"]);
     assert_eq!(bench.session.status().last_error, None);
 }
+
+#[test]
+fn only_a_hub_gets_a_run_id_and_each_connection_of_a_run_has_the_same() {
+    for is_at_hub in [false, true] {
+        let mut bench = Bench::new(SessionConfig { is_at_hub, ..egress(Protocol::V5, Qos::ExactlyOnce) });
+        let mut run_ids = Vec::new();
+        for _ in 0..2 {
+            bench.input(ConnectorInput::Connected { connection: bench.connection });
+            let Packet::Connect(connect) = bench.said().remove(0) else { panic!("no CONNECT") };
+            run_ids.push(connect.run_id);
+            bench.input(ConnectorInput::Disconnected { connection: bench.connection, cause: "reset".into() });
+            bench.now += MINUTE;
+            bench.session.handle_timeout(bench.now);
+            bench.drain();
+        }
+        assert_eq!(run_ids[0].is_some(), is_at_hub);
+        assert_eq!(run_ids[0], run_ids[1]);
+    }
+}

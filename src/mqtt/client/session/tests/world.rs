@@ -265,6 +265,7 @@ impl World {
                 packet_bytes_max: None,
                 topic_alias_maximum: 0,
                 login: None,
+                run_id: None,
             };
             self.client(connection, &Packet::Connect(connect));
         }

@@ -1,0 +1,53 @@
+//! The runs of a site that have had its session. A *run* lasts from a start of the site to its end.
+//!
+//! A restart, a new card and a takeover each begin a run, and the one before never returns. So a run that
+//! does return proves a second board, even if both have one address and were never connected together.
+
+use std::net::IpAddr;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The newest comes last.
+#[derive(Default)]
+pub(super) struct Runs(Vec<(Option<RunId>, IpAddr)>);
+
+/// The hash of the text by which a CONNECT names its run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RunId(u64);
+
+/// How a run relates to those that have had the session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Succession {
+    /// The run has had the last connection.
+    Continues,
+    /// The run is new, or has no id.
+    Begins,
+    /// The run has had the session before another one, which was at this address.
+    ReturnsAfter(IpAddr),
+}
+
+impl Runs {
+    pub(super) fn on_connected(&mut self, run_id: Option<RunId>, address: IpAddr) -> Succession {
+        let is_known = run_id.is_some() && self.0.iter().any(|(known, _)| *known == run_id);
+        let succession = match self.0.last() {
+            Some(&(last, _)) if is_known && last == run_id => Succession::Continues,
+            Some(&(_, other)) if is_known => Succession::ReturnsAfter(other),
+            _ => Succession::Begins,
+        };
+        self.0.retain(|(known, _)| *known != run_id);
+        if self.0.len() == RUNS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push((run_id, address));
+        succession
+    }
+}
+
+impl RunId {
+    pub(super) fn of(text: &str) -> Self {
+        Self(xxh3_64(text.as_bytes()))
+    }
+}
+
+/// Chosen: a clone on a bench is restarted a few times. They take 320 bytes for each session.
+const RUNS_MAX: usize = 8;
