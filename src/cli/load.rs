@@ -52,7 +52,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     let (name, text) = file.with(&review.wiring);
     let reload = reload(&module, arguments, &board, text.clone());
     let mut application = link(module, &name, &text, &board, Some(&arguments.data))?;
-    print_warnings(&application);
+    print_warnings(&application, &review);
     if arguments.peers.is_none() && is_of_first_version(&arguments.data) {
         keep_first_client_ids(&mut application);
     }
@@ -183,17 +183,17 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
     let describes = arguments.describe || arguments.ticks.is_some();
     // Python's test harness has imported the application already.
-    let wiring = match std::env::var("FOGFUN_WIRING") {
-        Ok(wiring) if describes => wiring,
-        _ if describes => file.ask()?,
+    let review = match std::env::var("FOGFUN_WIRING") {
+        Ok(wiring) if describes => Review { wiring, ..Review::default() },
+        _ if describes => Review { wiring: file.ask()?, ..Review::default() },
         _ => accept(file.review(&arguments.data)?)?,
     };
     if arguments.wiring {
         let app = file.app.ok_or_else(|| format!("{} names no Python application", file.name))?;
-        print(app.documents(&wiring).trim_end());
+        print(app.documents(&review.wiring).trim_end());
         return Ok(Exit::Done);
     }
-    let (name, text) = file.with(&wiring);
+    let (name, text) = file.with(&review.wiring);
     if describes {
         // Reads no password file, which a machine that only runs tests does not have.
         let parsed = Specification::parse(&name, &text, &|name: &str| std::env::var(name).ok());
@@ -206,7 +206,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         return Ok(Exit::Done);
     }
     let application = link(module, &name, &text, &board, None)?;
-    print_warnings(&application);
+    print_warnings(&application, &review);
     let connectors = application.connectors();
     let connectors = connectors.iter().map(|config| (config.name().as_str(), config.tls_files()));
     let metrics = application.metrics.iter().map(|metrics| ("metrics", metrics.broker.tls.as_ref()));
@@ -246,10 +246,10 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     Ok(Exit::Done)
 }
 
-/// Warns of what the edits will do to the stored data, and returns the wiring unless a method never runs.
-fn accept(review: Review) -> Result<String, Failure> {
+/// Warns of what the edits will do to the stored data, and fails if a method never runs.
+fn accept(review: Review) -> Result<Review, Failure> {
     review.warnings().for_each(|warning| print_error(&format!("warning: {warning}")));
-    if review.unserved.is_empty() { Ok(review.wiring) } else { Err(review.unserved.join("\n").into()) }
+    if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }
 }
 
 /// Prints the ingresses, egresses and functions under the names that their author has given them.
@@ -340,8 +340,10 @@ fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: Stri
     })
 }
 
-fn print_warnings(application: &Application) {
-    application.warnings.iter().for_each(|warning| print_error(&warning.to_string()));
+fn print_warnings(application: &Application, review: &Review) {
+    let of_sites = application.warning_of_unreached_sites(&review.topics);
+    let further = of_sites.filter(|warning| !application.warnings.contains(warning));
+    application.warnings.iter().chain(&further).for_each(|warning| print_error(&warning.to_string()));
 }
 
 /// Returns how the node on a data directory was started, if this process can see that.

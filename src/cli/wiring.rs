@@ -50,6 +50,8 @@ pub(crate) struct Review {
     pub(crate) changes: Vec<String>,
     /// The outputs whose values go nowhere. An earlier version has accepted them, so they only warn.
     pub(crate) unused_values: Vec<String>,
+    /// The topics that keywords fill, each after the id of its egress. The wiring lacks them.
+    pub(crate) topics: Vec<(String, String)>,
 }
 
 impl Review {

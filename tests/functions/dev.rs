@@ -231,6 +231,24 @@ fn passwd_names_its_file_and_check_warns_of_an_exception_that_is_not_in_it() {
 }
 
 #[test]
+fn check_warns_once_if_an_output_with_keywords_reaches_no_site() {
+    let Some(user) = User::with_python() else { return };
+    user.run("fogfun passwd --file users --random north").unwrap();
+    for (name, text) in [
+        ("module.yaml", include_str!("../../examples/shops/hub/module.yaml")),
+        ("access", include_str!("../../examples/shops/hub/access")),
+    ] {
+        fs::write(user.directory.join(name), text).unwrap();
+    }
+    for (topic, warnings) in [("to/{id}/{fridge}", 0), ("set/{id}/{fridge}", 1), ("set/{id}", 1)] {
+        let app = include_str!("../../examples/shops/hub/app.py").replace("to/{id}/{fridge}", topic);
+        fs::write(user.directory.join("app.py"), app).unwrap();
+        let said = user.run("fogfun check").unwrap();
+        assert_eq!(said.matches("collect no result").count(), warnings, "{said}");
+    }
+}
+
+#[test]
 fn check_names_what_it_has_found_in_a_new_application() {
     let Some(mut user) = User::with_python() else { return };
     user.create("");

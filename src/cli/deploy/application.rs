@@ -23,7 +23,7 @@ use super::values::{REMOVED_BROKER, Values};
 use crate::cli::Failure;
 use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
-use crate::cli::wiring::keep_declarations;
+use crate::cli::wiring::{Review, keep_declarations};
 use crate::loading::module_file::ModuleFile;
 
 pub(super) const PROTOBUF: &str = "python3-protobuf";
@@ -104,13 +104,17 @@ impl Application {
             ..Self::default()
         };
         let source = ModuleFile::read(None, None)?;
-        let (file, text) = source.with(&application.import(&source, boards)?);
+        let review = application.import(&source, boards)?;
+        let (file, text) = source.with(&review.wiring);
         let may_bring_broker =
             settings.mode == Mode::Swarm && application.variable("BROKER", boards).is_none();
         if may_bring_broker {
             application.derived.insert("BROKER".to_owned(), OF_STACK.to_owned());
         }
         let module = application.parse(&file, &text, boards)?;
+        application
+            .warnings
+            .extend(module.warning_of_unreached_sites(&review.topics).map(|it| it.to_string()));
         application.name = if settings.name.is_empty() { name_of(&module) } else { settings.name.clone() };
         application.snapshots = settings.place_of_snapshots(&application.name).or(kept.snapshots.clone());
         application.note_addresses(&module);
@@ -166,8 +170,8 @@ impl Application {
         }
     }
 
-    /// Returns the wiring of `app.py`, and notes what it changes for the data that the boards have.
-    fn import(&mut self, source: &ModuleFile, boards: &[Facts]) -> Result<String, Failure> {
+    /// Imports `app.py`, and notes what it changes for the data that the boards have.
+    fn import(&mut self, source: &ModuleFile, boards: &[Facts]) -> Result<Review, Failure> {
         let data = TemporaryDirectory::guarded()?;
         if let Some(declarations) = newest(boards).and_then(|board| board.deployed.declarations.as_ref()) {
             keep_declarations(&data.path, declarations)?;
@@ -175,7 +179,7 @@ impl Application {
         let review = source.review_with(&data.path, &self.environment(boards))?;
         self.warnings = review.warnings().map(|warning| format!("warning: {warning}")).collect();
         // The start check on a board would fail for these.
-        if review.unserved.is_empty() { Ok(review.wiring) } else { Err(review.unserved.join("\n").into()) }
+        if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }
     }
 
     /// Returns the variables that `app.py` sees on the boards, as far as they fit this computer.

@@ -11,7 +11,7 @@ use fogfun_mqtt::listener::{ListenerConfig, SitePattern};
 use super::mqtt_one_session::is_at;
 use super::mqtt_sessions::{self, Owner};
 use super::{Specification, mqtt, mqtt_broker};
-use crate::error::Report;
+use crate::error::{LoadError, Report};
 use crate::fields::{self, Fields};
 use crate::yaml::{Value, Yaml};
 
@@ -62,25 +62,40 @@ fn may_match(filter: &str, template: &str) -> bool {
 }
 
 impl Specification {
+    /// Returns the warning that no result can reach a site. `topics` has the templates that only the program
+    /// knows, each after the id of its egress.
+    pub fn warning_of_unreached_sites(&self, topics: &[(String, String)]) -> Option<LoadError> {
+        let mut report = Report::new(Arc::clone(&self.source));
+        self.check_results_for_sites(topics, &mut report);
+        report.take_warnings().pop()
+    }
+
     /// Warns if the listener has egresses, and the queues of the sites can collect none of their results.
-    pub(crate) fn check_results_for_sites(&self, report: &mut Report) {
+    pub(crate) fn check_results_for_sites(&self, topics: &[(String, String)], report: &mut Report) {
         let Some(listener) = &self.listener else { return };
         let Some((sites, node)) = listener.sites.as_ref().zip(listener.spec.find("sites")) else { return };
-        let filters = || sites.sessions.iter().flat_map(|session| &session.topics);
         let mut has_egress = false;
         for session in &self.at_listener {
             let Role::Egress(egress) = &session.role else { continue };
-            if filters().any(|filter| egress.topic.as_ref().is_none_or(|it| may_match(filter, &it.text))) {
+            let of_program = topics.iter().filter(|(id, _)| id == session.name.as_str()).map(|(_, it)| it);
+            let templates: Vec<_> = egress.topic.iter().map(|it| &it.text).chain(of_program).collect();
+            let collects =
+                |filter: &String| templates.is_empty() || templates.iter().any(|it| may_match(filter, it));
+            if sites.topics().any(collects) {
                 return;
             }
             has_egress = true;
         }
         let names_topics = node.items_of("sessions").iter().any(|session| session.find("topics").is_some());
-        let only_send = names_topics && filters().next().is_none();
+        let only_send = names_topics && sites.topics().next().is_none();
         if has_egress && !only_send {
-            let help =
-                "give a session `topics` such as `[\"to/%u/#\"]`, or `[]` if the sites only send".to_owned();
-            report.warn(node.begin(), "the queues of the sites collect no result of any egress", help);
+            let help = "make a session's `topics` match the topic of an egress or `Output`, as `to/%u/#` \
+                        matches `to/{id}/set`. Write `[]` if the sites only send";
+            report.warn(
+                node.begin(),
+                "the queues of the sites collect no result of any egress",
+                help.to_owned(),
+            );
         }
     }
 

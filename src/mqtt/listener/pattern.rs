@@ -42,6 +42,11 @@ impl SitePattern {
         self.users.iter().any(fits) && !self.except.iter().any(fits)
     }
 
+    /// The filters of all sessions. There are none if the sites only send.
+    pub fn topics(&self) -> impl Iterator<Item = &String> {
+        self.sessions.iter().flat_map(|session| &session.topics)
+    }
+
     /// Whether a name under `users` or `except` stands for this user.
     pub fn fits(name: &str, user: &str) -> bool {
         match name.split_once('*') {

@@ -23,7 +23,8 @@ def review(app: App, question: str) -> str:
     findings: dict[str, Any] = {}
     try:
         findings["unserved"] = unserved(app)
-        outputs = (output for members in classes_of(app).values() for output in members.outputs)
+        outputs = [output for members in classes_of(app).values() for output in members.outputs]
+        findings["topics"] = [(output.id, output.to) for output in outputs if output.has_keywords_in_topic()]
         findings["unused_values"] = list(dict.fromkeys(filter(None, (it.unused_value() for it in outputs))))
         findings["declarations"] = json.dumps(declarations(app)) + "\n"
         if before := _read(asked["before"]):

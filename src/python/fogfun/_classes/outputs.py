@@ -231,6 +231,9 @@ class Egress:
             )
         return self._parameters.request(plain, given)
 
+    def has_keywords_in_topic(self) -> bool:
+        return bool(self._levels)
+
     def unused_value(self) -> str | None:
         """Returns the warning for a GET whose value goes nowhere."""
         is_get = self._keys["method"] == "GET"
