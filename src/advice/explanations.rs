@@ -377,7 +377,8 @@ explain! {
              restart](listener.md#results-after-a-restart).";
         ResultsHeld, ResultsUnheard =>
             "After a switch from a broker to the listener, results wait or are dropped for lack of a \
-             subscriber with QoS 1 or 2. They wait at most five minutes.";
+             subscriber with QoS 1 or 2. They wait at most five minutes. At a hub, a result [has \
+             reached no site](listener.md#the-pattern-of-sites).";
         HttpRefused =>
             "An HTTP ingress has [refused](http.md#status-codes) a request or a connection.";
         FetchableDropped =>

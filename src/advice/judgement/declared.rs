@@ -1,6 +1,7 @@
 //! Problems of a hub's sites, and of the sessions that its module lists. None of them halts the hub.
 
-use fogfun_core::admin::{ClientStatus, ListenerStatus};
+use fogfun_core::admin::wording::duration;
+use fogfun_core::admin::{ClientStatus, ListenerStatus, LostResult};
 
 use super::{AlarmKind, Need, Status};
 use crate::problems::{Cause, Problem, first_of, quoted};
@@ -12,6 +13,22 @@ pub(super) fn of_sites(status: &Status) -> Vec<Need> {
     let with_table =
         |need: Need| Need { link: Some("sites".to_owned()), ..need.with_command("fogfun sites") };
     by_cause("The site", problems).into_iter().map(with_table).collect()
+}
+
+pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<Need> {
+    let describe = |lost: &LostResult| {
+        let age_ms = now_ms.saturating_sub(lost.at_ms);
+        (age_ms <= LOST_SHOWN_MS).then(|| format!("{} ({} ago)", quoted(&lost.topic), duration(age_ms)))
+    };
+    let lost = &listener.sites.as_ref()?.lost_results;
+    let topics: Vec<_> = lost.iter().filter_map(describe).take(DESCRIBED_MAX).collect();
+    if topics.is_empty() {
+        return None;
+    }
+    let text =
+        format!("Results have reached no site and no subscriber, most recently on {}", topics.join(", "));
+    let advice = "Compare the topic with `topics` under `sites`, with `usersFile` and with the access list, and then send these results again. If they are meant for no site, retain them or give them QoS 0.";
+    Some(Need::new(AlarmKind::ResultsUnheard, text, advice))
 }
 
 pub(super) fn of_listed(listener: &ListenerStatus, now_ms: u64) -> Vec<Need> {
@@ -63,3 +80,5 @@ fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<Problem>)>) -> Vec<Need> {
 /// Chosen: a need has a few lines.
 const DESCRIBED_MAX: usize = 3;
 const NAMED_MAX: usize = 10;
+/// Chosen: a daily result keeps the need alive, and a single wrong id does not stay for ever.
+const LOST_SHOWN_MS: u64 = 25 * 3_600_000;

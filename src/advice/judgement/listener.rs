@@ -23,6 +23,7 @@ pub(super) fn of_listener(status: &Status) -> Vec<Need> {
             needs.push(Need::new(kind, format!("At the listener, {}", trouble.text), advice));
         }
     }
+    needs.extend(declared::of_lost_results(listener, status.node.runtime_ms));
     needs.extend(declared::of_listed(listener, status.node.runtime_ms));
     needs.extend(declared::of_undeclared(listener));
     let above =

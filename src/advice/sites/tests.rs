@@ -184,3 +184,28 @@ fn many_sites_do_not_crowd_the_other_metrics_out_of_mqtt() {
     let values = metrics::values(&hub(&sessions, &[]), &HostSensors::default());
     assert!(values.len() < 200 && values.get("fogfun_sites/well") == Some(&200.0));
 }
+
+#[test]
+fn lost_results_are_a_need_for_a_day_and_leave_the_hub_healthy() {
+    let named = "Results have reached no site and no subscriber, most recently on `set/north` (24 hours ago)";
+    for (hours, expected) in [(24, Some(named)), (26, None)] {
+        let mut status = hub(&[session("north", &json!({}))], &[]);
+        let lost = json!([{ "topic": "set/north", "at_ms": NOW_MS - hours * 3_600_000 }]);
+        let listener = status.workers[0].connectors[0].listener.as_mut().unwrap();
+        listener.sites.as_mut().unwrap().lost_results = serde_json::from_value(lost).unwrap();
+        let judgement = judge(&status, 0);
+        assert_eq!(judgement.needs.first().map(|need| need.text.as_str()), expected);
+        assert!(crate::health_check::check(&status, &judgement).is_ok());
+    }
+}
+
+#[test]
+fn a_hub_is_not_well_while_it_keeps_results_that_have_reached_nothing() {
+    let mut status = hub(&[session("north", &json!({}))], &[]);
+    let listener = status.workers[0].connectors[0].listener.as_mut().unwrap();
+    listener.sites.as_mut().unwrap().awaited_topic = Some("set/north".to_owned());
+    assert_eq!(
+        judge(&status, 0).headline,
+        "Running, and waiting for a receiver of the results on `set/north`"
+    );
+}

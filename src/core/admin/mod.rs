@@ -26,7 +26,7 @@ pub use read::LineError;
 pub use replicas::ReplicaStatus;
 pub use schedules::ScheduleStatus;
 use serde::{Deserialize, Serialize};
-pub use sites::{LeftOutSite, ReportedAlarm, RivalStatus, SiteReport, SitesStatus};
+pub use sites::{LeftOutSite, LostResult, ReportedAlarm, RivalStatus, SiteReport, SitesStatus};
 pub use states::{ClockState, ConnectionStatus, FlinkStep, FullGroup, IntakeLimit, ProgramState};
 pub use status::Status;
 pub use usage::{StoredStates, UnusedStates};

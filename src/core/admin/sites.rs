@@ -37,6 +37,19 @@ pub struct SitesStatus {
     /// How long a site may be away before it needs the operator.
     pub away_max_ms: u64,
     pub left_out: Vec<LeftOutSite>,
+    /// The latest topics of lost results that no declared session collects yet, the newest first.
+    pub lost_results: Vec<LostResult>,
+    /// The topic of a result that will be lost, unless a subscriber returns within the minute after a start.
+    pub awaited_topic: Option<String>,
+}
+
+/// A hub's last result of a topic that had QoS 1 or 2, and reached no site, subscriber or ingress.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct LostResult {
+    pub topic: String,
+    /// In milliseconds of runtime time.
+    pub at_ms: u64,
 }
 
 /// A site for which the listener has not created all sessions.

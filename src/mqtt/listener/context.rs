@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{AlarmKind, ListenerStatus, ListenerTrouble};
+use fogfun_core::admin::{AlarmKind, ListenerStatus, ListenerTrouble, LostResult};
 use fogfun_core::connector::PostApi;
 use fogfun_core::connector::io::{ConnectionNumber, Parcel};
 use fogfun_core::state::epoch::Epoch;
@@ -39,6 +39,8 @@ pub(super) struct Common {
     pub(super) status: ListenerStatus,
     /// Has an entry for the client id of each declared session.
     pub(super) notes: BTreeMap<SmolStr, Notes>,
+    /// One for each topic, the newest first.
+    pub(super) lost_results: Vec<LostResult>,
     pub(super) pool: Pool,
     pub(super) held: HeldRecords,
     pub(super) retained: Retained,
@@ -55,12 +57,6 @@ pub(super) struct Common {
 impl Common {
     pub(super) fn new(config: Arc<ListenerConfig>) -> Self {
         Self { config, ..Self::default() }
-    }
-
-    /// Counts a result that has reached no subscriber.
-    pub(super) fn count_unheard(&mut self, topic: &str) {
-        self.status.unheard += 1;
-        topic.clone_into(&mut self.status.unheard_topic);
     }
 
     /// Counts a client's record that has reached no ingress and no subscriber.

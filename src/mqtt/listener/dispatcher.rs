@@ -25,9 +25,11 @@ use super::cursor::code;
 use super::delivery::Delivery;
 use super::filters::add_identifier;
 use super::missed::MissedResults;
+use super::reach::Reach;
 use super::record::{Parts, Record};
 use super::retained;
 use super::roster::Roster;
+use super::session::Session;
 use super::sessions::Sessions;
 use super::stored::{DISPATCHER, StoredDelivery, queued_key};
 use super::topics::{TopicHash, WaitingTopics};
@@ -129,12 +131,15 @@ impl Dispatcher {
         }
         let mut found = Vec::new();
         self.tree.find(topic, &mut found);
-        found.iter().any(|(session_number, options)| {
-            sessions.get(*session_number).is_some_and(|session| {
-                let is_there = session.connection.is_some() || session.queue.stores(options.qos());
-                is_there && common.allows(session.identity(), Action::Read, topic)
-            })
-        })
+        is_received(topic, &found, sessions, common)
+    }
+
+    /// Whether a declared session gets the records of this topic.
+    pub(super) fn is_collected(&self, topic: &str, sessions: &Sessions, common: &Common) -> bool {
+        let mut found = Vec::new();
+        self.tree.find(topic, &mut found);
+        found.retain(|(number, _)| sessions.get(*number).is_some_and(|session| session.declared.is_some()));
+        is_received(topic, &found, sessions, common)
     }
 
     /// Passes a client's record with QoS 0 to its subscribers. Returns whether a connector takes it too.
@@ -259,10 +264,11 @@ impl Dispatcher {
         context: &mut ListenerContext<'_>,
     ) -> Spread {
         let is_kept = served.is_none() && self.keep_for_return(record, parts, context);
-        if parts.origin.is_none() && !is_taken && !parts.retain && !is_heard(parts.qos(), &subscriptions) {
-            let is_deferred = is_kept && self.missed.defer_unheard(parts.topic);
+        if parts.origin.is_none() && !is_taken {
+            let reach = reach_of(parts, &subscriptions, sessions, context.common);
+            let is_deferred = is_kept && self.missed.defer_count(parts.topic, reach);
             if !is_deferred {
-                context.common.count_unheard(parts.topic);
+                reach.count(parts.topic, context);
             }
         }
         let status = &mut context.common.status;
@@ -431,6 +437,30 @@ impl Waiting {
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.record.bytes().len()
     }
+}
+
+fn reach_of(result: &Parts<'_>, found: &[(u64, Options)], sessions: &Sessions, common: &Common) -> Reach {
+    let sends_to_sites = common.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
+    // A site that has subscribed already never asks for the retained value.
+    let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
+    let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
+    if must_arrive && !is_received(result.topic, found, sessions, common) {
+        Reach::Lost
+    } else if result.retain || is_heard(result.qos(), found) {
+        Reach::Heard
+    } else {
+        Reach::Unheard
+    }
+}
+
+/// Whether one of these subscribers may read the topic, and is connected or has a queue.
+fn is_received(topic: &str, found: &[(u64, Options)], sessions: &Sessions, common: &Common) -> bool {
+    found.iter().any(|(session_number, options)| {
+        sessions.get(*session_number).is_some_and(|session| {
+            let is_there = session.connection.is_some() || session.queue.stores(options.qos());
+            is_there && common.allows(session.identity(), Action::Read, topic)
+        })
+    })
 }
 
 /// Whether a result with this QoS reaches a subscriber. One with QoS 0 may only be watching, so it counts

@@ -27,6 +27,7 @@ use super::config::PACKET_BYTES_DEFAULT;
 use super::context::ListenerContext;
 use super::delivery::Delivery;
 use super::filters::add_identifier;
+use super::reach::Reach;
 use super::record::{Parts, Record};
 use super::session::Session;
 use super::shared::Shared;
@@ -48,8 +49,8 @@ struct Kept {
     number: u64,
     record: Rc<Shared>,
     awaited: Epoch,
-    /// Whether the result counts as unheard, unless a client still gets it.
-    is_unheard: bool,
+    /// What the result counts as, unless a client still gets it.
+    reach: Reach,
 }
 
 /// Which of the kept results a client's queue lacks.
@@ -102,17 +103,17 @@ impl MissedResults {
             *self.topics.entry(record.topic_hash).or_default() += 1;
             let number = self.next_number;
             self.next_number += 1;
-            self.results.push_back(Kept { number, record, awaited: context.awaited(), is_unheard: false });
+            self.results.push_back(Kept { number, record, awaited: context.awaited(), reach: Reach::Heard });
         }
         before + 1 - self.results.len()
     }
 
-    /// Notes that the result which was just pushed has no subscriber yet. Returns false if it is not kept.
-    pub(super) fn defer_unheard(&mut self, topic: &str) -> bool {
+    /// Notes how far the result which was just pushed has come yet. Returns false if it is not kept.
+    pub(super) fn defer_count(&mut self, topic: &str, reach: Reach) -> bool {
         let Some(last) = self.results.back_mut().filter(|it| it.record.topic() == topic.as_bytes()) else {
             return false;
         };
-        last.is_unheard = true;
+        last.reach = reach;
         true
     }
 
@@ -167,10 +168,16 @@ impl MissedResults {
             if session.queue.stores(qos) && !context.worker.has_room() {
                 qos = Qos::AtMostOnce;
             }
-            kept.is_unheard &= granted < parts.qos().min(Qos::AtLeastOnce);
+            let is_heard = granted >= parts.qos().min(Qos::AtLeastOnce);
+            kept.reach = kept.reach.max(if is_heard { Reach::Heard } else { Reach::Unheard });
             let delivery = Delivery { record: Rc::clone(&kept.record), qos, retain: false, identifiers };
             session.deliver(delivery, &parts, kept.awaited, context);
         }
+    }
+
+    /// Returns the topic of a result that is lost unless a client still gets it.
+    pub(super) fn awaited_topic(&self) -> Option<&str> {
+        self.results.iter().find(|kept| kept.reach == Reach::Lost).map(|kept| kept.record.parts().topic)
     }
 
     pub(super) fn has_match(&self, filters: &[SmolStr]) -> bool {
@@ -215,9 +222,8 @@ impl Kept {
     }
 
     fn count_if_unheard(&mut self, context: &mut ListenerContext<'_>) {
-        if std::mem::take(&mut self.is_unheard) {
-            context.common.count_unheard(self.record.parts().topic);
-        }
+        self.reach.count(self.record.parts().topic, context);
+        self.reach = Reach::Heard;
     }
 }
 

@@ -15,7 +15,7 @@
 //! | `waiting`, `held` | the records that wait in one connection, and their order among all |
 //! | `session`, `filters`, `unreleased`, `interrupted`, `will`, `inherited` | one session |
 //! | `queue`, `unnumbered`, `topics`, `delivery` | the records that wait for one session |
-//! | `dispatcher`, `tree`, `connectors`, `access` | the way of a record to all that take it |
+//! | `dispatcher`, `tree`, `connectors`, `access`, `reach` | the way of a record to all that take it |
 //! | `retained`, `unwritten` | the retained values |
 //! | `record`, `shared`, `stored`, `cleanup` | a record in memory, and what is stored |
 //! | `catch_up` | the clients for which timers wait after a start |
@@ -51,6 +51,7 @@ mod notes;
 mod outdated;
 mod pattern;
 mod queue;
+mod reach;
 mod reader;
 pub(super) mod record;
 mod retained;
@@ -320,7 +321,7 @@ impl ListenerConnector {
             status.older_boards.clone_from(names);
         }
         if self.is_open() {
-            status.sites = self.server.sites_status(&self.common.config);
+            status.sites = self.server.sites_status(&self.common);
         }
         status
     }

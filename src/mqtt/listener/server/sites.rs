@@ -21,9 +21,8 @@ use fogfun_core::admin::{AlarmKind, LeftOutSite, SiteReport, SitesStatus};
 
 use super::Server;
 use crate::codec::REPORT_TOPIC;
-use crate::listener::config::ListenerConfig;
 use crate::listener::connection::Arrival;
-use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::context::{Common, ListenerContext, quoted};
 use crate::listener::pattern::SitePattern;
 use crate::listener::record::Record;
 use crate::listener::session::{SESSION_BYTES, Session};
@@ -101,10 +100,23 @@ impl Server {
         true
     }
 
-    pub(in crate::listener) fn sites_status(&self, config: &ListenerConfig) -> Option<SitesStatus> {
-        let away_max_ms = u64::try_from(config.sites.as_ref()?.away_max.as_millis()).unwrap_or(u64::MAX);
+    pub(in crate::listener) fn sites_status(&self, common: &Common) -> Option<SitesStatus> {
+        let pattern = common.config.sites.as_ref()?;
+        let away_max_ms = u64::try_from(pattern.away_max.as_millis()).unwrap_or(u64::MAX);
         let site = |(user, why): (&String, &String)| LeftOutSite { user: user.clone(), why: why.clone() };
-        Some(SitesStatus { away_max_ms, left_out: self.left_out.iter().map(site).collect() })
+        // A passing subscriber mends nothing. It may be the operator, who looks for the fault.
+        let is_mended = |topic: &str| self.dispatcher.is_collected(topic, &self.sessions, common);
+        Some(SitesStatus {
+            away_max_ms,
+            left_out: self.left_out.iter().map(site).collect(),
+            lost_results: common
+                .lost_results
+                .iter()
+                .filter(|lost| !is_mended(&lost.topic))
+                .cloned()
+                .collect(),
+            awaited_topic: self.dispatcher.missed.awaited_topic().map(str::to_owned),
+        })
     }
 
     /// The error says why the site lacks a session, and what to do.

@@ -49,6 +49,11 @@ impl Rig {
         left_out.into_iter().map(|site| format!("{}: {}", site.user, site.why)).collect()
     }
 
+    fn lost_results(&mut self) -> String {
+        let lost = self.status().sites.unwrap().lost_results;
+        Vec::from_iter(lost.into_iter().map(|result| result.topic)).join(" ")
+    }
+
     /// Returns the answers.
     fn publish_v5(&mut self, client: usize, flags: u8, topic: &str, payload: &str) -> Vec<String> {
         self.send(client, publish_5(flags, 1, topic, &[], payload));
@@ -280,4 +285,71 @@ fn a_subscriber_that_may_not_read_a_record_is_no_receiver() {
     rig.subscriber(site("south-hub", "south"), "#", 1);
     let north = rig.connect(NORTH.v5());
     assert_eq!(rig.publish_v5(north, QOS_1, "from/north/a", "1"), ["PUBACK 1 0x90"]);
+}
+
+#[test]
+fn a_result_that_reaches_nothing_is_lost_if_it_could_be_meant_for_a_site() {
+    for (edit, lost) in [
+        (("to/%u/#", "to/%u"), "out/north"),
+        (("to/%u/#", "out/%u"), ""),
+        (("'to/%u/#'", ""), ""),
+        (("qos: 1", "qos: 0"), ""),
+        (("qos: 1", "retain: true"), ""),
+    ] {
+        let mut rig = Rig::of(1, limits(), &hub_module(PATTERN).replace(edit.0, edit.1), |_| ());
+        rig.set_users("north");
+        rig.publish("in/north", "1", 0);
+        assert_eq!(rig.lost_results(), lost, "{edit:?}");
+    }
+}
+
+#[test]
+fn results_are_named_as_lost_until_their_site_has_a_user_and_may_read_them() {
+    let access = |list: &str| Input::Access(Arc::new(AccessList::read(list.as_bytes()).unwrap()));
+    let mut rig = Rig::of(1, limits(), &hub_module(&PATTERN.replace("to/%u/#", "out/%u")), |_| ());
+    rig.set_users("north");
+    rig.publish("in/south", "1", 0);
+    rig.publish("in/east", "1", 0);
+    let watcher = rig.subscriber(clean("watcher"), "#", 1);
+    assert_eq!(rig.lost_results(), "out/east out/south");
+    rig.hang_up(watcher);
+    rig.set_users("east north");
+    assert_eq!(rig.lost_results(), "out/south");
+    rig.set_users("east north south");
+    assert_eq!(rig.lost_results(), "");
+    rig.input(access("topic in/#"));
+    rig.publish("in/north", "2", 0);
+    assert_eq!(rig.lost_results(), "out/north out/east out/south");
+    rig.input(access("pattern read out/%u"));
+    assert_eq!(rig.lost_results(), "");
+}
+
+#[test]
+fn a_result_is_not_lost_if_a_panel_with_qos_0_gets_it_live_or_after_a_restart() {
+    for (returns, lost) in [(true, ""), (false, "out/b")] {
+        let mut rig = hub("north");
+        rig.subscriber(clean("panel"), "out/#", 0);
+        rig.publish("in/a", "1", 0);
+        assert!(rig.bench.events_of("results-unheard").is_empty());
+        rig.crash_with("north");
+        rig.publish("in/b", "2", 0);
+        assert_eq!(rig.lost_results(), "");
+        assert_eq!(rig.status().sites.unwrap().awaited_topic.unwrap(), "out/b");
+        if returns {
+            let panel = rig.subscriber(clean("panel"), "out/#", 0);
+            rig.hang_up(panel);
+        }
+        rig.wait(61_000);
+        assert_eq!(rig.lost_results(), lost);
+    }
+}
+
+#[test]
+fn a_retained_result_is_lost_to_a_site_that_has_subscribed_but_may_not_read_it() {
+    let mut rig = Rig::of(1, limits(), &hub_module(PATTERN).replace("qos: 1", "retain: true"), |_| ());
+    rig.set_users("north");
+    rig.input(Input::Access(Arc::new(AccessList::read(b"topic in/#").unwrap())));
+    rig.subscriber(NORTH, "out/north", 2);
+    rig.publish("in/north", "1", 0);
+    assert_eq!(rig.lost_results(), "out/north");
 }
