@@ -53,6 +53,10 @@ impl ConnectorConfig for SessionConfig {
         if self.is_egress() { ConnectorRole::Egress } else { ConnectorRole::Ingress }
     }
 
+    fn skips_message_ids(&self) -> bool {
+        self.is_egress() && self.is_at_hub
+    }
+
     fn posted_types(&self) -> &'static [&'static str] {
         if self.is_egress() && !self.broker.is_listener() { &[REFUSED, RECEIVED] } else { &ALL_POSTED_TYPES }
     }

@@ -145,6 +145,11 @@ impl<B: BaseRead> Storage<B> {
         *last
     }
 
+    /// Leaves a random number of a checked group's arrival numbers unused.
+    pub(super) fn skip_arrivals(&mut self, group: KeyGroup, seed: u64) {
+        self.arrivals[group.index()] += fastrand::Rng::with_seed(seed).u64(..ARRIVALS_GAP_MAX);
+    }
+
     /// The last arrival number of each key group.
     pub(super) fn arrivals(&self) -> &[u64] {
         &self.arrivals
@@ -197,3 +202,5 @@ impl<B: BaseRead> Storage<B> {
 
 /// More arrival numbers than one group can be ahead of all others: 13 years of 10 messages a second.
 const ARRIVALS_AHEAD: u64 = 1 << 32;
+/// Chosen: two starts rarely skip alike, and it takes 30,000 starts to get [`ARRIVALS_AHEAD`].
+const ARRIVALS_GAP_MAX: u64 = 1 << 18;

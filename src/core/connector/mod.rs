@@ -119,6 +119,12 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
+    /// Whether the egress's peer drops repeats by their message ids. Each start then skips some ids at
+    /// random, so that a copy of the data directory gives its new results other ids than the original.
+    fn skips_message_ids(&self) -> bool {
+        false
+    }
+
     /// Whether the egress [answers](FunctionApi::answer) each question. The worker rejects those for others.
     fn answers_questions(&self) -> bool {
         false

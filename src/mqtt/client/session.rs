@@ -733,7 +733,7 @@ impl Session {
 /// Topic aliases that the broker may use (each costs a pointer; names are shared).
 const TOPIC_ALIAS_MAXIMUM: u16 = 16;
 /// The most PUBLISHes in flight, even if the broker allows more, because they occupy the socket's send queue.
-const WINDOW_MAX: u64 = 2048;
+pub(crate) const WINDOW_MAX: u64 = 2048;
 /// The longest packet that MQTT can carry.
 const PACKET_BYTES_MAX: usize = 268_435_460;
 /// The timeout for opening the socket, and then for CONNACK.

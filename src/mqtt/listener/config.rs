@@ -183,7 +183,7 @@ const CONNECTIONS_DEFAULT: usize = 1_024;
 /// Chosen: 2,000 sites with two sessions each, and other clients.
 const HUB_CONNECTIONS_MAX: usize = 5_000;
 /// The memory for a site's session with its connection and its report (chosen: twice what they take at most,
-/// which leaves as much for queues).
+/// which leaves as much for queues and interrupted records).
 const SITE_BYTES: usize = 8 * 1024;
 /// The memory of a connection's TLS, in bytes (measured: 8 KB when idle; the rest is for a record under way).
 pub(super) const TLS_BYTES: usize = 12 * 1024;

@@ -10,7 +10,8 @@
 //! | a copy of the card resends the records, and releases them | they are repeats from both boards |
 //! | the hub crashes in between | no frame drops a packet id before its fingerprint is stored |
 //! | both boards leave records in flight | there is room for two windows, and the oldest go first |
-//! | an old image of the card uses message ids again | a site resends first, so a new record ends the search |
+//! | a copy or an old image of the card makes new results | a site that reports skips ids at each start |
+//! | another site uses message ids again | it resends first, so its first new record ends the search |
 
 use std::num::NonZeroU64;
 
@@ -24,7 +25,7 @@ use super::stored::{INTERRUPTED_ID, held_key};
 pub(super) struct InterruptedRecords {
     /// The oldest comes first.
     fingerprints: Vec<Fingerprint>,
-    /// Whether the current connection has brought a new record.
+    /// Whether the current run has brought a new record.
     has_caught_up: bool,
 }
 
@@ -37,12 +38,14 @@ impl InterruptedRecords {
         self.fingerprints = value.chunks(Fingerprint::BYTES).filter_map(Fingerprint::decode).collect();
     }
 
+    /// Begins a run. The first of the `unreleased` records will be the first to be forgotten.
     pub(super) fn add(
         &mut self,
         unreleased: impl Iterator<Item = Fingerprint>,
         session_number: u64,
         context: &mut ListenerContext<'_>,
     ) {
+        self.has_caught_up = false;
         let count_max = FINGERPRINTS_MAX.min(2 * usize::from(context.common.config.receive_maximum));
         let added: Vec<_> = unreleased.take(count_max).collect();
         if self.fingerprints.ends_with(&added) {
@@ -61,10 +64,6 @@ impl InterruptedRecords {
 
     pub(super) fn on_new_record(&mut self) {
         self.has_caught_up = true;
-    }
-
-    pub(super) fn on_disconnected(&mut self) {
-        self.has_caught_up = false;
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -93,3 +92,4 @@ impl Fingerprint {
 /// Twice the most records that a FogFun has in flight. The `receive_maximum` of a Pi 3B+ lowers it to 500,
 /// which take 4 KB for each session.
 const FINGERPRINTS_MAX: usize = 4_096;
+const _: () = assert!(FINGERPRINTS_MAX as u64 == 2 * crate::client::session::WINDOW_MAX);

@@ -20,26 +20,34 @@ pub(super) struct RunId(u64);
 pub(super) enum Succession {
     /// The run has had the last connection.
     Continues,
-    /// The run is new, or has no id.
-    Begins,
+    /// The run is new, or this or the last connection has no run id.
+    Unknown,
     /// The run has had the session before another one, which was at this address.
     ReturnsAfter(IpAddr),
 }
 
 impl Runs {
     pub(super) fn on_connected(&mut self, run_id: Option<RunId>, address: IpAddr) -> Succession {
-        let is_known = run_id.is_some() && self.0.iter().any(|(known, _)| *known == run_id);
-        let succession = match self.0.last() {
-            Some(&(last, _)) if is_known && last == run_id => Succession::Continues,
-            Some(&(_, other)) if is_known => Succession::ReturnsAfter(other),
-            _ => Succession::Begins,
-        };
+        let succession = run_id.map_or(Succession::Unknown, |run_id| self.succession_of(run_id));
         self.0.retain(|(known, _)| *known != run_id);
         if self.0.len() == RUNS_MAX {
             self.0.remove(0);
         }
         self.0.push((run_id, address));
         succession
+    }
+
+    fn succession_of(&self, run_id: RunId) -> Succession {
+        let Some(at) = self.0.iter().position(|(known, _)| *known == Some(run_id)) else {
+            return Succession::Unknown;
+        };
+        let later = &self.0[at + 1..];
+        // A connection without an id may be the site's own check of a former address.
+        match later.iter().rfind(|(other, _)| other.is_some()) {
+            Some(&(_, address)) => Succession::ReturnsAfter(address),
+            None if later.is_empty() => Succession::Continues,
+            None => Succession::Unknown,
+        }
     }
 }
 

@@ -79,7 +79,8 @@ impl UnreleasedIds {
     /// Lets the unreleased records outlast their ids, because another board may get the session.
     pub(super) fn keep_fingerprints(&mut self, context: &mut ListenerContext<'_>) {
         let Some(session_number) = self.stored_as else { return };
-        let unreleased = self.ids.iter().filter_map(|(_, entry)| entry.fingerprint);
+        // A forgotten record ends the search for later ones, so the last record must be forgotten first.
+        let unreleased = self.ids.iter().rev().filter_map(|(_, entry)| entry.fingerprint);
         self.interrupted.add(unreleased, session_number, context);
     }
 
@@ -93,7 +94,6 @@ impl UnreleasedIds {
 
     pub(super) fn on_disconnected(&mut self) {
         self.ids.iter_mut().for_each(|(_, entry)| entry.is_mentioned = false);
-        self.interrupted.on_disconnected();
     }
 
     /// Forgets all ids of an absent client.

@@ -71,6 +71,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     rest.extend(stored.extract_if(.., |(key, value)| !config.uses(key, value)));
                 }
                 self.connectors.slots[index].backlog = Backlog::recover(&self.storage, &address)?;
+                if config.skips_message_ids() {
+                    self.storage.skip_arrivals(group, seed);
+                }
             }
             self.add_connector(index, config.clone().open(now, opening(stored)), ids);
         }

@@ -15,7 +15,8 @@
 //! | ends | gets the session at once |
 //! | stays silent | gets the session after [`ANSWER_TIME`], as it would have without a probe |
 //! | answers after that | keeps the session, and `status` names the site |
-//! | is of a [run](crate::listener::runs) that later gets the session back | is named by `status` then |
+//!
+//! `status` also names a site when an earlier [run](crate::listener::runs) gets its session back.
 
 use embassy_time::Duration;
 use fogfun_core::admin::AlarmKind;
@@ -105,7 +106,7 @@ pub(super) fn note_run(session: &mut Session, arrival: &Arrival, context: &mut L
     let address = arrival.peer.ip();
     match notes.runs.on_connected(arrival.connect.run_id, address) {
         Succession::Continues => return,
-        Succession::Begins => {}
+        Succession::Unknown => {}
         Succession::ReturnsAfter(other) => {
             notes.on_taken(context.now, other, address);
             let name = session.name();

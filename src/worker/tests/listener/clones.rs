@@ -2,10 +2,14 @@
 //! schedules.
 
 use fogfun_core::state::key::Kind;
+use fogfun_mqtt::codec::message_id_of;
+use fogfun_mqtt::fake_broker::BrokerSettings;
 
 use super::sites::{NORTH, hub};
 use super::stored::stored;
 use super::*;
+use crate::tests::bench::address;
+use crate::tests::linked::{self, Linked};
 
 const PROBE: &str = "PUBREL 65535";
 
@@ -16,6 +20,10 @@ fn user_property(name: &str, value: &str) -> Vec<u8> {
 /// A result of a site, which differs from the others of its topic only in its message id.
 fn result(packet_id: u16, topic: &str, message_id: &str) -> Vec<u8> {
     publish_5(QOS_2, packet_id, topic, &user_property("fogfun-message-id", message_id), "sold")
+}
+
+fn message_ids(board: &str, count: u16) -> String {
+    Vec::from_iter((0..count).map(|number| format!("{board}{number}"))).join(" ")
 }
 
 impl Rig {
@@ -89,7 +97,7 @@ fn records_in_flight_count_once_whatever_a_clone_does_with_the_session() {
 fn two_boards_that_take_turns_with_full_windows_repeat_nothing() {
     let mut rig = hub("north");
     let window = rig.bench.application.listener.as_ref().unwrap().receive_maximum;
-    let ids = |board: &str| Vec::from_iter((0..window).map(|number| format!("{board}{number}"))).join(" ");
+    let ids = |board| message_ids(board, window);
     let taken = ["a", "b", "a", "b", "a"].map(|board| rig.sell_and_vanish(&ids(board)));
     assert_eq!(taken, [window.into(), window.into(), 0, 0, 0]);
     rig.sell_and_vanish(&ids("c"));
@@ -104,6 +112,26 @@ fn an_old_image_of_the_card_may_use_message_ids_again() {
     rig.sell_and_vanish("7 8");
     rig.visit_with_new_card();
     assert_eq!(rig.sell_and_vanish("6 7 8"), 3);
+}
+
+#[test]
+fn a_run_that_has_sent_a_new_record_repeats_none_after_it_reconnects() {
+    let mut rig = hub("north");
+    for (run_id, message_id) in [("a", "7"), ("b", "6"), ("b", "7")] {
+        let client = rig.connect_run(run_id);
+        assert_eq!(rig.sell(client, message_id), 1);
+        rig.hang_up(client);
+    }
+}
+
+#[test]
+fn a_fingerprint_that_is_forgotten_repeats_only_its_own_record() {
+    let mut rig = hub("north");
+    let window = rig.bench.application.listener.as_ref().unwrap().receive_maximum;
+    for ids in [message_ids("a", window), message_ids("b", window), message_ids("c", 1)] {
+        rig.sell_and_vanish(&ids);
+    }
+    assert_eq!(rig.sell_and_vanish(&message_ids("a", window)), 1);
 }
 
 #[test]
@@ -232,7 +260,8 @@ fn only_a_run_that_returns_after_another_shows_two_boards() {
         ("a a b b c", None),
         ("- a - -", None),
         ("a b a", Some("10.0.0.1")),
-        ("a - a", Some("10.0.0.1")),
+        ("a - a", None),
+        ("a b - a", Some("10.0.0.1")),
         ("a b c c a a", Some("10.0.0.3")),
     ] {
         let mut rig = hub("north");
@@ -257,4 +286,25 @@ fn the_bad_link_of_one_run_takes_no_room_among_the_interrupted_records() {
     assert_eq!(stored(&mut rig, Kind::Held)[0].1.len(), 8);
     let first = rig.connect_run("a");
     assert_eq!(rig.sell(first, "1"), 0);
+}
+
+#[test]
+fn two_copies_of_a_site_that_reports_give_their_new_results_different_ids() {
+    let first_id = |report: bool, seed: u64| {
+        let yaml = format!(
+            "kind: fogfun.http.v1/ingress\nspec: {{id: test/in, port: 8090}}\n---\n\
+             kind: fogfun.mqtt.v1/broker\nspec: {{name: hub, address: 'mqtt://hub', report: {report}}}\n---\n\
+             kind: fogfun.mqtt.v1/egress\nspec: {{id: test/out, broker: hub, topic: up, format: text}}"
+        );
+        let function = module(|context, text| context.egress(&OUT, text));
+        let mut bench = Bench::of(1, limits(), linked::application(&yaml, function));
+        bench.seed = seed;
+        bench.restart(1);
+        let mut site = Linked::at(BrokerSettings::default(), bench);
+        site.bench.send(&address("test/a", "a"), "sold");
+        site.live();
+        message_id_of(&site.heard[0]).unwrap().to_owned()
+    };
+    assert_ne!(first_id(true, 2), first_id(true, 3));
+    assert_eq!(first_id(false, 2), first_id(false, 3));
 }
