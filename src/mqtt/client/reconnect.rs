@@ -11,6 +11,8 @@ use fogfun_core::backoff::{Backoff, Decorrelated};
 /// for some minutes, and then [checks](super::session) whether the other client is still there. A session
 /// that has been connected for a minute tolerates twice as many disconnects, so a new node gives way to an
 /// old one.
+///
+/// A hub refuses a second board or reports the takeover, so its sites blame any other disconnect on the link.
 #[derive(Debug)]
 pub(super) struct Tenure {
     /// Whether the cluster has chosen this board to use the client id.
@@ -19,13 +21,15 @@ pub(super) struct Tenure {
     patience: u32,
     /// Whether the session has given way and has had no undisturbed connection since.
     pub(super) has_given_way: bool,
+    /// Whether the broker is a hub that knows this client as a site.
+    pub(super) is_site: bool,
     pauses: Decorrelated,
 }
 
 impl Tenure {
     pub(super) fn new(seed: u64, is_chosen: bool) -> Self {
         let pauses = GIVEN_WAY.decorrelated(seed);
-        Self { is_chosen, patience: PATIENCE_NEW, has_given_way: false, pauses }
+        Self { is_chosen, patience: PATIENCE_NEW, has_given_way: false, is_site: false, pauses }
     }
 
     pub(super) fn on_lasted(&mut self, lasted: Duration) {
@@ -39,7 +43,7 @@ impl Tenure {
     /// reported a takeover. Returns whether to give way.
     pub(super) fn on_connection_lost(&mut self, lasted: Duration, is_taken_over: bool) -> bool {
         self.on_lasted(lasted);
-        if is_taken_over || lasted < USEFUL_AFTER {
+        if is_taken_over || lasted < USEFUL_AFTER && !self.is_site {
             self.patience = self.patience.saturating_sub(1);
         }
         !self.is_chosen && (self.patience == 0 || is_taken_over && self.is_new())

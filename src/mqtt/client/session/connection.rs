@@ -99,6 +99,7 @@ impl Session {
         self.wire.connection = Some(connection);
         self.subscriptions.connected(now, ack, &mut self.wire);
         self.reports.connected(ack.wants_reports);
+        self.tenure.is_site = ack.wants_reports;
         if let Some(cause) = self.identity.on_connack(now, ack.session_present, self.config.is_egress()) {
             self.begin_incarnation(now, ack.session_present, cause);
         }

@@ -128,3 +128,19 @@ fn only_a_hub_gets_a_run_id_and_each_connection_of_a_run_has_the_same() {
         assert_eq!(run_ids[0], run_ids[1]);
     }
 }
+
+#[test]
+fn a_site_takes_a_flapping_link_to_its_hub_for_no_second_board() {
+    for is_site in [false, true] {
+        let mut bench = Bench::new(egress(Protocol::V5, Qos::ExactlyOnce));
+        bench.wants_reports = is_site;
+        for _ in 0..20 {
+            bench.connack(true);
+            bench.input(ConnectorInput::Disconnected { connection: bench.connection, cause: "reset".into() });
+            bench.now += MINUTE;
+            bench.session.handle_timeout(bench.now);
+            bench.drain();
+        }
+        assert_eq!(bench.events.contains(&"session-taken-over"), !is_site);
+    }
+}
