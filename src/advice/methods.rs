@@ -21,8 +21,10 @@ pub fn describe_skips(status: &Status) -> Vec<String> {
             };
             (records, method.skip_reason.as_deref().unwrap_or_default())
         } else {
-            let ids: Vec<_> = method.skipped_ids.iter().map(|it| quoted(&it.id)).collect();
-            let reason = method.skipped_ids.first()?.reason.as_str();
+            let skipped =
+                || method.skipped_ids.iter().filter(|it| it.records >= MethodStatus::RECENT_RECORDS);
+            let ids: Vec<_> = skipped().map(|it| quoted(&it.id)).collect();
+            let reason = skipped().next()?.reason.as_str();
             (format!("{recent} of {}", first_of(&ids, IDS_NAMED_MAX, ", ")), reason)
         };
         Some(format!("{records} for {}, as on {reason}", title(&method)))

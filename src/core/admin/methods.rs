@@ -17,7 +17,7 @@ pub struct MethodStatus {
     pub recent_skips_ms: Vec<u64>,
     /// Why the latest skipped record was skipped.
     pub skip_reason: Option<String>,
-    /// The ids whose last [`RECENT_RECORDS`](Self::RECENT_RECORDS) it has all skipped, the newest first.
+    /// The ids of which it has skipped at least [`SkippedId::RECORDS_MIN`] in a row, the newest first.
     pub skipped_ids: Vec<SkippedId>,
     /// The duration of the longest answered call. Calls of less than a second are not noted.
     pub longest_ms: Option<u64>,
@@ -38,6 +38,13 @@ pub struct SkippedId {
     pub id: String,
     /// Why its latest record was skipped.
     pub reason: String,
+    /// How many of its records were skipped in a row.
+    pub records: usize,
+}
+
+impl SkippedId {
+    /// A hub names a site after this many (chosen: a site with hourly values shows on the same day).
+    pub const RECORDS_MIN: usize = 10;
 }
 
 /// An attribute that a function has found in a stored dataclass, which no longer declares it.

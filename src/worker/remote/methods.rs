@@ -131,8 +131,12 @@ impl Methods {
     }
 
     fn skipped_ids(&self, method: &str) -> Vec<SkippedId> {
-        let is_long = |it: &&Streak| it.records >= MethodStatus::RECENT_RECORDS && it.method == method;
-        let skipped = |it: &Streak| SkippedId { id: it.id.to_string(), reason: it.reason.to_string() };
+        let is_long = |it: &&Streak| it.records >= SkippedId::RECORDS_MIN && it.method == method;
+        let skipped = |it: &Streak| SkippedId {
+            id: it.id.to_string(),
+            reason: it.reason.to_string(),
+            records: it.records,
+        };
         self.streaks.iter().rev().filter(is_long).map(skipped).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fogfun_core::admin::MethodStatus;
+use fogfun_core::admin::{MethodStatus, SkippedId};
 use fogfun_core::value::message::{Headers, Message};
 
 use super::*;
@@ -80,9 +80,9 @@ fn an_id_whose_recent_records_were_all_skipped_is_named_whatever_other_ids_send(
         reply_with(&mut bench, reply);
         bench.commit();
         let ids = method(&mut bench, "plug").skipped_ids;
-        Vec::from_iter(ids.into_iter().map(|it| format!("{}: {}", it.id, it.reason)))
+        Vec::from_iter(ids.into_iter().map(|it| format!("{} of {}: {}", it.records, it.id, it.reason)))
     };
-    for _ in 1..MethodStatus::RECENT_RECORDS {
+    for _ in 1..SkippedId::RECORDS_MIN {
         ids_after("ash", SKIPS_FIRST);
         assert!(ids_after("elm", b"").is_empty());
     }
@@ -90,7 +90,7 @@ fn an_id_whose_recent_records_were_all_skipped_is_named_whatever_other_ids_send(
     for number in 0..300 {
         ids_after(&number.to_string(), SKIPS_FIRST);
     }
-    assert_eq!(ids_after("ash", SKIPS_FIRST), ["ash: why"]);
+    assert_eq!(ids_after("ash", SKIPS_FIRST), ["10 of ash: why"]);
     assert!(ids_after("ash", b"").is_empty());
 }
 
