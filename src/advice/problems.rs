@@ -122,16 +122,16 @@ impl Cause {
                 "The hub keeps no records for such a site. If the user is no site, name it under `except`."
             }
             Self::Removed => {
-                "`usersFile` lacks its user, so these records are lost after `sessionExpiry`. Unless the site is gone for good, restore the file, or add the user with `fogfun passwd`."
+                "`usersFile` lacks its user, so these records are lost after `sessionExpiry`. Restore the file, or add the user with `fogfun passwd`. If the site is gone for good, this ends with its queue."
             }
             Self::OtherId => {
-                "Make `clientId` under `sites` equal to the id that `fogfun check` prints at the site. If that prints several, write `oneSession: true` there, or declare each. No queue moves to another id."
+                "Change the site or `clientId` under `sites`, so that `fogfun check` at the site prints that id. If it prints several, write `oneSession: true` there, or declare each. To discard the queue of an old id, connect once with it, as `mosquitto_sub -i ID` does."
             }
             Self::RunsTwice => {
                 "Stop one of the boards, or give it a user of its own. If both have had the session, records may have counted twice, or reached the wrong board."
             }
             Self::Unrouted => {
-                "Update the hub so that it takes the topic, or correct the client. Only a FogFun under `sites` keeps such records, with MQTT 5 and QoS 1 or 2: run `fogfun dlq retry --reason refused --yes` there afterwards."
+                "Let the hub take the topic, even if it is an old one, or correct and restart the client. Only a FogFun under `sites` keeps such records, with MQTT 5 and QoS 1 or 2: run `fogfun dlq retry --reason refused --yes` there afterwards."
             }
             Self::Unwritable => {
                 "Allow the topic in the access list, or correct the client. Only a FogFun keeps such records, with MQTT 5 and QoS 1 or 2: run `fogfun dlq retry --reason refused --yes` there afterwards."
@@ -140,7 +140,7 @@ impl Cause {
                 "Its declared session is away, and its records wait. Compare the client's user and password with `sessions` and the `usersFile`."
             }
             Self::Away => {
-                "Its records wait. Check the site's power and link. If it may be away for so long, raise `awayMax`."
+                "Its records wait. Check the site's power and link. If it may be away for so long, raise `awayMax`. If the user is no site, name it under `except`."
             }
             Self::Alarm => "Run `fogfun status` at the site, which names the remedy.",
         }
