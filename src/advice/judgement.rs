@@ -250,7 +250,7 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     let behind = || status.functions().find(|function| function.lag_seconds.saturating_mul(1000) >= GRACE_MS);
     let retried = || status.functions().find(|it| it.ids_failing > 0 && it.num_backlog > 0);
     let skipping = || sites::of(status)?.into_iter().find(|site| site.health() == Health::Skipping);
-    let unreceived = || status.listener()?.sites.as_ref()?.awaited_topic.as_deref();
+    let unreceived = || status.listener()?.sites.as_ref()?.awaited_topic.as_deref().map(quoted);
     let moving = status.flink().filter(|flink| !flink.is_here() && !flink.has_moved());
     let unheard = || status.flink().filter(|flink| flink.has_moved() && flink.round_trip_ms.is_none());
     moving
@@ -264,7 +264,9 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
         .or_else(|| unheard().map(|_| "an answer from Flink".to_owned()))
         .or_else(|| progress::awaited(status, clock))
         .or_else(|| board().map(|board| format!("a connection to the board {board}")))
-        .or_else(|| unreceived().map(|topic| format!("a receiver of the results on {}", quoted(topic))))
+        .or_else(|| {
+            unreceived().map(|topic| format!("a former subscriber of {topic}, or its results are lost"))
+        })
         .or_else(|| only_skipping(status).map(|method| format!("a record that {method} does not skip")))
         .or_else(|| {
             skipping().map(|site| format!("a record of the site {} that is not skipped", quoted(site.name)))

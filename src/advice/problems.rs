@@ -125,7 +125,7 @@ impl Cause {
                 "`usersFile` lacks its user, so these records are lost after `sessionExpiry`. Restore the file, or add the user with `fogfun passwd`. If the site is gone for good, this ends with its queue."
             }
             Self::OtherId => {
-                "Change the site or `clientId` under `sites`, so that `fogfun check` at the site prints that id. If it prints several, write `oneSession: true` there, or declare each. To discard the queue of an old id, connect once with it, as `mosquitto_sub -i ID` does."
+                "Change the site or `clientId` under `sites`, so that `fogfun check` at the site prints that id. If it prints several, write `oneSession: true` there, or declare each. To discard the queue of an old id, run `mosquitto_sub -i ID -u USER -P PASSWORD -t x -W 2` at the hub."
             }
             Self::RunsTwice => {
                 "Stop one of the boards, or give it a user of its own. If both have had the session, records may have counted twice, or reached the wrong board."

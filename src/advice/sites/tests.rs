@@ -206,6 +206,6 @@ fn a_hub_is_not_well_while_it_keeps_results_that_have_reached_nothing() {
     listener.sites.as_mut().unwrap().awaited_topic = Some("set/north".to_owned());
     assert_eq!(
         judge(&status, 0).headline,
-        "Running, and waiting for a receiver of the results on `set/north`"
+        "Running, and waiting for a former subscriber of `set/north`, or its results are lost"
     );
 }
