@@ -11,7 +11,7 @@
 //! | the hub crashes in between | no frame drops a packet id before its fingerprint is stored |
 //! | both boards leave records in flight | there is room for two windows, and the oldest go first |
 //! | a copy or an old image of the card makes new results | a site that reports skips ids at each start |
-//! | another site uses message ids again | it resends first, so its first new record ends the search |
+//! | a site without reports uses ids again | it resends first, so its first new record ends the search |
 
 use std::num::NonZeroU64;
 
@@ -38,8 +38,8 @@ impl InterruptedRecords {
         self.fingerprints = value.chunks(Fingerprint::BYTES).filter_map(Fingerprint::decode).collect();
     }
 
-    /// Begins a run. The first of the `unreleased` records will be the first to be forgotten.
-    pub(super) fn add(
+    /// Adds the `unreleased` records. The first of them will be the first to be forgotten.
+    pub(super) fn begin_run(
         &mut self,
         unreleased: impl Iterator<Item = Fingerprint>,
         session_number: u64,

@@ -81,7 +81,7 @@ impl UnreleasedIds {
         let Some(session_number) = self.stored_as else { return };
         // A forgotten record ends the search for later ones, so the last record must be forgotten first.
         let unreleased = self.ids.iter().rev().filter_map(|(_, entry)| entry.fingerprint);
-        self.interrupted.add(unreleased, session_number, context);
+        self.interrupted.begin_run(unreleased, session_number, context);
     }
 
     pub(super) fn release(&mut self, id: u16, context: &mut ListenerContext<'_>) -> Option<Entry> {

@@ -106,15 +106,11 @@ impl Server {
         let site = |(user, why): (&String, &String)| LeftOutSite { user: user.clone(), why: why.clone() };
         // A passing subscriber mends nothing. It may be the operator, who looks for the fault.
         let is_mended = |topic: &str| self.dispatcher.is_collected(topic, &self.sessions, common);
+        let unmended = common.lost_results.iter().filter(|lost| !is_mended(&lost.topic));
         Some(SitesStatus {
             away_max_ms,
             left_out: self.left_out.iter().map(site).collect(),
-            lost_results: common
-                .lost_results
-                .iter()
-                .filter(|lost| !is_mended(&lost.topic))
-                .cloned()
-                .collect(),
+            lost_results: unmended.cloned().collect(),
             awaited_topic: self.dispatcher.missed.awaited_topic().map(str::to_owned),
         })
     }
