@@ -402,8 +402,10 @@ mod tests {
 
     #[test]
     fn ids_whose_records_are_skipped_are_a_row_but_leave_the_first_line_alone() {
-        let ids = [("button", 99), ("lamp", 100), ("plug", 101)]
-.map(|(id, records)| serde_json::json!({ "id": id, "reason": format!("{id}: why"), "records": records }));
+        let ids = [("button", 99), ("lamp", 100), ("plug", 101)].map(|(id, records)| {
+            let reason = format!("{id}: why");
+            serde_json::json!({ "id": id, "reason": reason, "records": records })
+        });
         let method = serde_json::json!({
             "function_type": "a/f", "name": "m", "has_taken_record": true, "skipped_ids": ids,
         });
