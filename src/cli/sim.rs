@@ -50,6 +50,10 @@ struct Failed {
 
 pub(super) fn sim(arguments: &Sim) -> Result<Exit, Failure> {
     let cases = Cases::new(arguments)?;
+    // The simulated nodes log hundreds of lines for each seed, which would hide the report.
+    if std::env::var_os("FOGFUN_LOG").is_none() {
+        log::set_max_level(log::LevelFilter::Off);
+    }
     let golden = if cfg!(target_pointer_width = "64") { fogfun_sim::golden::check() } else { Ok(()) };
     let end = arguments.minutes.map(|minutes| Instant::now() + Duration::from_secs(60) * minutes);
     let mut sum = Sum::default();
