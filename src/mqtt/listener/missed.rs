@@ -120,7 +120,7 @@ impl MissedResults {
     /// Counts the last result as unheard at once, if it has had no subscriber.
     pub(super) fn count_last(&mut self, context: &mut ListenerContext<'_>) {
         if let Some(last) = self.results.back_mut() {
-            last.count_if_unheard(context);
+            last.count_reach(context);
         }
     }
 
@@ -206,7 +206,7 @@ impl MissedResults {
             if unwanted(self, &kept) {
                 self.bytes -= kept.record.memory_bytes();
                 self.topics.entry(kept.record.topic_hash).and_modify(|count| *count -= 1);
-                kept.count_if_unheard(context);
+                kept.count_reach(context);
             } else {
                 self.results.push_back(kept);
             }
@@ -221,7 +221,8 @@ impl Kept {
         filters.iter().any(|filter| matches(filter, topic))
     }
 
-    fn count_if_unheard(&mut self, context: &mut ListenerContext<'_>) {
+    /// Counts the result once, if it is unheard or lost.
+    fn count_reach(&mut self, context: &mut ListenerContext<'_>) {
         self.reach.count(self.record.parts().topic, context);
         self.reach = Reach::Heard;
     }
