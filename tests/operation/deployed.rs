@@ -274,6 +274,24 @@ fn a_site_gets_only_its_own_files_and_a_failure_stops_the_others() {
 }
 
 #[test]
+fn deploy_and_the_node_warn_of_a_hub_whose_results_reach_no_site() {
+    let hub = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/shops/hub");
+    on_board(&format!(
+        r#"cp {hub:?}/{{access,app.py,module.yaml}} .
+        "$FOGFUN" passwd --file users --random north
+        deploy 0 attic --dry-run
+        ! said 'collect no result' || exit 1
+        sed -i 's|"to/|"set/|' app.py
+        deploy 0 attic --dry-run
+        said 'collect no result'
+
+        "$FOGFUN" run >../log 2>&1 &
+        until grep -s ^ready ../log; do kill -0 $!; sleep 0.1; done
+        grep 'collect no result' ../log"#
+    ));
+}
+
+#[test]
 fn a_board_keeps_its_site_and_the_values_of_that() {
     on_board(
         r#"mkdir -p sites/{north,south,tariffs}

@@ -263,6 +263,9 @@ fn only_a_run_that_returns_after_another_shows_two_boards() {
         ("a - a", None),
         ("a b - a", Some("10.0.0.1")),
         ("a b c c a a", Some("10.0.0.3")),
+        // The hub remembers eight runs.
+        ("a b c d e f g h a", Some("10.0.0.7")),
+        ("a b c d e f g h i a", None),
     ] {
         let mut rig = hub("north");
         for run_id in run_ids.split(' ') {

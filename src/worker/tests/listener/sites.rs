@@ -325,6 +325,16 @@ fn results_are_named_as_lost_until_their_site_has_a_user_and_may_read_them() {
 }
 
 #[test]
+fn a_hub_names_the_latest_sixteen_topics_of_lost_results_once_each() {
+    let mut rig = hub("north");
+    for id in (1..=20).chain([20]) {
+        rig.publish(&format!("in/{id}"), "1", 0);
+    }
+    let latest: Vec<_> = (5..=20).rev().map(|id| format!("out/{id}")).collect();
+    assert_eq!(rig.lost_results(), latest.join(" "));
+}
+
+#[test]
 fn a_result_is_not_lost_if_a_panel_with_qos_0_gets_it_live_or_after_a_restart() {
     for (returns, lost) in [(true, ""), (false, "out/b")] {
         let mut rig = hub("north");

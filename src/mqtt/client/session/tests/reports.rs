@@ -119,10 +119,7 @@ fn only_a_hub_gets_a_run_id_and_each_connection_of_a_run_has_the_same() {
             bench.input(ConnectorInput::Connected { connection: bench.connection });
             let Packet::Connect(connect) = bench.said().remove(0) else { panic!("no CONNECT") };
             run_ids.push(connect.run_id);
-            bench.input(ConnectorInput::Disconnected { connection: bench.connection, cause: "reset".into() });
-            bench.now += MINUTE;
-            bench.session.handle_timeout(bench.now);
-            bench.drain();
+            bench.lose_connection();
         }
         assert_eq!(run_ids[0].is_some(), is_at_hub);
         assert_eq!(run_ids[0], run_ids[1]);
@@ -136,10 +133,7 @@ fn a_site_takes_a_flapping_link_to_its_hub_for_no_second_board() {
         bench.wants_reports = is_site;
         for _ in 0..20 {
             bench.connack(true);
-            bench.input(ConnectorInput::Disconnected { connection: bench.connection, cause: "reset".into() });
-            bench.now += MINUTE;
-            bench.session.handle_timeout(bench.now);
-            bench.drain();
+            bench.lose_connection();
         }
         assert_eq!(bench.events.contains(&"session-taken-over"), !is_site);
     }
