@@ -92,9 +92,9 @@ impl Checkpoints {
         let whole = self.whole(members).map_or(Position::default(), |whole| whole.checkpoint.position);
         let later = self.positions().into_iter().rev().take_while(|position| whole < *position);
         let different = later.map(|position| self.at(position, members)).find(|reports| {
-            let digests = || reports.values().map(|of| of.digest);
+            let digests: BTreeSet<u64> = reports.values().map(|of| of.digest).collect();
             let is_missing = |board: &BoardId| is_here(*board) && !reports.contains_key(board);
-            digests().min() != digests().max() && !members.voters.iter().any(is_missing)
+            digests.len() > 1 && !members.voters.iter().any(is_missing)
         });
         different.into_iter().flat_map(BTreeMap::into_keys).collect()
     }

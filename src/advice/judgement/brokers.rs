@@ -11,10 +11,10 @@ use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, e
 /// Returns one need per broker or other peer, however many sessions it has.
 pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
     let mut needs = BTreeMap::<String, Need>::new();
-    let absent = status.connectors().filter(|connector| !connector.is_connected());
+    let mut absent: Vec<_> = status.connectors().filter(|connector| !connector.is_connected()).collect();
     // The first session of a broker gives the text, so that must be one which knows a cause.
-    let (with_cause, others): (Vec<_>, Vec<_>) = absent.partition(|connector| connector.last_error.is_some());
-    for connector in with_cause.iter().chain(&others) {
+    absent.sort_by_key(|connector| connector.last_error.is_none());
+    for connector in absent {
         let since = connector.away_since_ms;
         if since.is_some_and(|since| clock.age_ms(since) < GRACE_MS) {
             continue;

@@ -64,10 +64,8 @@ impl StoredConnectors {
                 self.read_surviving(&Surviving(base), group)?;
             }
         }
-        let mut unnamed = BTreeMap::<String, Stored>::new();
-        for name in self.backlogs.iter().map(Address::id).filter(|name| !is_named(name)) {
-            unnamed.entry(name.to_owned()).or_default();
-        }
+        let with_backlog = self.backlogs.iter().map(Address::id).filter(|name| !is_named(name));
+        let mut unnamed: BTreeMap<_, _> = with_backlog.map(|name| (name.to_owned(), Stored::new())).collect();
         for entry in std::mem::take(&mut self.entries) {
             if let Some(name) = unnamed_of(&entry.0) {
                 unnamed.entry(name).or_default().extend(live(entry));

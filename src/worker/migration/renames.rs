@@ -39,8 +39,7 @@ pub(super) struct Renames {
 
 impl Renames {
     pub(super) fn declare(&mut self, mut declared: Vec<Rename>) {
-        let of_states: Vec<_> = declared.extract_if(.., |rename| rename.name.is_some()).collect();
-        declared.extend(of_states);
+        declared.sort_by_key(|rename| rename.name.is_some());
         for former in self.stored.iter_mut().filter(|former| !declared.contains(&former.rename)) {
             self.has_changed |= former.is_settled;
             former.is_settled = false;
