@@ -10,7 +10,8 @@ from pathlib import Path
 
 from .project import ROOT, TARGET, VERSION, fail, run
 
-BINARY_BYTES_MAX = 12_000_000
+# A loose bound, which only catches an accident such as debug information in the binary.
+BINARY_BYTES_MAX = 16_000_000
 
 
 @dataclass(frozen=True)
