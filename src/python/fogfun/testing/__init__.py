@@ -7,7 +7,8 @@ effects = harness.publish("door/front", "open")
 assert effects.published == [("report/front", 1)]
 """
 
-from ._harness import Effects, Harness
+from ._effects import Effects
+from ._harness import Harness
 from ._routing import Published
 
 __all__ = ["Effects", "Harness", "Published"]

@@ -1,4 +1,4 @@
-"""The `Harness`, which stands in for a node, and the `Effects` that its methods return."""
+"""The `Harness`, which stands in for a node."""
 
 import asyncio
 import base64
@@ -6,7 +6,6 @@ import json
 import os
 import re
 from contextlib import contextmanager
-from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Any, Dict, Iterator, List, Optional, Sequence, Tuple, Type, Union
 from urllib.parse import unquote
@@ -36,39 +35,13 @@ from .._values.zones import Zone, in_zone, local_time
 from . import _rules
 from ._asked import answer_question, take_question
 from ._clock import Address, Clock
+from ._effects import Effects, extend
 from ._module import Module, in_zone_of
 from ._routing import Incoming, Published, published, route
 from ._timetable import Due, Timetable, time_text
 
 # How often messages may cause further messages while no time passes.
 _HOPS_MAX = 10_000
-
-
-@dataclass
-class Effects:
-    """What a function has sent, in order."""
-
-    __module__ = "fogfun.testing"
-
-    messages: List[Tuple[str, str, Any]] = field(default_factory=list)
-    """Function, id and value of each message."""
-    delayed: List[Tuple[float, str, str, Any]] = field(default_factory=list)
-    """Delay in seconds, function, id and value of each delayed message."""
-    cancelled: List[str] = field(default_factory=list)
-    """The tokens of delayed messages that were cancelled."""
-    egress: List[Tuple[str, Any]] = field(default_factory=list)
-    """Egress and value of each record. For a record with its own topic, the value is (topic, payload)."""
-    published: List[Published] = field(default_factory=list, compare=False, repr=False)
-    """The same records as pairs of topic and value. Each also has `topic`, `value`, `time` and `parameters`."""
-    skipped: List[str] = field(default_factory=list, compare=False, repr=False)
-    """Why a method has skipped a record, or dropped a late answer."""
-    asked: List[Published] = field(default_factory=list, compare=False, repr=False)
-    """The questions to web services, as pairs of egress and value. `Harness.answer` answers them."""
-
-    @property
-    def reply(self) -> Any:
-        """What the client of `Harness.request` gets."""
-        return next((value for function, _, value in self.messages if function == CLIENT), None)
 
 
 class Harness:
@@ -151,7 +124,7 @@ class Harness:
         for function, id, captures, method, value in route(self._module, record, broker):
             headers = encode_headers([("method", method)] if method else [])
             headers += self._headers(topic, captures, time, retained, properties)
-            _extend(total, self._call(LazyMessage(function, id, value), None, headers))
+            extend(total, self._call(LazyMessage(function, id, value), None, headers))
         return self._with_consequences(total)
 
     def call(self, function: Union[str, Type[Function]], id: str, method: str, /, *args: Any, **kwargs: Any) -> Effects:
@@ -168,7 +141,7 @@ class Harness:
     def _with_consequences(self, total: Effects) -> Effects:
         """A node takes a backlog faster than it calls functions, so their messages wait behind its records."""
         if not self._is_catching_up:
-            _extend(total, self.deliver())
+            extend(total, self.deliver())
         return total
 
     def request(self, path: str, body: Any = None) -> Effects:
@@ -294,7 +267,7 @@ class Harness:
         for schedule in self._module.schedules(name) if self._module else [None]:
             due = in_zone_of(schedule, time) if schedule else time.astimezone(time.tzinfo)
             addresses = [to] if to else self._reached_by(schedule)
-            _extend(total, self._send_tick(name, time_text(due), missed, addresses))
+            extend(total, self._send_tick(name, time_text(due), missed, addresses))
         return self._with_consequences(total)
 
     def deliver(self) -> Effects:
@@ -307,7 +280,7 @@ class Harness:
             if not self._waiting:
                 return total
             for _ in range(len(self._waiting)):
-                _extend(total, self._pass_on(*self._waiting.pop(0)))
+                extend(total, self._pass_on(*self._waiting.pop(0)))
         raise RuntimeError(f"the functions send each other messages without end: {_HOPS_MAX} in a row")
 
     def advance(self, time: Union[timedelta, float, datetime], *, schedules: bool = False) -> Effects:
@@ -320,8 +293,8 @@ class Harness:
         end_ms = self._end_ms(time)
         total = self.deliver()
         if schedules:
-            _extend(total, self._run_schedules(end_ms))
-        _extend(total, self._run_timers(end_ms))
+            extend(total, self._run_schedules(end_ms))
+        extend(total, self._run_timers(end_ms))
         return total
 
     @contextmanager
@@ -343,7 +316,7 @@ class Harness:
             yield total
         finally:
             self._is_catching_up = False
-        _extend(total, self.advance(0))
+        extend(total, self.advance(0))
 
     def _end_ms(self, time: Union[timedelta, float, datetime]) -> int:
         if self._is_catching_up:
@@ -359,18 +332,18 @@ class Harness:
         total = Effects()
         if not self._has_started:
             self._has_started = True
-            _extend(total, self._fire(self._timetable.at_start(self.now)))
+            extend(total, self._fire(self._timetable.at_start(self.now)))
         for time_ms, ticks in self._timetable.between(self._unix_ms(), end_ms):
             # On a node a delay begins after its call, so a tick comes before a timer for the same time.
-            _extend(total, self._run_timers(time_ms - 1))
+            extend(total, self._run_timers(time_ms - 1))
             self._clock.now_ms = time_ms - self._start_ms
-            _extend(total, self._fire(ticks))
+            extend(total, self._fire(ticks))
         return total
 
     def _fire(self, ticks: List[Due]) -> Effects:
         total = Effects()
         for schedule, time in ticks:
-            _extend(total, self._send_tick(schedule["name"], time, 0, self._reached_by(schedule)))
+            extend(total, self._send_tick(schedule["name"], time, 0, self._reached_by(schedule)))
         return self._with_consequences(total)
 
     def _run_timers(self, end_ms: int) -> Effects:
@@ -378,8 +351,8 @@ class Harness:
         for timer in self._clock.advance(end_ms - self._unix_ms()):
             names_token = self._classes and timer.token and not timer.message.is_type(CALL)
             headers = encode_headers([("token", timer.token)] if names_token else [])
-            _extend(total, self._pass_on(timer.message, timer.sender, headers))
-            _extend(total, self.deliver())
+            extend(total, self._pass_on(timer.message, timer.sender, headers))
+            extend(total, self.deliver())
         return total
 
     def _send_tick(self, name: str, time: str, missed: int, addresses: List[Address]) -> Effects:
@@ -387,7 +360,7 @@ class Harness:
         headers = encode_headers([("schedule", name)])
         for address in addresses:
             message = message_to(*address, {"schedule": name, "time": time, "missed": missed})
-            _extend(total, self._call(message, None, headers))
+            extend(total, self._call(message, None, headers))
         return total
 
     def _unix_ms(self) -> int:
@@ -556,11 +529,6 @@ def _effects(result: Any) -> Effects:
         else:
             effects.delayed.append((sent.delay_in_ms / 1000, *_sent(sent)))
     return effects
-
-
-def _extend(total: Effects, effects: Effects) -> None:
-    for name, sent in vars(effects).items():
-        getattr(total, name).extend(sent)
 
 
 def _message_of(sent: Any) -> Message:
