@@ -35,7 +35,7 @@ from .._values.zones import Zone, in_zone, local_time
 from . import _rules
 from ._asked import answer_question, take_question
 from ._clock import Address, Clock
-from ._effects import Effects, extend
+from ._effects import Effects, TickEffects, extend
 from ._module import Module, in_zone_of
 from ._routing import Incoming, Published, published, route
 from ._timetable import Due, Timetable, time_text
@@ -69,6 +69,7 @@ class Harness:
         self._clock = Clock()
         self._states: Dict[Address, Dict[str, TypedValue]] = {}
         self._waiting: List[Tuple[Message, Address]] = []
+        self._unread_follow_ups: List[Effects] = []
         self._serve(functions)
 
     def reload(self, functions: StatefulFunctions) -> None:
@@ -141,7 +142,8 @@ class Harness:
     def _with_consequences(self, total: Effects) -> Effects:
         """A node takes a backlog faster than it calls functions, so their messages wait behind its records."""
         if not self._is_catching_up:
-            extend(total, self.deliver())
+            self._unread_follow_ups = []
+            extend(total, self._deliver_waiting())
         return total
 
     def request(self, path: str, body: Any = None) -> Effects:
@@ -259,22 +261,35 @@ class Harness:
 
         `time` is when the tick was due, by default the time of the harness's clock. `to` is a type and an id
         that get the tick instead; without a module it is required. The messages that follow are delivered.
+        Unless the test reads their effects from the result, the next `deliver` or `advance` returns them too.
         """
         if not self._module and not to:
             raise ValueError("without module.yaml the harness knows no schedule: pass `to=(type, id)`")
         time = time or self.now.astimezone(timezone.utc)
-        total = Effects()
+        total = TickEffects()
         for schedule in self._module.schedules(name) if self._module else [None]:
             due = in_zone_of(schedule, time) if schedule else time.astimezone(time.tzinfo)
             addresses = [to] if to else self._reached_by(schedule)
             extend(total, self._send_tick(name, time_text(due), missed, addresses))
-        return self._with_consequences(total)
+        if not self._is_catching_up:
+            follow_ups = self._deliver_waiting()
+            self._unread_follow_ups.append(follow_ups)
+            total.add_follow_ups(follow_ups, on_read=self._unread_follow_ups.clear)
+        return total
 
     def deliver(self) -> Effects:
         """Delivers the messages that functions have sent each other, and those that follow from them.
 
-        Returns what the functions have sent meanwhile.
+        Returns what the functions have sent meanwhile, after the unread effects of what `tick` delivered.
         """
+        total = Effects()
+        for follow_ups in self._unread_follow_ups:
+            extend(total, follow_ups)
+        self._unread_follow_ups = []
+        extend(total, self._deliver_waiting())
+        return total
+
+    def _deliver_waiting(self) -> Effects:
         total = Effects()
         for _ in range(_HOPS_MAX):
             if not self._waiting:
