@@ -235,14 +235,19 @@ def _with_tuples(plain: Any) -> Any:
 
 def _own_plain_forms(codec: Codec) -> set[type | None]:
     """Returns the types whose values the codec loads and dumps as they are."""
-    return {str, float, int, bool, type(None)} if codec.shape == ANY else {codec.exact}
+    return {str, float, int, bool, type(None)} if _is_untyped(codec) else {codec.exact}
+
+
+def _is_untyped(codec: Codec) -> bool:
+    """An alias has the shape `ANY` too where it contains itself, but its values need their conversion."""
+    return codec.shape == ANY and codec.load is unchanged
 
 
 def collection(kind: type, item: Codec) -> Codec:
     description = f"a {kind.__name__}"
     plain_items = _own_plain_forms(item)
     is_set = kind in (set, frozenset)
-    load_item = _with_tuples if is_set and item.shape == ANY else item.load
+    load_item = _with_tuples if is_set and _is_untyped(item) else item.load
 
     def each(function: Convert, items: Any) -> list[Any]:
         if not isinstance(items, (list, tuple, set, frozenset)):

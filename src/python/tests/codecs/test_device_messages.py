@@ -163,6 +163,24 @@ class Annotations(unittest.TestCase):
             with self.subTest(definitions):
                 self.assertEqual(self.result(parameter, payload, definitions), expected)
 
+    @unittest.skipIf(sys.version_info < (3, 12), "`type` needs Python 3.12")
+    def test_an_alias_that_contains_itself_converts_each_level(self) -> None:
+        for container, payload, expected in [
+            ("dict[str, Tree]", {"a": {"b": 2}}, "{'a': {'b': 2.0}}"),
+            ("frozenset[Tree]", [[2]], "frozenset({frozenset({2.0})})"),
+        ]:
+            with self.subTest(container):
+                definition = f"type Tree = float | {container}"
+                self.assertEqual(self.result("value: Tree", payload, definition), expected)
+
+    @unittest.skipIf(sys.version_info < (3, 12), "`type` needs Python 3.12")
+    def test_an_alias_that_contains_itself_checks_each_level_of_a_field(self) -> None:
+        members = "tree: Tree = 0.0\n    def grow(self): self.tree = [['leaf']]"
+        definition = "type Tree = float | list[Tree]"
+        harness = harness_with("value: int", ("#DEFINITIONS", definition), ("#MEMBERS", members))
+        with self.assertRaisesRegex(TypeError, "tree.* must be a number or a list"):
+            harness.call("home/device", "x", "grow")
+
     @unittest.skipIf(sys.version_info < (3, 14), "annotations are deferred since Python 3.14")
     def test_deferred_annotations(self) -> None:
         members = """led: ClassVar[LED | None] = None
