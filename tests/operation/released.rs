@@ -9,6 +9,8 @@ mod classes;
 mod connectors;
 mod python;
 mod questions;
+mod sites;
+mod web_service;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
@@ -45,10 +47,18 @@ fn node(commit: &str, binary: &Path) -> (Node, u64) {
 
 /// Unpacks `tests/released/NAME.tar.gz` into the node's directory.
 fn unpack(name: &str, node: &Node) {
-    let archive = released(&format!("{name}.tar.gz"));
-    let directory = node.data().parent().unwrap().to_owned();
-    let unpacked = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(directory).status().unwrap();
-    assert!(unpacked.success());
+    assert!(tar(name, node).status().unwrap().success());
+}
+
+/// Unpacks the contents of one folder of `tests/released/NAME.tar.gz` into the node's directory.
+fn unpack_folder(name: &str, folder: &str, node: &Node) {
+    assert!(tar(name, node).args(["--strip-components=1", folder]).status().unwrap().success());
+}
+
+fn tar(name: &str, node: &Node) -> Command {
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(released(&format!("{name}.tar.gz"))).arg("-C").arg(node.data().parent().unwrap());
+    tar
 }
 
 /// Finds a state in the answer of `state list`.
@@ -193,11 +203,10 @@ fn a_node_goes_on_from_a_released_directory() {
 #[test]
 fn names_of_released_versions_keep_working() {
     let binary = env!("CARGO_BIN_EXE_fogfun");
-    let commits = ["251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9"];
+    let commits = ["251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc"];
     let names = commits.map(|commit| released(commit).join("names.txt"));
     let names = names.map(|path| std::fs::read_to_string(path).unwrap()).concat();
-    let lines = names.lines().map(|line| line.split_once(' ').unwrap());
-    let mut missing: BTreeSet<(&str, &str)> = lines.collect();
+    let mut missing = parse_names(&names);
 
     let mut helps = BTreeMap::new();
     missing.retain(|(kind, name)| {
@@ -228,22 +237,13 @@ fn names_of_released_versions_keep_working() {
     let mut node = Node::new(Path::new(binary), &module, &arguments);
     node.start_with(&[("PORT", &port.to_string()), ("LISTENER", &free_port().to_string())]);
     node.wait_ready();
-    let ask = |port: u16, request: &str| {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.write_all(format!("{request}\r\nhost: x\r\nconnection: close\r\n").as_bytes()).unwrap();
-        stream
-    };
-    let mut posted = ask(port, "POST /example/function/k HTTP/1.1");
+    let mut posted = begin_request(port, "POST /example/function/k HTTP/1.1");
     posted.write_all(b"content-type: text/plain\r\ncontent-length: 1\r\n\r\nx").unwrap();
     let begin = Instant::now();
     while !missing.is_empty() {
         assert!(begin.elapsed() < PATIENCE, "{missing:#?}\n{}", node.log_tail());
         take_fields(&mut missing, "status", "", &node.status().0);
-        let mut page = String::new();
-        let mut stream = ask(metrics, "GET /metrics HTTP/1.1");
-        stream.write_all(b"\r\n").unwrap();
-        stream.read_to_string(&mut page).unwrap();
-        missing.retain(|(kind, name)| *kind != "metric" || !page.contains(&format!("\n# TYPE {name} ")));
+        take_metrics(&mut missing, metrics);
         std::thread::sleep(Duration::from_millis(100));
     }
     let mut answer = String::new();
@@ -251,8 +251,29 @@ fn names_of_released_versions_keep_working() {
     assert!(answer.starts_with("HTTP/1.1 202"), "{answer}");
 }
 
+/// Returns the kind and the name of each line of a list such as `names.txt`.
+fn parse_names(list: &str) -> BTreeSet<(&str, &str)> {
+    list.lines().map(|line| line.split_once(' ').unwrap()).collect()
+}
+
+/// Sends the first lines of an HTTP request. The caller ends the head.
+fn begin_request(port: u16, request: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.write_all(format!("{request}\r\nhost: x\r\nconnection: close\r\n").as_bytes()).unwrap();
+    stream
+}
+
 fn run(binary: &str, arguments: &str) -> std::process::Output {
     Command::new(binary).args(arguments.split(' ')).output().unwrap()
+}
+
+/// Removes the metrics that a node serves at this port from `missing`.
+fn take_metrics(missing: &mut BTreeSet<(&str, &str)>, port: u16) {
+    let mut page = String::new();
+    let mut stream = begin_request(port, "GET /metrics HTTP/1.1");
+    stream.write_all(b"\r\n").unwrap();
+    stream.read_to_string(&mut page).unwrap();
+    missing.retain(|(kind, name)| *kind != "metric" || !page.contains(&format!("\n# TYPE {name} ")));
 }
 
 /// Removes the fields of `value` from `missing`.
@@ -291,8 +312,10 @@ fn keys_of_released_versions_keep_working() {
 }
 
 #[test]
-fn keys_for_questions_sites_and_web_socket_keep_working() {
-    let arguments = format!("check {}", released("b7648e9/module.yaml").display());
-    let checked = run(env!("CARGO_BIN_EXE_fogfun"), &arguments);
-    assert!(checked.status.success(), "{checked:?}");
+fn keys_of_later_releases_keep_working() {
+    for module in ["b7648e9/module.yaml", "8ab88cc/keys.yaml"] {
+        let arguments = format!("check {}", released(module).display());
+        let checked = run(env!("CARGO_BIN_EXE_fogfun"), &arguments);
+        assert!(checked.status.success(), "{module}: {checked:?}");
+    }
 }

@@ -83,3 +83,8 @@ mod commit_ef6d19e {
 mod commit_b7648e9 {
     mod names;
 }
+
+#[path = "8ab88cc"]
+mod commit_8ab88cc {
+    mod names;
+}

@@ -18,7 +18,7 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const ARCHIVES: [&str; 2] = ["ef6d19e-classes", "b7648e9-classes"];
+const ARCHIVES: [&str; 3] = ["ef6d19e-classes", "b7648e9-classes", "8ab88cc-classes"];
 
 fn meter(archive: &str) -> Node {
     let node = Node::new(Path::new(FOGFUN), "", &["--page", "off"]);
@@ -29,9 +29,13 @@ fn meter(archive: &str) -> Node {
 #[test]
 fn fields_and_timers_of_a_class_are_whole() {
     let Some(path) = path_with_sdk() else { return };
-    for archive in ARCHIVES {
-        assert_meter_is_whole(archive, &path);
-    }
+    let path = path.as_str();
+    // Each node is idle for about 20 s before its overdue timer fires, so the nodes run side by side.
+    std::thread::scope(|scope| {
+        for archive in ARCHIVES {
+            scope.spawn(move || assert_meter_is_whole(archive, path));
+        }
+    });
 }
 
 fn assert_meter_is_whole(archive: &str, path: &str) {

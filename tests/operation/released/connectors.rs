@@ -27,6 +27,7 @@ fn states_timer_dead_letter_and_snapshot_are_whole() {
     assert_fridges_are_whole("0b7a19d-fridges");
     assert_fridges_are_whole("ef6d19e-fridges");
     assert_fridges_are_whole("b7648e9-fridges");
+    assert_fridges_are_whole("8ab88cc-fridges");
 }
 
 fn assert_fridges_are_whole(archive: &str) {
@@ -57,6 +58,7 @@ fn a_persistent_session_and_retained_values_are_whole() {
     assert_listener_is_whole("0b7a19d-listener");
     assert_listener_is_whole("ef6d19e-listener");
     assert_listener_is_whole("b7648e9-listener");
+    assert_listener_is_whole("8ab88cc-listener");
 }
 
 fn assert_listener_is_whole(archive: &str) {

@@ -23,7 +23,7 @@ use crate::support::wire::{Qos, Version};
 
 const NEW: &str = "35cf874/python/new";
 pub(super) const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
-const TESTED_FOLDERS: [&str; 11] = [
+const TESTED_FOLDERS: [&str; 12] = [
     NEW,
     "35cf874/python",
     "638647f/python",
@@ -35,6 +35,7 @@ const TESTED_FOLDERS: [&str; 11] = [
     "b7648e9/python/billing",
     "b7648e9/python/questions",
     "b7648e9/python/shop",
+    "8ab88cc/python",
 ];
 
 /// Returns a `PATH` whose `python3` has StateFun's SDK.
@@ -90,11 +91,16 @@ fn a_released_application_runs() {
 #[test]
 fn a_released_site_reaches_its_hub() {
     let Some(path) = path_with_sdk() else { return };
+    assert_site_reaches_hub("b7648e9", &path);
+    assert_site_reaches_hub("8ab88cc", &path);
+}
+
+fn assert_site_reaches_hub(commit: &str, path: &str) {
     let [hub_port, shop_port] = [free_port(), free_port()];
-    let mut hub = node_of("b7648e9/python/hub", &["app.py", "access"]);
+    let mut hub = node_of(commit, "hub", &["app.py", "access"]);
     let module = std::fs::read_to_string(hub.module_path()).unwrap();
     hub.set_module(&module.replace("address: 0.0.0.0", &format!("port: {hub_port}")));
-    let mut shop = node_of("b7648e9/python/shop", &["app.py"]);
+    let mut shop = node_of(commit, "shop", &["app.py"]);
     let users = hub.module_path().with_file_name("users");
     for user in ["south", "north"] {
         let arguments = ["passwd", "--file", users.to_str().unwrap(), "--random", user];
@@ -102,10 +108,10 @@ fn a_released_site_reaches_its_hub() {
         assert!(made.status.success(), "{made:?}");
         shop.write_file(&format!("{user}.password"), &String::from_utf8(made.stdout).unwrap());
     }
-    hub.start_with(&[("PATH", &path), ("PYTHONPATH", MODULE)]);
+    hub.start_with(&[("PATH", path), ("PYTHONPATH", MODULE)]);
     hub.wait_ready();
     shop.start_with(&[
-        ("PATH", &path),
+        ("PATH", path),
         ("PYTHONPATH", MODULE),
         ("SHOP", "north"),
         ("PORT", &shop_port.to_string()),
@@ -128,12 +134,16 @@ fn a_released_site_reaches_its_hub() {
     hub.stop();
 }
 
-/// Returns a stopped node with the module.yaml of a released folder, and copies of these files.
-fn node_of(folder: &str, files: &[&str]) -> Node {
-    let read = |name: &str| std::fs::read_to_string(released(folder).join(name)).unwrap();
-    let node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &read("module.yaml"), &["--page", "off"]);
+/// Returns a stopped node with a commit's module.yaml of the hub or the shop, and copies of these files. The
+/// files are the same in each commit since b7648e9.
+fn node_of(commit: &str, folder: &str, files: &[&str]) -> Node {
+    let read = |commit: &str, name: &str| {
+        std::fs::read_to_string(released(commit).join("python").join(folder).join(name)).unwrap()
+    };
+    let module = read(commit, "module.yaml");
+    let node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &["--page", "off"]);
     for name in files {
-        node.write_file(name, &read(name));
+        node.write_file(name, &read("b7648e9", name));
     }
     node
 }
@@ -146,6 +156,7 @@ fn waiting_requests_and_an_open_window_are_whole() {
     assert_home_is_whole("0b7a19d-home", &python);
     assert_home_is_whole("ef6d19e-home", &python);
     assert_home_is_whole("b7648e9-home", &python);
+    assert_home_is_whole("8ab88cc-home", &python);
 }
 
 fn assert_home_is_whole(archive: &str, python: &Path) {

@@ -1,40 +1,45 @@
-//! The data of a site with open questions, which b7648e9 wrote before it was ended by SIGKILL.
+//! The data of a site with open questions, which each commit wrote before it was ended by SIGKILL.
 //!
 //! The order `ada` waits in an `ask_all` with one answer of two. The other stock, `rum`, waits for a web
 //! service. The values 1 to 5 wait for the declared session `north`, and again for the broker `hub`.
 //!
 //! Both questions have a timeout of 50 years, so they are open on any date before December 2076.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpListener;
 use std::path::Path;
-use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use super::python::{MODULE, path_with_sdk};
 use super::unpack;
-use crate::support::http::response;
+use super::web_service::serve_echo;
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
 use crate::support::node::{Node, PATIENCE};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 
-/// The `Idempotency-Key` with which b7648e9 sends the waiting question. With another key, a service would
-/// charge twice.
-const KEY: &str = "5fa0509f13588df9-19-1-77b1e607";
+const SAMPLES: [Sample; 2] = [
+    Sample { archive: "b7648e9-questions", key: "5fa0509f13588df9-19-1-77b1e607" },
+    Sample { archive: "8ab88cc-questions", key: "cc930364516508b3-19-1-77b1e607" },
+];
 
-/// A node on the sample, and the port of its listener.
+struct Sample {
+    archive: &'static str,
+    /// The `Idempotency-Key` with which the sample's commit sends the waiting question. With another key, a
+    /// service would charge twice.
+    key: &'static str,
+}
+
+/// A node on a sample, and the port of its listener.
 struct Site {
     node: Node,
     port: u16,
 }
 
 impl Site {
-    fn start(web: u16, hub: u16) -> Option<Self> {
+    fn start(archive: &str, web: u16, hub: u16) -> Option<Self> {
         let path = path_with_sdk()?;
         let port = free_port();
         let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), "", &["--page", "off"]);
-        unpack("b7648e9-questions", &node);
+        unpack(archive, &node);
         node.start_with(&[
             ("PATH", &path),
             ("PYTHONPATH", MODULE),
@@ -61,68 +66,49 @@ fn received(subscriber: &Subscriber, count: usize) -> Vec<String> {
 
 #[test]
 fn open_questions_get_their_answers() {
-    let (web, keys) = serve_bank(200);
-    let Some(mut site) = Site::start(web, free_port()) else { return };
-    let expected = ["report/ada both: in stock, 3 with /charges/rum 3"];
-    assert_eq!(site.reports(), expected, "{}", site.node.log_tail());
-    assert_eq!(Vec::from_iter(keys.try_iter()), [KEY]);
-    assert!(site.node.ask(&["timers"])["timers"][0].is_null(), "both timeouts are cancelled");
-    assert!(site.node.dead_letters().is_empty(), "{}", site.node.log_tail());
-    assert!(site.node.status().0["node"]["degraded"].is_null(), "{}", site.node.log_tail());
-    site.node.stop();
+    for Sample { archive, key } in SAMPLES {
+        let (web, requests) = serve_echo(200);
+        let Some(mut site) = Site::start(archive, web, free_port()) else { return };
+        let expected = ["report/ada both: in stock, 3 with /charges/rum 3"];
+        assert_eq!(site.reports(), expected, "{}", site.node.log_tail());
+        assert_eq!(Vec::from_iter(requests.try_iter().map(|request| request.idempotency_key)), [key]);
+        assert!(site.node.ask(&["timers"])["timers"][0].is_null(), "both timeouts are cancelled");
+        assert!(site.node.dead_letters().is_empty(), "{}", site.node.log_tail());
+        assert!(site.node.status().0["node"]["degraded"].is_null(), "{}", site.node.log_tail());
+        site.node.stop();
+    }
 }
 
 #[test]
 fn an_open_question_that_is_refused_reaches_its_continuation_and_the_status() {
-    let (web, _keys) = serve_bank(402);
-    let Some(mut site) = Site::start(web, free_port()) else { return };
-    let reports = site.reports();
-    assert!(reports.len() == 1 && reports[0].contains("402"), "{reports:?}\n{}", site.node.log_tail());
-    let (status, _) = site.node.status();
-    let failed = &status["workers"][0]["failed_questions"][0];
-    assert_eq!(
-        (failed["asked"].as_str(), failed["count"].as_u64()),
-        (Some("shop/bank"), Some(1)),
-        "{status}"
-    );
-    assert!(failed["reason"].is_string() && failed["last_ms"].is_u64(), "{failed}");
-    site.node.stop();
+    for Sample { archive, .. } in SAMPLES {
+        let (web, _requests) = serve_echo(402);
+        let Some(mut site) = Site::start(archive, web, free_port()) else { return };
+        let reports = site.reports();
+        assert!(reports.len() == 1 && reports[0].contains("402"), "{reports:?}\n{}", site.node.log_tail());
+        let (status, _) = site.node.status();
+        let failed = &status["workers"][0]["failed_questions"][0];
+        assert_eq!(
+            (failed["asked"].as_str(), failed["count"].as_u64()),
+            (Some("shop/bank"), Some(1)),
+            "{status}"
+        );
+        assert!(failed["reason"].is_string() && failed["last_ms"].is_u64(), "{failed}");
+        site.node.stop();
+    }
 }
 
 #[test]
 fn the_queues_of_a_site_are_whole() {
-    let Some(hub) = Mosquitto::start(Tuning::Tuned) else { return };
-    let at_hub = Subscriber::start(hub.port, Version::Mqtt5, "s", "from/#", Qos::ExactlyOnce);
-    let Some(mut site) = Site::start(free_port(), hub.port) else { return };
-    let north = Subscriber::start(site.port, Version::Mqtt5, "north", "unused", Qos::ExactlyOnce);
-    for (subscriber, topic) in [(at_hub, "from/south/ada"), (north, "to/north/ada")] {
-        let expected = Vec::from_iter((1..=5).map(|number| format!("{topic} {number}")));
-        assert_eq!(received(&subscriber, 5), expected, "{}", site.node.log_tail());
-    }
-    site.node.stop();
-}
-
-/// Answers each request with this status, and with its path and body. Returns the port, and each request's
-/// `Idempotency-Key`.
-fn serve_bank(status: u16) -> (u16, Receiver<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let (sender, keys) = channel();
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let mut reader = BufReader::new(&stream);
-            let lines = reader.by_ref().lines().map_while(Result::ok);
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) else { continue };
-            let header = |wanted: &str| {
-                let mut headers = head.iter().filter_map(|line| line.split_once(": "));
-                headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).unwrap().1
-            };
-            let mut body = String::new();
-            reader.take(header("content-length").parse().unwrap()).read_to_string(&mut body).unwrap();
-            _ = sender.send(header("idempotency-key").to_owned());
-            _ = (&stream).write_all(&response(status, "text/plain", format!("{path} {body}").as_bytes()));
+    for Sample { archive, .. } in SAMPLES {
+        let Some(hub) = Mosquitto::start(Tuning::Tuned) else { return };
+        let at_hub = Subscriber::start(hub.port, Version::Mqtt5, "s", "from/#", Qos::ExactlyOnce);
+        let Some(mut site) = Site::start(archive, free_port(), hub.port) else { return };
+        let north = Subscriber::start(site.port, Version::Mqtt5, "north", "unused", Qos::ExactlyOnce);
+        for (subscriber, topic) in [(at_hub, "from/south/ada"), (north, "to/north/ada")] {
+            let expected = Vec::from_iter((1..=5).map(|number| format!("{topic} {number}")));
+            assert_eq!(received(&subscriber, 5), expected, "{}", site.node.log_tail());
         }
-    });
-    (port, keys)
+        site.node.stop();
+    }
 }
