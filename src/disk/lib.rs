@@ -13,3 +13,7 @@ pub mod survey;
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+#[path = "../../tests/support/effort.rs"]
+mod effort;

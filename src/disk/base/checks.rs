@@ -279,20 +279,21 @@ impl Shared {
     }
 
     /// Begins a transaction, which keeps LMDB from reusing its pages, and finds its roots.
-    fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), String> {
+    ///
+    /// LMDB first takes the id of the last commit, and then copies that commit's roots from a page which the
+    /// second next commit overwrites. So only if no commit has followed do both sets of roots fit the id.
+    pub(super) fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), String> {
         loop {
             let transaction = self.env.read_txn().map_err(|error| error.to_string())?;
             let id = transaction.id();
             let known = locked(&self.checks.roots).filter(|roots| roots.transaction == id);
-            match known.map_or_else(|| self.pages.roots(id), Ok) {
-                Ok(roots) => {
-                    *locked(&self.checks.roots) = Some(roots);
-                    return Ok((transaction, roots));
-                }
-                // Later commits may have replaced the roots.
-                Err(_) if self.env.read_txn().is_ok_and(|later| later.id() != id) => {}
-                Err(why) => return Err(why),
+            let roots = known.map_or_else(|| self.pages.roots(id), Ok);
+            if self.env.read_txn().is_ok_and(|later| later.id() != id) {
+                continue;
             }
+            let roots = roots?;
+            *locked(&self.checks.roots) = Some(roots);
+            return Ok((transaction, roots));
         }
     }
 }

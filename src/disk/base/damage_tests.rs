@@ -1,11 +1,13 @@
 //! A real base on storage that returns wrong pages: every read is right or refused, and folds go on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::Key;
 
 use super::*;
+use crate::effort::quick_or_thorough;
 
 const MAP_BYTES: usize = 64 << 20;
 const IDS: u32 = 1_200;
@@ -176,7 +178,7 @@ fn a_sound_base_is_never_called_damaged() {
     let directory = directory();
     let mut model = Entries::new();
     let mut random = fastrand::Rng::with_seed(2);
-    for round in 0..20 {
+    for round in 0..quick_or_thorough(4, 20) {
         let (mut base, reader) = LmdbBase::open(directory.path(), MAP_BYTES).unwrap();
         let _patrol = reader.patrol(|| ()).unwrap();
         // An old transaction makes the free list long.
@@ -188,6 +190,41 @@ fn a_sound_base_is_never_called_damaged() {
         assert_eq!(base.audit(usize::MAX).unwrap(), Vec::<String>::new());
         assert_eq!(refused_groups(&reader, &model, "sound"), BTreeSet::new());
     }
+}
+
+/// A check compares the pages below the roots with the sums that LMDB reads, so both must be of one commit.
+/// Each time the writer wakes up, it may suspend a reader that is just beginning its transaction. That
+/// happens about once in 10,000 rounds.
+#[test]
+fn a_transaction_has_the_entries_of_its_roots_although_commits_overtake_it() {
+    let directory = directory();
+    let (mut base, reader) = LmdbBase::open(directory.path(), 16 * MAP_BYTES).unwrap();
+    let key = key(0);
+    let mut store_next_commit = || {
+        let commit = reader.shared.env.info().last_txn_id + 1;
+        base.apply(&mut [(&key[..], Some(&commit.to_le_bytes()[..]))].into_iter(), None)
+    };
+    store_next_commit().unwrap();
+    let is_writing = AtomicBool::new(true);
+    let read = || {
+        while is_writing.load(Ordering::Relaxed) {
+            let (transaction, roots) = reader.shared.rooted().unwrap();
+            let sealed = reader.shared.stored(&transaction, &key).unwrap().unwrap();
+            assert_eq!(unseal(&key, sealed).unwrap(), roots.transaction.to_le_bytes());
+        }
+    };
+    std::thread::scope(|threads| {
+        for _ in 0..4 {
+            threads.spawn(read);
+        }
+        let written = (0..quick_or_thorough(1_000, 50_000)).try_for_each(|_| {
+            std::thread::sleep(std::time::Duration::from_micros(200));
+            store_next_commit()?;
+            store_next_commit()
+        });
+        is_writing.store(false, Ordering::Relaxed);
+        written.unwrap();
+    });
 }
 
 #[test]

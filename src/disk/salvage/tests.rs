@@ -9,6 +9,7 @@ use fogfun_store::{Compression, LogEntry, Store, StoreCommand, StoreEvent, Store
 
 use super::*;
 use crate::base::LmdbBase;
+use crate::effort::quick_or_thorough;
 
 type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -246,7 +247,7 @@ fn older_and_misplaced_pages_are_never_taken_for_committed() {
 fn a_truncated_file_keeps_what_it_has() {
     let history = History::of(1, true);
     let file = history.file();
-    for page in pages_of(&file) {
+    for page in pages_of(&file).step_by(quick_or_thorough(4, 1)) {
         let rest = &file[..page.start];
         let repaired = history.repair(rest).unwrap();
         let has = |key: &&Vec<u8>| rest.windows(key.len()).any(|bytes| bytes == &key[..]);
