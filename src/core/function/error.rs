@@ -5,6 +5,7 @@ use std::error::Error;
 use std::fmt;
 
 use crate::state::base::BaseError;
+use crate::value::InvalidRequest;
 use crate::value::NameError;
 use crate::value::ValueError;
 
@@ -161,6 +162,7 @@ macro_rules! from_errors {
 from_errors! {
     Box<dyn Error + Send + Sync>,
     BaseError,
+    InvalidRequest,
     NameError,
     ValueError,
     jiff::Error,
@@ -208,6 +210,14 @@ mod tests {
         assert_eq!(error.to_string(), "the reading: too hot");
         assert!(error.is_terminal());
         assert!(!None::<()>.context("no reading").unwrap_err().is_terminal());
+    }
+
+    #[test]
+    fn the_question_mark_takes_the_error_of_a_request() {
+        fn request(json: &[u8]) -> Result<crate::value::HttpRequest, FunctionError> {
+            Ok(crate::value::HttpRequest::parse(json)?)
+        }
+        assert!(request(b"{").unwrap_err().source().unwrap().is::<InvalidRequest>());
     }
 
     #[test]
