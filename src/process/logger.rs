@@ -8,10 +8,18 @@ use log::{Level, LevelFilter, Log, Metadata, Record};
 /// Installs the logger; `FOGFUN_LOG` is `off`, `error`, `warn`, `info` (the default), `debug` or `trace`.
 pub fn install() {
     let level = std::env::var("FOGFUN_LOG").ok().and_then(|text| text.parse().ok());
-    let logger = Logger { journal: std::env::var_os("JOURNAL_STREAM").is_some() };
+    let stream = std::env::var("JOURNAL_STREAM");
+    let logger = Logger { journal: stream.is_ok_and(|stream| is_stderr(&stream)) };
     if log::set_boxed_logger(Box::new(logger)).is_ok() {
         log::set_max_level(level.unwrap_or(LevelFilter::Info));
     }
+}
+
+/// Whether stderr has this `DEVICE:INODE`. Children of a service inherit `JOURNAL_STREAM` even if they write
+/// elsewhere, as the terminals of some desktops do.
+fn is_stderr(stream: &str) -> bool {
+    let stderr = rustix::fs::fstat(std::io::stderr());
+    stderr.is_ok_and(|stderr| stream == format!("{}:{}", stderr.st_dev, stderr.st_ino))
 }
 
 struct Logger {

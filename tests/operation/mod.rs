@@ -9,6 +9,7 @@ mod deploy;
 mod deployed;
 mod first_line;
 mod install;
+mod log_lines;
 mod page;
 mod refusals;
 mod released;
