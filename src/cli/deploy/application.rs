@@ -16,7 +16,7 @@ use super::membership::Membership;
 use super::mounts::PAGE_USERS;
 use super::outline::{self, CREDENTIALS, Outline};
 use super::placement;
-use super::sdk::Sdk;
+use super::sdk::{PROTOBUF, Sdk};
 use super::settings::{Mode, Settings, name_from};
 use super::users::{UserList, UserLists};
 use super::values::{REMOVED_BROKER, Values};
@@ -26,7 +26,6 @@ use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::wiring::{Review, keep_declarations};
 use crate::loading::module_file::ModuleFile;
 
-pub(super) const PROTOBUF: &str = "python3-protobuf";
 /// The node's login at the Mosquitto of the stack.
 const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
 
@@ -40,7 +39,7 @@ pub(super) struct Application {
     pub(super) package: Option<String>,
     /// The Debian packages that it needs as a service.
     pub(super) needs: Vec<&'static str>,
-    /// What a service needs for Python, if a board lacks it and this computer has it.
+    /// What a service needs for Python, if this computer has it.
     pub(super) sdk: Option<Sdk>,
     /// The user's variables, from the folder or from an earlier run.
     pub(super) variables: Variables,
@@ -141,9 +140,8 @@ impl Application {
         }
         application.note_removed_broker(kept);
         application.share_variables(&text, settings.mode, boards);
-        let needs_sdk = settings.mode == Mode::Service && application.needs.contains(&PROTOBUF);
-        if needs_sdk && boards.iter().any(|board| !board.has(PROTOBUF)) {
-            application.sdk = Sdk::find();
+        if settings.mode == Mode::Service && application.needs.contains(&PROTOBUF) {
+            application.sdk = Sdk::find(boards);
         }
         Ok(application)
     }

@@ -6,7 +6,7 @@
 //! variables     deploy.env, in the syntax of systemd or Docker
 //! deployed      the facts `name` and `version`, and those of membership.rs
 //! returning     marks the version of `--back`
-//! sdk/          for services that lack protobuf
+//! sdk/          for services that lack StateFun's SDK or protobuf
 //! cluster-key   for services; a Swarm keeps its own
 //! settings      for a Swarm: variables for the scripts
 //! stack.yaml    for a Swarm, beside the secrets and configs that it names

@@ -2,11 +2,12 @@
 
 use fogfun_core::admin::wording::quoted;
 
-use super::application::{Application, PROTOBUF};
+use super::application::Application;
 use super::env_file::{VARIABLES_FILE, Variables};
 use super::facts::{Facts, Role, manager};
 use super::outline::Outline;
 use super::release::{ARCHITECTURES, Files};
+use super::sdk::PROTOBUF;
 use super::settings::{Mode, SNAPSHOTS, Settings};
 use super::site::{SETTINGS_FILE, Site};
 use super::ssh::pasteable;

@@ -1,6 +1,7 @@
-//! Lends this computer's protobuf and StateFun SDK to boards that lack them, so that these need no network.
+//! Lends this computer's StateFun SDK and protobuf to the boards, so that these need no network.
 //!
-//! Both work without their compiled parts, on any architecture.
+//! Both work without their compiled parts, on any architecture. A board copies the SDK only if it has none.
+//! Protobuf is left out if every board has its own, because that one may be compiled and is then faster.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,27 +9,35 @@ use std::{fs, io};
 
 use fogfun_host::programs::interpreter::virtual_environment;
 
+use super::facts::Facts;
 use super::tree::files_in;
 
-const PACKAGES: [&str; 2] = ["google/protobuf", "statefun"];
-const PRINT_PATHS: &str =
-    "import google.protobuf as a, statefun as b; print(a.__path__[0]); print(b.__path__[0])";
+/// The Debian package of protobuf. Debian has no package of the SDK.
+pub(super) const PROTOBUF: &str = "python3-protobuf";
 
-/// The directory of each of the [`PACKAGES`].
-pub(super) struct Sdk([PathBuf; 2]);
+const PRINT_PATHS: &str =
+    "import statefun, google.protobuf as protobuf; print(statefun.__path__[0]); print(protobuf.__path__[0])";
+
+/// Each package that is lent: its path below `site-packages`, and its directory on this computer.
+pub(super) struct Sdk(Vec<(&'static str, PathBuf)>);
 
 impl Sdk {
-    pub(super) fn find() -> Option<Self> {
+    pub(super) fn find(boards: &[Facts]) -> Option<Self> {
         let python = virtual_environment().unwrap_or_default().join("python3");
         // The application's folder must not be on Python's path.
         let output = Command::new(python).args(["-B", "-c", PRINT_PATHS]).current_dir("/").output().ok()?;
-        let paths: Vec<PathBuf> = String::from_utf8(output.stdout).ok()?.lines().map(PathBuf::from).collect();
-        paths.try_into().ok().map(Self)
+        let paths = String::from_utf8(output.stdout).ok()?;
+        let (statefun, protobuf) = paths.trim_end().split_once('\n')?;
+        let mut packages = vec![("statefun", PathBuf::from(statefun))];
+        if boards.iter().any(|board| !board.has(PROTOBUF)) {
+            packages.push(("google/protobuf", PathBuf::from(protobuf)));
+        }
+        Some(Self(packages))
     }
 
     /// Copies the sources, in the layout of a virtual environment.
     pub(super) fn copy_to(&self, environment: &Path) -> io::Result<()> {
-        for (name, directory) in PACKAGES.iter().zip(&self.0) {
+        for (name, directory) in &self.0 {
             let package = environment.join("lib/python3/site-packages").join(name);
             for source in files_in(directory).iter().filter(|path| path.extension() == Some("py".as_ref())) {
                 let copy = package.join(source.strip_prefix(directory).unwrap_or(source));
