@@ -14,3 +14,8 @@ mod limits;
 mod operation;
 mod released;
 mod support;
+
+#[used]
+#[expect(unsafe_code, reason = "the loader calls it before `main`, when there is only one thread")]
+#[unsafe(link_section = ".init_array")]
+static CLEAN_ENVIRONMENT: unsafe extern "C" fn() = support::environment::clean;

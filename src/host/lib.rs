@@ -42,3 +42,8 @@ pub mod ram;
 pub mod sensors;
 pub mod snapshots;
 pub mod users;
+
+#[cfg(test)]
+#[path = "../../tests/support/skipped.rs"]
+#[allow(unreachable_pub, reason = "the tests in tests/ share it")]
+mod skipped;

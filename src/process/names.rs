@@ -77,7 +77,8 @@ mod tests {
     fn the_answer_of_getent_is_read() {
         let text = "10.0.0.1  STREAM attic.local\n10.0.0.1  DGRAM\nfd00::1  STREAM\nfd00::1  RAW\n";
         assert_eq!(addresses_in(text, 7), [address("10.0.0.1:7"), address("[fd00::1]:7")]);
-        assert!(getent("localhost", 7).unwrap().iter().all(|address| address.ip().is_loopback()));
+        // A bare system has no /etc/hosts, and then knows no name at all.
+        assert_eq!(getent("127.0.0.1", 7), Some(vec![address("127.0.0.1:7")]));
         assert_eq!(getent("--help", 7), None);
     }
 }

@@ -177,7 +177,7 @@ impl Home {
         let path = format!("PATH={}", self.path);
         let broker = format!("BROKER=127.0.0.1:{}", self.broker.port);
         let module = concat!("PYTHONPATH=", env!("CARGO_MANIFEST_DIR"), "/src/python");
-        node.start_through(&["env", "-u", "SUDO_UID", &path, &broker, module]);
+        node.start_through(&["env", &path, &broker, module]);
         node.add_arguments(&["--page", "off"]);
     }
 

@@ -539,7 +539,6 @@ impl User {
         command.args(["-ec", script]).current_dir(&self.directory).env("PATH", &self.path);
         command.env("TMPDIR", self.home.path());
         command.env("BROKER", format!("127.0.0.1:{}", self.port));
-        command.env("PYTHONDONTWRITEBYTECODE", "1").env_remove("PYTHONPATH").env_remove("SUDO_UID");
         command
     }
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::support::fetched::{javascript_sdk, python_sdk};
+use crate::support::fetched::{is_there, javascript_sdk, python_sdk};
 use crate::support::mosquitto::free_port;
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::skipped::skipped;
@@ -59,6 +59,7 @@ fn a_processor_that_charges_twice_is_found_out() {
 
 #[test]
 fn the_greeter_counts_once_in_two_languages() {
+    let Some(_) = is_there("the javascript SDK", javascript_sdk()) else { return };
     holds(&run("greeter", Application::Remote, &[]));
 }
 
@@ -74,7 +75,7 @@ fn every_ride_ends_once_with_a_driver_of_its_own() {
 
 #[test]
 fn an_exception_of_python_functions_is_answered_with_its_reason() {
-    let _sdk = python_sdk();
+    let Some(_) = is_there("the python SDK", python_sdk()) else { return };
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new("bash");
     command
@@ -127,8 +128,8 @@ fn run(name: &str, application: Application, environment: &[(&str, &str)]) -> Op
             command.env("FOGFUN_EXAMPLES", node::example(name).parent().unwrap());
         }
         Application::Remote => {
-            // Fetched here, in turn with the other tests. The script reports what is still missing.
-            let _sdks = (python_sdk(), javascript_sdk());
+            // The script finds the SDKs where the other tests have fetched them.
+            is_there("the python SDK", python_sdk())?;
             command.env("FOGFUN", env!("CARGO_BIN_EXE_fogfun"));
         }
     }

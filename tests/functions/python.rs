@@ -38,7 +38,8 @@ fn a_failure_repeats_only_its_own_message_and_a_rejection_none() {
 #[test]
 fn the_harness_fires_a_schedule_when_a_node_does() {
     let clock = "---\nkind: fogfun.schedule.v1/ingress\n\
-                 spec: {id: home/ticks, schedules: [{every: 750 ms, missed: all, targets: [home/clock], id: x}]}\n";
+                 spec: {id: home/ticks, clock: trusted, \
+                 schedules: [{every: 750 ms, missed: all, targets: [home/clock], id: x}]}\n";
     let Some(mut stage) = started(clock, FRAMES) else { return };
     wait_until("the node has sent four ticks", PATIENCE, || stage.read("ticks").matches('\n').count() >= 4);
     stage.node.stop();

@@ -90,7 +90,7 @@ fn check_finds_nothing_in_any_recipe() {
         let node = node(title);
         let mut check = std::process::Command::new(env!("CARGO_BIN_EXE_fogfun"));
         check.env("PATH", &path).env("PYTHONPATH", PYTHON_MODULE);
-        let output = check.arg("check").arg(node.module_path()).env_remove("BROKER").output().unwrap();
+        let output = check.arg("check").arg(node.module_path()).output().unwrap();
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success() && !said.contains("help:"), "{title}: {said}");
     }

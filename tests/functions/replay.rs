@@ -150,15 +150,7 @@ impl Plug {
             format!("PATH={}:{}", python()?.parent()?.display(), std::env::var("PATH").unwrap()),
             concat!("PYTHONPATH=", env!("CARGO_MANIFEST_DIR"), "/src/python").to_owned(),
         ];
-        node.start_through(&[
-            "env",
-            "-u",
-            "SUDO_UID",
-            "-u",
-            "PYTHONHASHSEED",
-            &environment[0],
-            &environment[1],
-        ]);
+        node.start_through(&["env", &environment[0], &environment[1]]);
         node.add_arguments(&["--page", "off"]);
         Some(Self { node, port, environment })
     }
@@ -176,9 +168,7 @@ impl Plug {
             &edits.iter().fold(PLUG.to_owned(), |code, (old, new)| code.replace(old, new)),
         );
         let mut command = Command::new("env");
-        command
-            .args(["-u", "SUDO_UID", "-u", "PYTHONHASHSEED", "PYTHONDONTWRITEBYTECODE=1"])
-            .args(&self.environment);
+        command.args(&self.environment);
         command.args([FOGFUN, "replay", "--data"]).arg(self.node.data());
         let output = command.current_dir(self.node.module_path().parent().unwrap()).output().unwrap();
         let said = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();

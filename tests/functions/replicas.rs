@@ -67,7 +67,6 @@ impl Replica {
             .current_dir(self.folder.path())
             .env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python"))
             .env("TMPDIR", self.folder.path())
-            .env_remove("SUDO_UID")
             .stderr(log);
         self.process = Some(command.spawn().unwrap());
         wait_until("the replica listens", PATIENCE, || {

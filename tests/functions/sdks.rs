@@ -15,6 +15,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::support::effort::quick_or_thorough;
+use crate::support::environment::tool;
 use crate::support::fetched::{Server, is_there, javascript_sdk, kept, python_sdk, ran};
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{self, Node};
@@ -212,9 +213,7 @@ fn java() -> Result<Server, String> {
     let maven = program("mvn").ok_or("maven is not installed")?;
     let directory = kept("sdk-java");
     let target = format!("-DbuildDirectory={}", directory.display());
-    ran(Command::new(maven)
-        .args(["--quiet", "package", &target, "-f"])
-        .arg(sources("java").join("pom.xml")))?;
+    ran(tool(maven).args(["--quiet", "package", &target, "-f"]).arg(sources("java").join("pom.xml")))?;
     let mut command = Command::new(java);
     command.arg("-cp").arg(format!("{0}/classes:{0}/libraries/*", directory.display())).arg("Functions");
     Ok(Server::new(command))
@@ -223,7 +222,7 @@ fn java() -> Result<Server, String> {
 fn go() -> Result<Server, String> {
     let go = program("go").ok_or("go is not installed")?;
     let binary = kept("sdk-go").join("functions");
-    ran(Command::new(go).args(["build", "-o"]).arg(&binary).arg(".").current_dir(sources("go")))?;
+    ran(tool(go).args(["build", "-o"]).arg(&binary).arg(".").current_dir(sources("go")))?;
     Ok(Server::new(Command::new(binary)))
 }
 

@@ -53,7 +53,7 @@ impl Stage {
              kind: fogfun.http.v1/ingress\nspec: {{id: home/http, port: {port}}}\n"
         );
         let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &["--page", "off"]);
-        node.start_through(&["env", "-u", "SUDO_UID", &path]);
+        node.start_through(&["env", &path]);
         node.write_file("app.py", code);
         Some(Self { node, port })
     }

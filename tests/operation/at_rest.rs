@@ -82,13 +82,14 @@ fn a_question_changes_nothing() {
 #[test]
 fn what_an_administrator_does_stays_the_owners() {
     let directory = support::scratch("owner");
+    open_to_all(directory.path());
     let binary = directory.path().join("as-owner");
     if !write_as_owner(&binary) {
         return;
     }
-    std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
     let mut node = Node::new(&binary, &module_yaml::quiet(9), &[]);
-    std::fs::set_permissions(node.data().parent().unwrap(), std::fs::Permissions::from_mode(0o755)).unwrap();
+    open_to_all(node.data().parent().unwrap());
+    open_to_all(&node.module_path());
     std::fs::create_dir(node.data()).unwrap();
     std::os::unix::fs::chown(node.data(), Some(OWNER), Some(OWNER)).unwrap();
     node.start();
@@ -114,12 +115,17 @@ fn write_as_owner(path: &Path) -> bool {
     let owner = format!("setpriv --reuid {OWNER} --regid {OWNER} --clear-groups");
     let copy = path.with_extension("binary");
     assert!(Command::new("cp").arg(BINARY).arg(&copy).status().unwrap().success());
+    open_to_all(&copy);
     crate::support::write_script(path, &format!("#!/bin/sh\nexec {owner} {} \"$@\"\n", copy.display()));
-    let tried = Command::new("sh").arg("-c").arg(format!("{owner} true")).output().unwrap();
+    let tried = Command::new(path).arg("--version").output().unwrap();
     if !tried.status.success() {
-        support::skipped::skipped("a node of another user needs root and setpriv");
+        support::skipped::skipped("a node of another user needs root, setpriv and a public TMPDIR");
     }
     tried.status.success()
+}
+
+fn open_to_all(path: &Path) {
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
 #[test]

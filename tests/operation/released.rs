@@ -88,6 +88,12 @@ fn assert_whole(node: &Node, readings: u64) {
     assert_eq!((exit, &status["node"]["degraded"]), (Some(0), &Value::Null), "{status}");
 }
 
+/// The answer of `doctor`. Its exit code also judges this machine, whose `/tmp` may be in RAM.
+fn findings_of(node: &Node) -> Value {
+    let output = node.command(&["doctor", "--json"]);
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
+}
+
 /// Every file's bytes, by name.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
@@ -113,7 +119,7 @@ fn a_released_directory_is_read_as_it_is() {
         let (node, readings) = stock(commit);
         let before = files(&node.data());
         assert_whole(&node, readings);
-        let findings = node.ask(&["doctor"]);
+        let findings = findings_of(&node);
         let is_base = |finding: &&Value| finding["check"] == "base";
         let base = findings["findings"].as_array().unwrap().iter().find(is_base).unwrap();
         assert_eq!(base["verdict"], "ok", "{base}");
@@ -224,10 +230,11 @@ fn names_of_released_versions_keep_working() {
         *kind != "event" || !sources.iter().any(|source| source.contains(&format!("\"{name}\"")))
     });
     let (at_rest, _) = stock("251d80b");
-    for command in ["state list", "dlq list", "timers", "doctor"] {
+    for command in ["state list", "dlq list", "timers"] {
         let words: Vec<&str> = command.split(' ').collect();
         take_fields(&mut missing, command, "", &at_rest.ask(&words));
     }
+    take_fields(&mut missing, "doctor", "", &findings_of(&at_rest));
 
     let port = free_port();
     let metrics = free_port();

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, TryRecvError};
@@ -426,8 +427,7 @@ fn an_s3_store_keeps_snapshots() {
     let endpoint = format!("http://127.0.0.1:{}", store.port);
     let variables =
         [("AWS_ENDPOINT_URL", &endpoint[..]), ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
-    let made = Command::new("curl").args(["-sfX", "PUT", &format!("{endpoint}/attic")]).status().unwrap();
-    assert!(made.success());
+    create_bucket(store.port, "attic");
 
     let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
     let run = |node: &Node, arguments: &[&str], has_data: bool| {
@@ -469,4 +469,12 @@ fn an_s3_store_keeps_snapshots() {
     run(&other, &["restore", &large], true);
     node.stop();
     assert_eq!(other.ask(&["state", "list"]), node.ask(&["state", "list"]));
+}
+
+fn create_bucket(port: u16, name: &str) {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let head = format!("host: 127.0.0.1:{port}\r\ncontent-length: 0\r\nconnection: close\r\n");
+    write!(stream, "PUT /{name} HTTP/1.1\r\n{head}\r\n").unwrap();
+    let answer = std::io::read_to_string(stream).unwrap();
+    assert_eq!(answer.split(' ').nth(1), Some("200"), "{answer}");
 }

@@ -1,11 +1,14 @@
 //! Third-party programs that tests fetch from registries, cache between runs, and start as servers.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use super::environment::tool;
 use super::mosquitto::free_port;
 use super::node::PATIENCE;
 use super::program;
@@ -23,13 +26,24 @@ pub fn is_there<T>(what: &str, fetched: Result<T, String>) -> Option<T> {
     None
 }
 
-/// Returns a Python interpreter with StateFun's SDK, and the protobuf that the SDK asks for.
+/// Returns a Python interpreter with StateFun's SDK. A download that fails is not repeated for other tests.
 pub fn python_sdk() -> Result<PathBuf, String> {
-    with_packages("sdk-python", "statefun", &["apache-flink-statefun==3.3.0", "protobuf<4"])
+    static FETCHED: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    // The SDK asks for a protobuf below 4.
+    let packages = ["apache-flink-statefun==3.3.0", "protobuf==3.20.3"];
+    FETCHED.get_or_init(|| with_packages("sdk-python", "statefun", &packages)).clone()
 }
 
 /// Returns a `node_modules` directory with StateFun's SDK.
 pub fn javascript_sdk() -> Result<PathBuf, String> {
+    static FETCHED: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    FETCHED.get_or_init(fetch_javascript_sdk).clone()
+}
+
+fn fetch_javascript_sdk() -> Result<PathBuf, String> {
+    // The tests use `node --test`, which older versions lack.
+    ran(Command::new("node").args(["-e", "require('node:test')"]))
+        .map_err(|_| "Node.js 18 or newer is not installed")?;
     let _alone = lock("sdk-javascript");
     let directory = kept("sdk-javascript");
     let modules = directory.join("node_modules");
@@ -37,7 +51,7 @@ pub fn javascript_sdk() -> Result<PathBuf, String> {
         let npm = program("npm").ok_or("npm is not installed")?;
         std::fs::create_dir_all(&directory).map_err(|error| error.to_string())?;
         let arguments = ["install", "--silent", "--no-save", "--prefix"];
-        ran(Command::new(npm).args(arguments).arg(&directory).arg("apache-flink-statefun@3.3.0"))?;
+        ran(tool(npm).args(arguments).arg(&directory).arg("apache-flink-statefun@3.3.0"))?;
     }
     Ok(modules)
 }
@@ -47,12 +61,14 @@ pub fn with_packages(name: &str, module: &str, packages: &[&str]) -> Result<Path
     let _alone = lock(name);
     let directory = kept(name);
     let interpreter = directory.join("bin/python");
-    let import = format!("import {module}");
-    let found = Command::new(&interpreter).args(["-c", &import]).stderr(Stdio::null()).status();
-    if !found.is_ok_and(|status| status.success()) {
+    let import = || ran(Command::new(&interpreter).args(["-c", &format!("import {module}")]));
+    if import().is_err() {
         let python = program("python3").ok_or("python3 is not installed")?;
-        ran(Command::new(python).args(["-m", "venv", "--clear"]).arg(&directory))?;
-        ran(Command::new(&interpreter).args(["-m", "pip", "install", "--quiet"]).args(packages))?;
+        // With `-I`, a package on the developer's `PYTHONPATH` does not count as installed.
+        ran(tool(python).args(["-I", "-m", "venv", "--clear"]).arg(&directory))
+            .map_err(|_| "Python cannot make a virtual environment (Debian: apt install python3-venv)")?;
+        ran(tool(&interpreter).args(["-I", "-m", "pip", "install", "--quiet"]).args(packages))?;
+        import()?;
     }
     Ok(interpreter)
 }
@@ -68,13 +84,16 @@ pub fn kept(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(name)
 }
 
+/// The error leaves out the command's variables, which may be secret.
 pub fn ran(command: &mut Command) -> Result<(), String> {
-    let output = command.stdin(Stdio::null()).output().map_err(|error| format!("{command:?}: {error}"))?;
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let shown = Vec::from_iter(words.map(OsStr::to_string_lossy)).join(" ");
+    let output = command.stdin(Stdio::null()).output().map_err(|error| format!("{shown}: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    Err(format!("{command:?}: {}: {}", output.status, said.lines().last().unwrap_or_default()))
+    Err(format!("{shown}: {}: {}", output.status, said.lines().last().unwrap_or_default()))
 }
 
 /// A third-party server process that keeps its port across restarts.

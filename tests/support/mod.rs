@@ -11,6 +11,7 @@
 //! - [`network`]: a network whose links can be cut.
 //! - [`small_disk`]: disks that fill up or stall.
 //! - [`fetched`]: servers in other languages, from their registries.
+//! - [`environment`]: keeps the shell's variables away from the programs under test.
 //! - [`effort`]: how many seeds and rounds a test takes.
 //! - [`skipped`]: reports that a test cannot run on this machine.
 //! - [`trouble`]: a rig of broker, node and subscriber.
@@ -36,6 +37,7 @@ pub mod boards;
 pub mod books;
 pub mod connection;
 pub mod effort;
+pub mod environment;
 pub mod fetched;
 pub mod http;
 pub mod ingress;

@@ -21,13 +21,12 @@ impl Network {
         #[expect(unsafe_code, reason = "a process would do, and the test would have to begin again in it")]
         // SAFETY: the flags do not include `FILES`, so the table of file descriptors stays shared.
         let entered = unsafe { unshare_unsafe(UnshareFlags::NEWNET | UnshareFlags::NEWNS) };
-        if entered.is_err() || super::program("ip").is_none() {
-            skipped("cables that can be cut need root and ip (Debian: apt install iproute2)");
+        if entered.is_err() || !prepare_namespaces() {
+            skipped(
+                "cables that can be cut need root with all rights, and ip (Debian: apt install iproute2)",
+            );
             return None;
         }
-        run("mount", &["--make-rprivate", "/"], "");
-        // `ip netns` keeps the names of namespaces in /run.
-        run("mount", &["-t", "tmpfs", "tmpfs", "/run"], "");
         let mut commands = "link set lo up\nlink add switch type bridge\n".to_owned();
         commands +=
             &format!("link set switch address {} up\naddr add {}/24 dev switch\n", card(HERE), address(HERE));
@@ -75,6 +74,18 @@ impl Network {
         let words = ["neigh", "replace", &address, "lladdr", card, "dev", device, "nud", "permanent"];
         run("ip", &[place, &words].concat(), "");
     }
+}
+
+/// Gives this thread its own /run, where `ip netns` keeps its names. Returns whether the machine permits that
+/// and each kind of link. Root in a container often has only some of these rights.
+fn prepare_namespaces() -> bool {
+    let script = "mount --make-rprivate /
+        mount -t tmpfs tmpfs /run
+        ip netns add probe
+        nsenter --net=/run/netns/probe ip link add switch type bridge
+        nsenter --net=/run/netns/probe ip link add cable type veth
+        ip netns delete probe";
+    Command::new("sh").args(["-ec", script]).output().is_ok_and(|output| output.status.success())
 }
 
 pub fn address(board: usize) -> String {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::environment::tool;
 use super::scratch;
 
 /// How long a node may take to start, end or answer on a busy machine.
@@ -350,7 +351,7 @@ pub fn example(name: &str) -> PathBuf {
     let profile = this.parent().and_then(Path::parent).unwrap();
     let mut built = BUILT.get_or_init(Default::default).lock().unwrap();
     if !built.iter().any(|known| known == name) {
-        let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        let mut command = tool(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command.args(["build", "--quiet", "--example", name, "--manifest-path"]);
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml"));
         // Build scripts would see the test's cargo variables as a change, and rebuild all their dependents.
@@ -359,7 +360,8 @@ pub fn example(name: &str) -> PathBuf {
                 .iter()
                 .any(|prefix| name.starts_with(prefix))
         };
-        for (name, _) in std::env::vars().filter(|(name, _)| is_of_the_test(name)) {
+        let names = command.get_envs().map(|(name, _)| name.to_string_lossy().into_owned());
+        for name in Vec::from_iter(names.filter(|name| is_of_the_test(name))) {
             command.env_remove(name);
         }
         // `cargo bench` writes to this directory too, and its node must be compiled like the one that ships.

@@ -208,7 +208,7 @@ impl From<TlsError> for io::Error {
 
 /// Writes keys and certificates for a server, a client, their new authority, and an unrelated authority.
 #[cfg(test)]
-pub(crate) fn fresh_certificates(directory: &Path) {
+pub(crate) fn fresh_certificates() -> Option<tempfile::TempDir> {
     let script = "
         openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=authority -days 2
         openssl req -x509 -newkey rsa:2048 -nodes -keyout other.key -out other.pem -subj /CN=other -days 2
@@ -219,9 +219,22 @@ pub(crate) fn fresh_certificates(directory: &Path) {
         done
         openssl pkcs8 -topk8 -in client.key -out encrypted.key -passout pass:secret
         openssl pkcs8 -topk8 -in client.key -out scrypt.key -passout pass:secret -scrypt";
-    let output =
-        std::process::Command::new("sh").args(["-ec", script]).current_dir(directory).output().unwrap();
+    run_openssl(script)
+}
+
+/// Runs a script in a new directory, and returns that. Reports a skip if OpenSSL is not installed.
+#[cfg(test)]
+fn run_openssl(script: &str) -> Option<tempfile::TempDir> {
+    use std::process::Command;
+
+    if Command::new("openssl").arg("version").output().is_err() {
+        crate::skipped::skipped("openssl is not installed (Debian: apt install openssl)");
+        return None;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let output = Command::new("sh").args(["-ec", script]).current_dir(&directory).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Some(directory)
 }
 
 #[cfg(test)]
@@ -235,13 +248,11 @@ mod tests {
 
     #[test]
     fn a_self_signed_certificate_needs_its_file_and_its_dates() {
-        let directory = tempfile::tempdir().unwrap();
         let script = "for name in own other; do
             openssl req -x509 -newkey ed25519 -nodes -keyout key -out $name -subj /CN=home -days 2 \
               -addext subjectAltName=DNS:home
             done";
-        let made = std::process::Command::new("sh").args(["-ec", script]).current_dir(&directory).output();
-        assert!(made.unwrap().status.success());
+        let Some(directory) = run_openssl(script) else { return };
         let presented = &certificates(&directory.path().join("own")).unwrap()[0];
         let check = |ca: &str, host: &'static str, days: i64| {
             let files = TlsFiles { ca: Some(directory.path().join(ca)), ..TlsFiles::default() };
@@ -265,8 +276,7 @@ mod tests {
 
     #[test]
     fn only_the_exact_certificate_spares_a_server_its_host_name_and_its_issuer() {
-        let directory = tempfile::tempdir().unwrap();
-        fresh_certificates(directory.path());
+        let Some(directory) = fresh_certificates() else { return };
         let presented = &certificates(&directory.path().join("server.pem")).unwrap()[0];
         let check = |ca: &str| {
             let files = TlsFiles { ca: Some(directory.path().join(ca)), ..TlsFiles::default() };

@@ -6,6 +6,7 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use super::process::Begin;
+use crate::support::environment::tool;
 use crate::support::fetched::{kept, ran};
 use crate::support::mosquitto::free_port;
 use crate::support::program;
@@ -51,7 +52,7 @@ pub const MOSQUITTO_NEWEST: Kind = Kind {
         if !broker.is_file() {
             let micromamba = program("micromamba").ok_or("micromamba is not installed")?;
             let create = ["create", "--yes", "--quiet", "--channel", "conda-forge", "mosquitto=2.0.20"];
-            ran(Command::new(micromamba).args(create).arg("--prefix").arg(&directory))?;
+            ran(tool(micromamba).args(create).arg("--prefix").arg(&directory))?;
         }
         mosquitto(broker)
     },
@@ -199,7 +200,7 @@ fn from_maven(artifacts: &[&str], main: &str) -> Result<Java, String> {
         );
         let pom = write(&directory, "pom.xml", &pom);
         let copy = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
-        ran(Command::new(maven)
+        ran(tool(maven)
             .args(["--batch-mode", "--quiet", "--file"])
             .arg(pom)
             .arg(copy)
@@ -209,7 +210,7 @@ fn from_maven(artifacts: &[&str], main: &str) -> Result<Java, String> {
     let class_path = format!("{}:{}/*", directory.display(), jars.display());
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/brokers/makers/{main}.java"));
     let compiler = program("javac").ok_or("a Java compiler is not installed")?;
-    ran(Command::new(compiler).args(["-cp", &class_path, "-d"]).arg(&directory).arg(source))?;
+    ran(tool(compiler).args(["-cp", &class_path, "-d"]).arg(&directory).arg(source))?;
     Ok(Java { class_path })
 }
 

@@ -76,7 +76,7 @@ fn a_warning_ends_when_the_states_are_renamed_or_deleted() {
     ] {
         // The edits go to a copy, so that `dev` does not reload.
         user.run(&format!(
-            "mkdir -p ../edited && cp -n app.py ../edited; sed -i 's/{old}/{new}/' ../edited/app.py"
+            "[ -d ../edited ] || install -Dm644 app.py ../edited/app.py; sed -i 's/{old}/{new}/' ../edited/app.py"
         ))
         .unwrap();
         let check = || user.run("fogfun check ../edited/app.py --data data 2>&1").unwrap();

@@ -53,7 +53,6 @@ fn released_tests_pass() {
             .current_dir(released(folder))
             .env("PYTHONPATH", MODULE)
             .env("FOGFUN", env!("CARGO_BIN_EXE_fogfun"))
-            .env("TZ", "UTC")
             .env("SHOP", "north")
             .output()
             .unwrap();
@@ -166,12 +165,7 @@ fn assert_home_is_whole(archive: &str, python: &Path) {
     node.set_module(&module.replace("python3", python.to_str().unwrap()));
     let port = free_port();
     let (web, bodies) = serve_web();
-    node.start_with(&[
-        ("PYTHONPATH", MODULE),
-        ("TZ", "UTC"),
-        ("PORT", &port.to_string()),
-        ("WEB", &web.to_string()),
-    ]);
+    node.start_with(&[("PYTHONPATH", MODULE), ("PORT", &port.to_string()), ("WEB", &web.to_string())]);
     node.wait_ready();
 
     // The second reading confirms the first, which leaps if this machine's clock is behind that of the data.

@@ -12,10 +12,7 @@ use fogfun_mqtt::config::SessionConfig;
 use super::*;
 use crate::connections::tls::fresh_certificates;
 use crate::node::shell::test_session;
-
-#[path = "../../../../tests/support/skipped.rs"]
-#[allow(unreachable_pub, reason = "the tests in tests/ share it")]
-mod skipped;
+use crate::skipped::skipped_without_broker;
 
 const CONNECTION: (ConnectorIndex, ConnectionNumber) = (ConnectorIndex(0), ConnectionNumber(1));
 
@@ -34,13 +31,14 @@ impl Drop for Mosquitto {
 }
 
 impl Mosquitto {
-    /// Returns `None` if Mosquitto is not installed.
+    /// Reports a skip and returns `None` if Mosquitto or OpenSSL is not installed.
     fn start() -> Option<Self> {
-        let program = ["/usr/sbin/mosquitto", "/usr/bin/mosquitto"]
-            .into_iter()
-            .find(|path| Path::new(path).exists())?;
-        let directory = tempfile::tempdir().unwrap();
-        fresh_certificates(directory.path());
+        let places = ["/usr/sbin/mosquitto", "/usr/bin/mosquitto"];
+        let Some(program) = places.into_iter().find(|path| Path::new(path).exists()) else {
+            skipped_without_broker();
+            return None;
+        };
+        let directory = fresh_certificates()?;
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let path = directory.path().display();
         let config = format!(
@@ -48,14 +46,15 @@ impl Mosquitto {
              keyfile {path}/server.key\nrequire_certificate true\nuser root\n"
         );
         std::fs::write(directory.path().join("mosquitto.conf"), config).unwrap();
-        let child = Command::new(program)
+        let mut child = Command::new(program)
             .arg("-c")
             .arg(directory.path().join("mosquitto.conf"))
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
         while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-            std::thread::yield_now();
+            assert_eq!(child.try_wait().unwrap(), None, "Mosquitto has ended");
+            std::thread::sleep(Duration::from_millis(5));
         }
         Some(Self { child, directory, port })
     }
@@ -116,10 +115,7 @@ const CONNECT: &[u8] = b"\x10\x0d\x00\x04MQTT\x04\x02\x00\x3c\x00\x01t";
 
 #[test]
 fn tls_with_a_client_certificate_reaches_a_real_broker() {
-    let Some(broker) = Mosquitto::start() else {
-        skipped::skipped_without_broker();
-        return;
-    };
+    let Some(broker) = Mosquitto::start() else { return };
     let client = Some((broker.file("client.pem"), broker.file("client.key")));
     let right = TlsFiles { ca: Some(broker.file("ca.pem")), client: client.clone(), key_password: None };
     let (got, cause) = talk(test_session(broker.port, Some(right)), CONNECT, |got| got.len() >= 4);
@@ -152,8 +148,7 @@ fn a_refused_connection_is_reported() {
 
 #[test]
 fn the_alpn_name_is_in_the_client_hello() {
-    let directory = tempfile::tempdir().unwrap();
-    fresh_certificates(directory.path());
+    let Some(directory) = fresh_certificates() else { return };
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let tls = TlsFiles { ca: Some(directory.path().join("ca.pem")), ..TlsFiles::default() };
     let mut session = test_session(listener.local_addr().unwrap().port(), Some(tls));

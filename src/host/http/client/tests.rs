@@ -233,8 +233,11 @@ fn a_server_that_is_not_there_is_unreachable() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut client = Client::new(transport());
     check_failed(client.ask(&format!("http://127.0.0.1:{port}/")), CallFailure::Unreachable, "refused");
-    let outcome = client.ask(&format!("http://localhost:{port}/"));
-    check_failed(outcome, CallFailure::Unreachable, "refused");
+    // A bare system has no /etc/hosts.
+    if std::net::ToSocketAddrs::to_socket_addrs(&("localhost", port)).is_ok() {
+        let outcome = client.ask(&format!("http://localhost:{port}/"));
+        check_failed(outcome, CallFailure::Unreachable, "refused");
+    }
     check_failed(
         client.ask("http://no.such.host.invalid/"),
         CallFailure::Unreachable,

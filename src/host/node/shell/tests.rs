@@ -22,7 +22,7 @@ pub(crate) fn session(
     Arc::new(SessionConfig {
         name: TypeName::from_static("test/session"),
         broker: Broker {
-            host: "localhost".into(),
+            host: "127.0.0.1".into(),
             port,
             protocol: Protocol::V5,
             tls,
@@ -47,7 +47,7 @@ fn ingress(worker: usize, port: u16) -> String {
     let owner = |name: &String| Placement::new(2).owner_of(name) == WorkerIndex(worker);
     let name = (0..).map(|number| format!("test/in-{number}")).find(owner).unwrap();
     format!(
-        "kind: fogfun.mqtt.v1/ingress\nspec:\n  id: {name}\n  address: mqtt://localhost:{port}\n  topics:\n    \
+        "kind: fogfun.mqtt.v1/ingress\nspec:\n  id: {name}\n  address: mqtt://127.0.0.1:{port}\n  topics:\n    \
          - {{topic: 'in/{{id}}', format: text, id: {{capture: id}}, targets: [test/a]}}\n"
     )
 }

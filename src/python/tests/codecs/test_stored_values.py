@@ -138,9 +138,11 @@ METER = """from collections import defaultdict
 from dataclasses import *
 from datetime import *
 from typing import *
-from zoneinfo import ZoneInfo
 from fogfun import *
 app = App("home")
+class Berlin(tzinfo):
+    def utcoffset(self, date):
+        return None if date is None else timedelta(hours=1)
 @dataclass
 class Totals:
     kwh: float = 0
@@ -283,7 +285,7 @@ class Dataclasses(Meters):
         for annotation, value, remedy in [
             ("list[Totals] = []", "[Solar()]", r"`other\[0\]` must be.*write `Totals \| Solar`"),
             ("Optional[date] = None", "datetime(2027, 1, 1, 12)", r"write `.date\(\)`"),
-            ("Optional[time] = None", "time(7, tzinfo=ZoneInfo('Europe/Berlin'))", "lose its zone"),
+            ("Optional[time] = None", "time(7, tzinfo=Berlin())", "lose its zone"),
             ("Optional[timedelta] = None", "timedelta.max", "whole seconds"),
             ("Totals = Totals()", "Totals(); self.other.kwhh = 5", "its `kwhh` would not be stored"),
         ]:

@@ -39,8 +39,7 @@ fn serve(directory: &Path, protocols: &[&str]) -> Server {
 
 #[test]
 fn tls_shows_and_checks_certificates() {
-    let directory = tempfile::tempdir().unwrap();
-    fresh_certificates(directory.path());
+    let Some(directory) = fresh_certificates() else { return };
     let file = |name: &str| -> PathBuf { directory.path().join(name) };
     let server = serve(directory.path(), &["h2", "http/1.1"]);
     let ask = |ca: &str, key: Option<&str>, password: Option<&str>| {
@@ -81,8 +80,7 @@ fn tls_shows_and_checks_certificates() {
 
 #[test]
 fn a_server_that_does_not_shake_hands_ends_by_the_connect_time() {
-    let directory = tempfile::tempdir().unwrap();
-    fresh_certificates(directory.path());
+    let Some(directory) = fresh_certificates() else { return };
     let server = Server::start(|mut peer| peer.wait_for_close());
     let tls = TlsFiles { ca: Some(directory.path().join("ca.pem")), client: None, key_password: None };
     let mut client = Client::new(Transport { tls, connect: SHORT, ..transport() });
