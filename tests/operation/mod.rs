@@ -6,7 +6,6 @@ mod damaged_groups;
 mod damaged_snapshots;
 mod data_in_ram;
 mod deploy;
-mod deployed;
 mod first_line;
 mod install;
 mod log_lines;

@@ -1,15 +1,20 @@
-# Makes a board without a network of this mount namespace, for deployed.rs. It needs root.
-# The board has FogFun's binary, and the system's Python. Scripts stand in for ssh and systemd.
+# Makes a board without a network of this mount namespace. It needs root.
+# The board has FogFun's binary, and Debian's Python without any package. Scripts stand in for ssh and systemd.
+[ ! -e /usr/bin/fogfun ] || { echo "The board would inherit /usr/bin/fogfun: use a machine without it."; exit 1; }
 for directory in etc opt usr/local var/lib var/log; do
     mkdir -p "layers/$directory/upper" "layers/$directory/work"
     layer=$PWD/layers/$directory
     mount -t overlay -o "lowerdir=/$directory,upperdir=$layer/upper,workdir=$layer/work" board "/$directory"
 done
 mount -t tmpfs board /run
+for directory in /usr/lib/python3/dist-packages /usr/local/lib/python3*/dist-packages /etc/mosquitto; do
+    [ ! -d "$directory" ] || mount -t tmpfs board "$directory"
+done
 mkdir -p /run/systemd/system /usr/local/sbin
+ln -sf /usr/bin/python3 /usr/local/sbin/python3
 ip link set lo up
 on_board=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-export PATH="/usr/local/sbin:$LAPTOP_PYTHON:$on_board" PYTHONDONTWRITEBYTECODE=1
+export PATH="$LAPTOP_PYTHON:$on_board" PYTHONDONTWRITEBYTECODE=1
 program() { { echo '#!/bin/bash'; cat; } >"/usr/local/sbin/$1"; chmod +x "/usr/local/sbin/$1"; }
 
 program ssh <<END

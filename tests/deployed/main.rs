@@ -2,12 +2,36 @@
 //!
 //! The board of `board.sh` runs the real scripts and a real node. It has no network, and gets protobuf from
 //! the laptop. `tests/trials/deploy` has several boards with systemd or Docker.
+//!
+//! The board is an overlay on this machine's system, which must be Debian. So a plain `cargo test` leaves
+//! these tests out, and `.ci/run deployed` runs them as root.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests say failure by a panic")]
+
+#[path = "../support/mod.rs"]
+mod support;
 
 use std::process::Command;
 
-use crate::support::fetched::{is_there, python_sdk};
-use crate::support::skipped::skipped;
-use crate::support::{program, scratch};
+use support::fetched::python_sdk;
+use support::scratch;
+
+#[used]
+#[expect(unsafe_code, reason = "the loader calls it before `main`, when there is only one thread")]
+#[unsafe(link_section = ".init_array")]
+static CLEAN_ENVIRONMENT: unsafe extern "C" fn() = support::environment::clean;
+
+#[test]
+fn a_board_with_its_own_protobuf_gets_only_the_sdk() {
+    on_board(
+        r#"cp -r "$LAPTOP_PYTHON"/../lib/*/site-packages/google /usr/lib/python3/dist-packages
+        deploy 0 attic
+        counts '1 none'
+        cd /opt/fogfun/1/venv/lib/*/site-packages
+        test -d statefun
+        test ! -e google"#,
+    );
+}
 
 #[test]
 fn the_board_keeps_what_another_folder_lacks_until_it_is_unset() {
@@ -214,10 +238,6 @@ fn all_that_a_version_lacks_is_listed_and_named_files_stay() {
 
 #[test]
 fn only_an_order_removes_a_user_and_no_version_brings_one_back() {
-    let Some(_) = is_there("mosquitto_pub", program("mosquitto_pub").ok_or("not installed".to_owned()))
-    else {
-        return;
-    };
     let script = r#"deploy 0 attic
         mkdir ../clone && cp app.py module.yaml ../clone && cd ../clone
         lamp=$("$FOGFUN" passwd --file devices --random lamp)
@@ -443,20 +463,21 @@ with open("/var/lib/dpkg/lock-frontend", "w") as lock:
 
 /// Runs a script in the folder of an application. All its processes end with it, or after ten minutes.
 fn on_board(script: &str) {
-    let Some(python) = is_there("the python SDK", python_sdk()) else { return };
+    let python = python_sdk().unwrap();
     let home = scratch("deployed");
-    let isolated = |script: &str| {
-        let mut command = Command::new("timeout");
-        command.args(["-sKILL", "600", "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child"]);
-        command.args(["--mount-proc", "bash", "-ec", script]).current_dir(home.path());
-        command.env("FOGFUN", env!("CARGO_BIN_EXE_fogfun")).env("LAPTOP_PYTHON", python.parent().unwrap());
-        command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python")).output().unwrap()
-    };
-    let needs = "/usr/bin/python3 -c 'import venv'; command -v dpkg adduser setpriv
-        mkdir upper work; mount -t overlay -o lowerdir=/etc,upperdir=upper,workdir=work board /etc";
-    if program("ip").is_none() || !isolated(needs).status.success() {
-        return skipped("a board needs root, overlays, iproute2, and Debian with its Python");
-    }
-    let output = isolated(&format!("exec 2>&1\n{}{script}", include_str!("board.sh")));
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    let mut command = Command::new("timeout");
+    command.args(["-sKILL", "600", "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child"]);
+    command.args([
+        "--mount-proc",
+        "bash",
+        "-ec",
+        &format!("exec 2>&1\n{}{script}", include_str!("board.sh")),
+    ]);
+    command.current_dir(home.path());
+    command.env("FOGFUN", env!("CARGO_BIN_EXE_fogfun"));
+    command.env("LAPTOP_PYTHON", python.parent().unwrap());
+    command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python"));
+    let output = command.output().unwrap();
+    let said = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
 }
