@@ -46,7 +46,7 @@ type Check = Box<dyn Fn(&mut Outcome<'_>) -> Result<(), String>>;
 /// ```
 /// # mod fogfun {
 /// #     pub use {fogfun_core::*, fogfun_module::Module, fogfun_mqtt::record::MqttRecord};
-/// #     pub use fogfun_sim as testing;
+/// #     pub mod testing { pub use fogfun_sim::Run; }
 /// # }
 /// use fogfun::testing::Run;
 /// use fogfun::{Context, Module, MqttRecord, PersistedValue, TypeName, TypedValue};

@@ -159,19 +159,24 @@ fn find_failing(case_of: impl Fn(u64) -> Case, symptom: &str) -> Case {
 const SABOTAGE_SEEDS: u64 = 200;
 const ANY_SYMPTOM: &str = "";
 
-/// The seeds to try first for mistakes that few seeds find. An outdated entry only makes its test slow, and
-/// `cargo test -p fogfun-sim -- --nocapture` prints the new seed.
+/// The seeds to try first for mistakes that few seeds find quickly. An outdated entry only makes its test
+/// slow, and `cargo test -p fogfun-sim -- --nocapture` prints the new seed.
 const LIKELY_SEEDS: &[(Sabotage, u64)] = &[
-    (Sabotage::AnswersAlone, 64),
-    (Sabotage::ConnectsLate, 184),
-    (Sabotage::Defers(Kind::Retained), 18),
-    (Sabotage::HearsOldSession, 23),
-    (Sabotage::HidesLosses, 22),
-    (Sabotage::IdsAgain, 94),
-    (Sabotage::Kafka(Mistake::SendsAsFollower), 29),
+    (Sabotage::ConnectsLate, 27),
+    (Sabotage::Defers(Kind::Retained), 8),
+    (Sabotage::FiresBeforeRecords, 7),
+    (Sabotage::HearsOldSession, 49),
+    (Sabotage::HidesLosses, 44),
+    (Sabotage::IdsAgain, 21),
+    (Sabotage::Kafka(Mistake::SendsAsFollower), 57),
+    (Sabotage::LateYes, 28),
+    (Sabotage::Listener(ListenerMistake::AnswersFromOldSession), 14),
     (Sabotage::Listener(ListenerMistake::PublishesUncommitted), 32),
-    (Sabotage::OperatesAfterUnknown, 176),
+    (Sabotage::MarkWithoutTerm, 4),
+    (Sabotage::OperatesAfterUnknown, 19),
+    (Sabotage::SortsOwnTimersOnly, 11),
     (Sabotage::TrustsSilentReplica, 30),
+    (Sabotage::VoteFreed, 6),
 ];
 
 // Two tests, so that two cores share the longest of the library's tests.

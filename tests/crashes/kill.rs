@@ -127,7 +127,7 @@ fn run(case: Case) {
         version: case.version,
         client_id: "publisher".to_owned(),
         qos: case.qos,
-        per_second: u32::try_from(messages() / seconds).unwrap(),
+        per_second: u32::try_from(messages(case) / seconds).unwrap(),
         window: 500,
         allowance: Some(Arc::clone(&allowance)),
     };
@@ -177,7 +177,7 @@ fn die_under_way(
     let mut random_deaths = 0;
     for death in 0..deaths {
         // Each kill gets its share of the messages, however slow the machine is.
-        let share = messages() * u64::from(death + 1) / u64::from(deaths + 1);
+        let share = messages(case) * u64::from(death + 1) / u64::from(deaths + 1);
         allowance.fetch_max(usize::try_from(share).unwrap(), Ordering::Relaxed);
         if case.broker_restarts != 0 && death % (deaths / case.broker_restarts).max(1) == 1 {
             broker.stop();
@@ -207,8 +207,10 @@ fn length() -> (u64, u32) {
 }
 
 /// The total number of messages. They go to the ids in round-robin order.
-fn messages() -> u64 {
-    if nightly() { 20_000 } else { quick_or_thorough(10_000, 20_000) }
+fn messages(case: Case) -> u64 {
+    // Folds and compressed frames need more messages than commits do.
+    let quick = if case.log == Log::OfTheBoard { 4_000 } else { 10_000 };
+    if nightly() { 20_000 } else { quick_or_thorough(quick, 20_000) }
 }
 
 /// Starts the node with a failpoint, which it must reach while messages flow.
@@ -220,7 +222,7 @@ fn die_once(
     allowance: &AtomicUsize,
     subscriber: &Subscriber,
 ) {
-    // A quick run has half of the messages, so it passes each point half as often.
+    // A quick run has fewer messages, so it passes each point less often.
     let passing = match (point, case.log) {
         (Failpoint::DuringFold | Failpoint::AtSegmentRelease, _) => seeded.within(1, quick_or_thorough(2, 3)),
         _ => seeded.within(1, quick_or_thorough(30, 60)),
@@ -241,8 +243,8 @@ fn die_once(
         }
         // A slow machine may use up its share in too few commits. Allows more, but saves some for the end.
         // Each step may give only one commit, so the steps must outnumber `passing`.
-        let more = allowance.load(Ordering::Relaxed) + usize::try_from(messages() / 1_000).unwrap();
-        allowance.fetch_max(more.min(usize::try_from(messages() - IDS).unwrap()), Ordering::Relaxed);
+        let more = allowance.load(Ordering::Relaxed) + usize::try_from(messages(case) / 1_000).unwrap();
+        allowance.fetch_max(more.min(usize::try_from(messages(case) - IDS).unwrap()), Ordering::Relaxed);
     }
     assert!(died, "the node never came to {point:?} for the {passing}th time\n{}", node.log_tail());
 }
@@ -276,7 +278,7 @@ const PADDED_BYTES: usize = 4_000;
 fn script(case: Case) -> (Vec<ToPublish>, BTreeMap<String, u64>) {
     let mut script = Vec::new();
     let mut expected = BTreeMap::new();
-    for index in 0..messages() {
+    for index in 0..messages(case) {
         let id = index % IDS;
         let number = 1 + index / IDS;
         let properties = match (case.qos, case.version) {

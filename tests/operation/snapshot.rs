@@ -17,6 +17,7 @@ use crate::support::module_yaml::{self, ModuleYaml, NODE_MESSAGE_ID_PROPERTY};
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{self, Node, PATIENCE, example};
 use crate::support::publisher::{Pace, ToPublish, publish};
+use crate::support::skipped::skipped;
 use crate::support::small_disk::SmallDisk;
 use crate::support::subscriber::{Record, Subscriber};
 use crate::support::wire::{Qos, Version};
@@ -416,6 +417,9 @@ fn a_directory_that_hangs_does_not_block_the_node() {
 /// Small snapshots are uploaded in one part, larger ones in several.
 #[test]
 fn an_s3_store_keeps_snapshots() {
+    if quick_or_thorough(true, false) {
+        return skipped("the server of S3 is a large download (FOGFUN_THOROUGH=1 has it)");
+    }
     // `moto[server]` would install what all other services need, and compile it.
     let packages = ["--no-compile", "moto[s3]==5.2.7", "flask", "flask-cors"];
     let moto = with_packages("moto", "moto.server", &packages);

@@ -9,8 +9,8 @@ use super::mosquitto::{Mosquitto, Tuning};
 use super::network::{self, HERE, Network};
 use super::node::{self, Node};
 use super::small_disk::SlowDisk;
-use super::wait_until;
 use super::wire::{Qos, Version};
+use super::{pause_after, wait_until};
 
 /// Three boards, each with its own network namespace and disk, and a broker on the same switch.
 pub struct Rack {
@@ -101,13 +101,14 @@ pub fn of_binary(binary: &Path, module_yaml: &str, places: &[String]) -> Vec<Nod
 pub fn serving(boards: &[Node], but: Option<usize>) -> usize {
     let begin = Instant::now();
     loop {
+        let look = Instant::now();
         for (index, board) in boards.iter().enumerate().filter(|(index, _)| Some(*index) != but) {
             if told(board).is_some_and(|status| status["node"]["serving"] == true) {
                 return index;
             }
         }
         assert!(begin.elapsed() < node::PATIENCE, "no board serves\n{}", logs(boards));
-        std::thread::sleep(Duration::from_millis(20));
+        pause_after(look);
     }
 }
 

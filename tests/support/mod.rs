@@ -54,13 +54,23 @@ pub mod trouble;
 pub mod wire;
 pub mod worn;
 
-/// Polls `holds` every few milliseconds until it is true. Panics with `what` after `within`.
+/// Polls `holds` until it is true. Panics with `what` after `within`.
 pub fn wait_until(what: &str, within: Duration, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
-    while !holds() {
+    loop {
+        let look = Instant::now();
+        if holds() {
+            return;
+        }
         assert!(start.elapsed() < within, "waited {within:?} in vain: {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        pause_after(look);
     }
+}
+
+/// Sleeps after a look that began at `look`. A look that starts a process would otherwise keep a core busy.
+pub fn pause_after(look: Instant) {
+    let pause = look.elapsed() * 5;
+    std::thread::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(200)));
 }
 
 /// Prints to stderr, bypassing the test runner's capture of output.

@@ -9,8 +9,8 @@ use super::mosquitto::{Mosquitto, Tuning};
 use super::node::{self, Node, PATIENCE};
 use super::publisher::{Pace, ToPublish, publish};
 use super::subscriber::Subscriber;
-use super::wait_until;
 use super::wire::{Qos, Version};
+use super::{pause_after, wait_until};
 
 /// A broker, a running node of the example `trouble`, and a subscriber to all its results.
 pub struct Rig {
@@ -105,12 +105,13 @@ impl Rig {
     pub fn wait_status(&self, what: &str, holds: impl Fn(&serde_json::Value) -> bool) {
         let begin = Instant::now();
         loop {
+            let look = Instant::now();
             let (status, _) = self.node.status();
             if holds(&status) {
                 return;
             }
             assert!(begin.elapsed() < PATIENCE, "never {what}: {status}\n{}", self.node.log_tail());
-            std::thread::sleep(Duration::from_millis(20));
+            pause_after(look);
         }
     }
 

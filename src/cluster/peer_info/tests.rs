@@ -93,7 +93,7 @@ fn a_board_hears_through_a_third_of_one_that_it_does_not_hear() {
 
 #[test]
 fn all_boards_know_the_same_in_the_end_whatever_is_lost() {
-    for seed in 0..300 {
+    for seed in 0..crate::effort::quick_or_thorough(30, 300) {
         let mut random = fastrand::Rng::with_seed(seed);
         let boards = random.u64(3..=7);
         let mut cluster = Cluster::new(boards);

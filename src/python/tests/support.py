@@ -28,6 +28,11 @@ class Door(Function, app=app):
 """
 
 
+def quick_or_thorough(quick: int, thorough: int) -> int:
+    """Returns the number of rounds of a seeded test: `thorough` with FOGFUN_THOROUGH=1."""
+    return thorough if os.environ.get("FOGFUN_THOROUGH") == "1" else quick
+
+
 def load(source: str, *edits: tuple[str, str], postponed: bool = True) -> Any:
     """With `postponed`, the source runs as with `from __future__ import annotations`."""
     for old, new in edits:

@@ -17,9 +17,9 @@ from typing import Annotated, Any, Callable, Literal, NamedTuple, Optional, Unio
 from fogfun import App, Function, Key, Output, on_request
 from fogfun.testing import Harness
 
-from tests.support import load
+from tests.support import load, quick_or_thorough
 
-ROUNDS = 2000 if "FOGFUN_THOROUGH" in os.environ else 300
+ROUNDS = quick_or_thorough(40, 2000)
 
 
 class Colour(enum.Enum):

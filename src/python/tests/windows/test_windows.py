@@ -13,7 +13,7 @@ from fogfun._windows.calendar import windows_at
 from fogfun.testing import Harness
 from statefun import StatefulFunctions
 
-from tests.support import ROOT
+from tests.support import ROOT, quick_or_thorough
 
 MINUTE = 60
 HOUR = 3600
@@ -643,7 +643,7 @@ class Properties(unittest.TestCase):
         return self.random.choice([0, 1, self.random.randrange(self.step // 2), self.step // 5])
 
     def test_readings_within_the_lateness_all_count_through_downtimes_and_with_a_wrong_clock(self):
-        for seed in range(100):
+        for seed in range(quick_or_thorough(15, 100)):
             with self.subTest(seed=seed):
                 room = self.draw(seed)
                 error = self.random.choice([0, 0, -3 * HOUR, 2 * HOUR])
@@ -664,7 +664,7 @@ class Properties(unittest.TestCase):
 
     def test_each_reading_counts_once_or_is_handed_back_whatever_its_time(self):
         refusals = set()
-        for seed in range(100):
+        for seed in range(quick_or_thorough(15, 100)):
             with self.subTest(seed=seed):
                 room = self.draw(seed)
                 readings = []
