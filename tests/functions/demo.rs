@@ -70,6 +70,7 @@ fn the_benchmark_sends_800_events_a_second_and_exits_by_its_verdict() {
     for name in ["delay_median_us", "cpu_ms", "peak_memory_bytes"] {
         assert!(figures[name].as_u64().unwrap() > 0, "{result}");
     }
+    assert_eq!(stderr.contains("this is a debug build"), cfg!(debug_assertions), "{stderr}");
     // A busy machine may not keep up.
     assert_eq!(figures["keeps_up"], output.status.success(), "{result}");
     assert!(is_empty(&temporary), "something was left behind");

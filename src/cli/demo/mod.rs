@@ -21,7 +21,7 @@ use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
 use super::arguments::{Demo, Run};
-use super::{Exit, Failure, load};
+use super::{Exit, Failure, load, print_error};
 
 mod benchmark;
 mod books;
@@ -50,10 +50,15 @@ const SECONDS_MIN: u64 = 3;
 const FRIDGES_MAX: usize = 200;
 /// The maximum kill rate, which leaves the node time to do some work between kills.
 const KILLS_PER_SECOND_MAX: u64 = 2;
+const DEBUG_BUILD: &str = "warning: this is a debug build, which is much slower than an installed FogFun. \
+                           For true figures, run `cargo run --release -- demo --benchmark`.";
 
 /// Returns [`Exit::Done`] if every event was counted exactly once and in order, and the node stopped cleanly.
 pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {
     let plan = Plan::new(options).map_err(|error| Failure::usage(format!("fogfun demo: {error}")))?;
+    if plan.is_benchmark && cfg!(debug_assertions) {
+        print_error(DEBUG_BUILD);
+    }
     Ok(stage::play(&plan).map_err(|error| format!("fogfun demo: {error}"))?)
 }
 
