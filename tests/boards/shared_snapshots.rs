@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node};
-use crate::support::{boards, module_yaml, scratch, wait_until};
+use crate::support::{boards, module_yaml, pause_after, scratch, wait_until};
 
 const LASTS: Duration = Duration::from_secs(12);
 
@@ -32,6 +32,7 @@ fn one_board_writes_for_all() {
     let begin = Instant::now();
     // A slow disk takes longer for three snapshots.
     while begin.elapsed() < LASTS || (files().len() < 3 && begin.elapsed() < LASTS + node::PATIENCE) {
+        let began = Instant::now();
         let set = [
             "state",
             "set",
@@ -44,6 +45,7 @@ fn one_board_writes_for_all() {
         ];
         let set = boards[leader].command(&set);
         assert!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
+        pause_after(began);
     }
     let writers: BTreeSet<[u8; 8]> = files().iter().map(|path| writer(path)).collect();
     assert!(files().len() >= 3, "{:?}", files());

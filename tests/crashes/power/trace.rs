@@ -260,23 +260,34 @@ fn strings(text: &str) -> Result<Vec<Vec<u8>>, String> {
 
 /// Decodes escapes such as `\x2f\x74`, and keeps other characters.
 fn hexadecimal(text: &str) -> Result<Vec<u8>, String> {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len() / 4);
-    let mut at = 0;
-    while let Some(&byte) = bytes.get(at) {
-        if byte == b'\\' && bytes.get(at + 1) == Some(&b'x') {
-            let digit = |at: usize| bytes.get(at).and_then(|byte| char::from(*byte).to_digit(16));
-            let (Some(high), Some(low)) = (digit(at + 2), digit(at + 3)) else {
-                return Err("not hexadecimal".to_owned());
-            };
-            out.push(u8::try_from(high << 4 | low).map_err(|_| "not a byte")?);
-            at += 4;
-        } else {
-            out.push(byte);
-            at += 1;
+    let mut rest = text.as_bytes();
+    let mut out = Vec::with_capacity(rest.len() / 4);
+    loop {
+        match rest {
+            [] => return Ok(out),
+            [b'\\', b'x', high, low, behind @ ..] => match (digit(*high), digit(*low)) {
+                (Some(high), Some(low)) => {
+                    out.push(high << 4 | low);
+                    rest = behind;
+                }
+                _ => return Err("not hexadecimal".to_owned()),
+            },
+            [b'\\', b'x', ..] => return Err("an escape is cut off".to_owned()),
+            [byte, behind @ ..] => {
+                out.push(*byte);
+                rest = behind;
+            }
         }
     }
-    Ok(out)
+}
+
+/// The value of a digit as strace prints it. `char::to_digit` takes many times as long in a debug build.
+fn digit(byte: u8) -> Option<u8> {
+    match byte {
+        b'0'..=b'9' => Some(byte - b'0'),
+        b'a'..=b'f' => Some(byte - b'a' + 10),
+        _ => None,
+    }
 }
 
 /// The last argument: an offset or a length.
