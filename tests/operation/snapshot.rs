@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::Duration;
 
-use crate::support::effort::quick_or_thorough;
+use crate::support::effort::{is_thorough, quick_or_thorough};
 use crate::support::fetched::{Server, is_there, with_packages};
 use crate::support::module_yaml::{self, ModuleYaml, NODE_MESSAGE_ID_PROPERTY};
 use crate::support::mosquitto::{Mosquitto, Tuning};
@@ -417,8 +417,8 @@ fn a_directory_that_hangs_does_not_block_the_node() {
 /// Small snapshots are uploaded in one part, larger ones in several.
 #[test]
 fn an_s3_store_keeps_snapshots() {
-    if quick_or_thorough(true, false) {
-        return skipped("the server of S3 is a large download (FOGFUN_THOROUGH=1 has it)");
+    if !is_thorough() {
+        return skipped("the server of S3 is a large download: set FOGFUN_THOROUGH=1");
     }
     // `moto[server]` would install what all other services need, and compile it.
     let packages = ["--no-compile", "moto[s3]==5.2.7", "flask", "flask-cors"];

@@ -281,7 +281,7 @@ impl Shared {
     /// Begins a transaction, which keeps LMDB from reusing its pages, and finds its roots.
     ///
     /// LMDB first takes the id of the last commit, and then copies that commit's roots from a page which the
-    /// second next commit overwrites. So only if no commit has followed do both sets of roots fit the id.
+    /// second next commit overwrites. So this function begins again if any commit has followed.
     pub(super) fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), String> {
         loop {
             let transaction = self.env.read_txn().map_err(|error| error.to_string())?;

@@ -194,7 +194,7 @@ fn a_sound_base_is_never_called_damaged() {
 
 /// A check compares the pages below the roots with the sums that LMDB reads, so both must be of one commit.
 /// Each time the writer wakes up, it may suspend a reader that is just beginning its transaction. That
-/// happens about once in 10,000 rounds.
+/// happens about once in 10,000 rounds, so only a thorough run is likely to meet it.
 #[test]
 fn a_transaction_has_the_entries_of_its_roots_although_commits_overtake_it() {
     let directory = directory();
