@@ -35,7 +35,7 @@ from .._values.zones import Zone, in_zone, local_time
 from . import _rules
 from ._asked import answer_question, take_question
 from ._clock import Address, Clock
-from ._effects import Effects, TickEffects, extend
+from ._effects import Effects, TickEffects, UnreadFollowUps, extend
 from ._module import Module, in_zone_of
 from ._routing import Incoming, Published, published, route
 from ._timetable import Due, Timetable, time_text
@@ -69,7 +69,7 @@ class Harness:
         self._clock = Clock()
         self._states: Dict[Address, Dict[str, TypedValue]] = {}
         self._waiting: List[Tuple[Message, Address]] = []
-        self._unread_follow_ups: List[Effects] = []
+        self._unread = UnreadFollowUps()
         self._serve(functions)
 
     def reload(self, functions: StatefulFunctions) -> None:
@@ -142,7 +142,7 @@ class Harness:
     def _with_consequences(self, total: Effects) -> Effects:
         """A node takes a backlog faster than it calls functions, so their messages wait behind its records."""
         if not self._is_catching_up:
-            self._unread_follow_ups = []
+            self._unread = UnreadFollowUps()
             extend(total, self._deliver_waiting())
         return total
 
@@ -272,9 +272,7 @@ class Harness:
             addresses = [to] if to else self._reached_by(schedule)
             extend(total, self._send_tick(name, time_text(due), missed, addresses))
         if not self._is_catching_up:
-            follow_ups = self._deliver_waiting()
-            self._unread_follow_ups.append(follow_ups)
-            total.add_follow_ups(follow_ups, on_read=self._unread_follow_ups.clear)
+            total.add_follow_ups(self._deliver_waiting(), self._unread)
         return total
 
     def deliver(self) -> Effects:
@@ -282,10 +280,8 @@ class Harness:
 
         Returns what the functions have sent meanwhile, after the unread effects of what `tick` delivered.
         """
-        total = Effects()
-        for follow_ups in self._unread_follow_ups:
-            extend(total, follow_ups)
-        self._unread_follow_ups = []
+        total = self._unread.repeat()
+        self._unread = UnreadFollowUps()
         extend(total, self._deliver_waiting())
         return total
 

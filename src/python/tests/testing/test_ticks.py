@@ -86,10 +86,20 @@ class FollowUps(unittest.TestCase):
         self.assertNotEqual(self.tick("one"), self.tick("two"))
         self.assertEqual(self.harness.deliver(), Effects())
 
-    def test_the_result_has_them_after_deliver_too(self) -> None:
+    def test_reading_them_after_advance_takes_them_out_of_its_result(self) -> None:
         effects = self.tick("one")
-        delivered = self.harness.deliver()
-        self.assertEqual((values(effects), values(delivered)), (["one"], ["one"]))
+        self.harness.send(*ADDRESS, "two,three")
+        later = self.harness.advance(1)
+        self.assertEqual(values(effects), ["one"])
+        self.assertEqual(values(effects), ["one"])
+        self.assertEqual(later, Effects(egress=[("a/out", "three")]))
+
+    def test_reading_an_earlier_result_again_leaves_later_ones_unread(self) -> None:
+        first = self.tick("one")
+        self.harness.deliver()
+        self.tick("two")
+        self.assertEqual(values(first), ["one"])
+        self.assertEqual(values(self.harness.deliver()), ["two"])
 
     def test_the_result_is_a_dataclass_with_only_the_lists(self) -> None:
         effects = self.tick("one")
