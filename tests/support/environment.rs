@@ -32,7 +32,13 @@ const KEPT: [&str; 18] = [
 ];
 
 /// The variables that are the same on every machine.
-const FIXED: [(&str, &str); 3] = [("LANG", "C.UTF-8"), ("PYTHONDONTWRITEBYTECODE", "1"), ("TZ", "UTC")];
+const FIXED: [(&str, &str); 4] = [
+    ("LANG", "C.UTF-8"),
+    ("PYTHONDONTWRITEBYTECODE", "1"),
+    // `check` refuses TLS without any certificate authority, and a bare system has none.
+    ("SSL_CERT_FILE", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/authority.pem")),
+    ("TZ", "UTC"),
+];
 
 /// The path of a UNIX socket has at most 107 bytes, and the tests need up to 80 of them below `TMPDIR`.
 const TMPDIR_BYTES_MAX: usize = 24;
