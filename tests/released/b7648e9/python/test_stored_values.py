@@ -18,7 +18,7 @@ from fogfun.testing import Harness
 
 from loading import load
 
-ROUNDS = 300 if os.environ.get("FOGFUN_THOROUGH") == "1" else 40
+ROUNDS = 300
 
 
 class Colour(enum.Enum):
