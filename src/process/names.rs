@@ -78,6 +78,9 @@ mod tests {
         let text = "10.0.0.1  STREAM attic.local\n10.0.0.1  DGRAM\nfd00::1  STREAM\nfd00::1  RAW\n";
         assert_eq!(addresses_in(text, 7), [address("10.0.0.1:7"), address("[fd00::1]:7")]);
         // A bare system has no /etc/hosts, and then knows no name at all.
+        if std::net::ToSocketAddrs::to_socket_addrs(&("localhost", 7)).is_ok() {
+            assert!(getent("localhost", 7).unwrap().iter().all(|address| address.ip().is_loopback()));
+        }
         assert_eq!(getent("127.0.0.1", 7), Some(vec![address("127.0.0.1:7")]));
         assert_eq!(getent("--help", 7), None);
     }

@@ -117,7 +117,8 @@ fn write_as_owner(path: &Path) -> bool {
     assert!(Command::new("cp").arg(BINARY).arg(&copy).status().unwrap().success());
     open_to_all(&copy);
     crate::support::write_script(path, &format!("#!/bin/sh\nexec {owner} {} \"$@\"\n", copy.display()));
-    let tried = Command::new(path).arg("--version").output().unwrap();
+    let tried =
+        Command::new("sh").args(["-c", &format!("{owner} test -x \"$0\"")]).arg(&copy).output().unwrap();
     if !tried.status.success() {
         support::skipped::skipped("a node of another user needs root, setpriv and a public TMPDIR");
     }
