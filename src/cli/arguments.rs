@@ -598,7 +598,7 @@ pub(super) struct Sim {
     #[argh(option)]
     pub(super) compute: Option<Mode>,
     /// only this workload: counting, trees, growth, timers, damage, hangs, programs, schedules, downtime,
-    /// kafka, listener, lamps, http, questions, readings or sizes
+    /// kafka, listener, lamps, http, questions, readings, sizes or bursts
     #[argh(option)]
     pub(super) workload: Option<String>,
     /// records per run (default: set by the workload)

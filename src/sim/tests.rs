@@ -95,6 +95,12 @@ fn timers_states_and_backlogs_outgrow_memory_on_three_boards() {
 }
 
 #[test]
+fn bursts_for_more_ids_than_fit_in_memory_end_whatever_crashes() {
+    holds(1, Workload::Bursts, seeds(20));
+    holds(3, Workload::Bursts, seeds(8));
+}
+
+#[test]
 fn several_boards_are_one_whatever_fails() {
     holds(3, Workload::Counting, seeds(60));
     holds(3, Workload::Trees, seeds(40));

@@ -22,6 +22,7 @@
 //! | a downtime costs a device no command | each lamp gets 1, 2, 3 …, and a client that had left gets none |
 //! | a late cut loses only what it may | a crash spares readings that are old, or precede an awaited change |
 //! | a lower limit loses nothing | ids with a large state count on once it is raised, and others meanwhile |
+//! | a burst ends | more ids than fit in memory are woken together, and each counts its message once |
 //! | memory is bounded | every worker's account is checked after every event |
 //! | liveness | all checks pass within virtual minutes after the last fault |
 
@@ -35,6 +36,7 @@ use super::simulation::{Counts, Plan, Recorder, Simulation};
 use super::swarm::{self, Trouble};
 
 mod books;
+mod bursts;
 mod downtime;
 mod growth;
 mod http;
@@ -83,10 +85,12 @@ pub enum Workload {
     Readings,
     /// Counters, some with a large state, while the limits on sizes go down and up.
     Sizes,
+    /// Timers and messages for more ids at once than the memory account holds.
+    Bursts,
 }
 
 impl Workload {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -103,6 +107,7 @@ impl Workload {
         Self::Questions,
         Self::Readings,
         Self::Sizes,
+        Self::Bursts,
     ];
 
     pub fn name(self) -> &'static str {
@@ -123,6 +128,7 @@ impl Workload {
             Self::Questions => "questions",
             Self::Readings => "readings",
             Self::Sizes => "sizes",
+            Self::Bursts => "bursts",
         }
     }
 
@@ -137,7 +143,7 @@ impl Workload {
             Self::Downtime | Self::Http | Self::Questions | Self::Sizes | Self::Programs => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
             Self::Growth | Self::Damage => 100,
-            Self::Lamps | Self::Readings => 3,
+            Self::Lamps | Self::Readings | Self::Bursts => 3,
         }
     }
 }
@@ -244,6 +250,7 @@ impl Case {
             Workload::Questions => questions::run(self, recorder),
             Workload::Readings => readings::run(self, recorder),
             Workload::Sizes => sizes::run(self, recorder),
+            Workload::Bursts => bursts::run(self, recorder),
         }
         .map_err(CaseError::Violation)?;
         Ok(Passed {

@@ -28,6 +28,7 @@ use super::channels::{credit_of, join};
 use super::delayed::TimerKey;
 use super::instances::{Instance, InstanceIndex, Status};
 use super::io::ShellRequest;
+use super::memory::Stage;
 use super::states::Deletes;
 use super::{Notes, SESSION_TYPE, Worker};
 
@@ -297,7 +298,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut count = 0;
         let mut error = None;
         for key in self.letters().find(letters)? {
-            let has_room = self.fits(0) && !self.epochs.is_full();
+            let has_room =
+                !self.is_above(Stage::Suspend) && !self.epochs.is_full() && self.admit_stored_message();
             if count > 0 && !has_room {
                 break;
             }

@@ -37,7 +37,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let until_ms = if has_left { Some(u64::MAX) } else { self.timers.released_until_ms(now) };
         let Some(until_ms) = until_ms else { return };
         while self.timers.first_due_ms().is_some_and(|due_ms| due_ms <= until_ms) {
-            if self.epochs.is_full() || !self.has_room_to_fire() {
+            if self.epochs.is_full() || !self.has_room_to_fire() || !self.admit_stored_message() {
                 return self.timers.postpone(Instant::MAX);
             }
             match self.timers.pop_due(self.storage.base(), until_ms, page_bytes) {
@@ -161,6 +161,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let due = live.find_due(now, &self.timers, self.storage.base(), self.account.page_bytes());
         for (timer, delayed) in due {
             if self.holds_timers() || self.epochs.is_full() || !self.has_room_to_fire() {
+                return;
+            }
+            if !self.admit_stored_message() {
                 return;
             }
             // This deletes the stored copy.

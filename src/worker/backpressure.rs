@@ -50,7 +50,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Whether effects of this size fit. The rest of the account is reserved for messages from other workers
     /// and for one remote call.
     pub(super) fn fits(&self, bytes: usize) -> bool {
-        self.memory_used() + bytes <= self.account.stage(Stage::Suspend)
+        self.memory_used() - self.overdraft_bytes() + bytes <= self.account.stage(Stage::Suspend)
+    }
+
+    /// The largest effects that [fit](Self::fits).
+    pub(super) fn room_for_effects(&self) -> usize {
+        self.account.stage(Stage::Suspend).saturating_sub(self.memory_used() - self.overdraft_bytes())
     }
 
     /// Whether this worker may grant credit to the others: all that they could send must fit, and the worker
@@ -66,7 +71,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.connectors.bytes().outbox + backlogs > self.account.share(Share::Messages)
         };
         let fits = !self.is_above(Stage::WithholdCredit) || has_unsent && !is_full_of_outbox();
-        fits && !self.is_full_of_messages() && self.account.may_grant_credit()
+        fits && !self.is_full_of_messages() && !self.is_full_of_ids() && self.account.may_grant_credit()
     }
 
     /// Whether there is room for writes that can wait, without delaying records.
@@ -111,7 +116,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.held().envelope_bytes >= self.account.share(share)
     }
 
-    fn is_above(&self, stage: Stage) -> bool {
+    pub(super) fn is_above(&self, stage: Stage) -> bool {
         self.memory_used() > self.account.stage(stage)
     }
 
@@ -184,7 +189,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Whether there is room to deliver delayed messages and then to apply their effects.
     pub(super) fn has_room_to_fire(&self) -> bool {
-        self.fits(0) && !self.is_full_of_messages()
+        !self.is_above(Stage::Suspend) && !self.is_full_of_messages()
     }
 
     /// If an address waits for its function and memory is short, releases what the base holds. Otherwise the
@@ -246,6 +251,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         while self.instances.awaited_bytes().is_some_and(|bytes| self.fits(bytes)) {
             self.instances.resume_memory_waiter();
         }
+        self.balance_waiting_ids();
     }
 
     pub(super) fn intake_status(&self) -> Option<IntakeClosed> {
@@ -286,6 +292,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 && used + instances.awaited_bytes().unwrap_or(0) <= self.account.stage(Stage::Suspend)
         };
         self.instances.evict(self.epochs.folded(), kept, is_enough);
+        self.overdraw_if_stuck();
     }
 }
 

@@ -41,6 +41,7 @@ pub(super) enum Next {
     /// Retry a message that exceeds a limit, as this text says.
     RetryTooLarge(Duration, String),
     WaitForMemory(usize),
+    WaitForFewerIds,
     WaitForRepair,
     /// The address has states above the limits, as this text says.
     WaitForLimit(String),
@@ -52,6 +53,8 @@ pub(super) enum Next {
 pub(crate) enum Unapplied {
     /// The account has no room for this many bytes at the moment.
     NoRoom(usize),
+    /// The messages would add to the waiting ids, which have their share of the account.
+    TooManyIds,
     Failed(FunctionError),
 }
 

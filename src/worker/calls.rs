@@ -12,7 +12,6 @@ use fogfun_core::state::base::BaseRead;
 use super::call_context::{CallContext, Next, Unapplied};
 use super::functions::RemoteIndex;
 use super::instances::{InstanceIndex, Status};
-use super::memory::Stage;
 use super::offload::Offload;
 use super::remote::Remote;
 use super::{FunctionIndex, Notes, Worker};
@@ -40,7 +39,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let (context, remote, _) = &mut self.context(now, index);
             remote.finish_reply(context, applied, body.len())
         } else {
-            let room = self.account.stage(Stage::Suspend).saturating_sub(self.memory_used());
+            let room = self.room_for_effects();
             let (context, remote, _) = &mut self.context(now, index);
             remote.call(context, room)
         };
@@ -129,6 +128,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     Ok(()) => {}
                     Err(Unapplied::Failed(error)) => return Err(error),
                     Err(Unapplied::NoRoom(bytes)) => return Ok(Next::WaitForMemory(bytes)),
+                    Err(Unapplied::TooManyIds) => return Ok(Next::WaitForFewerIds),
                 }
                 let (context, _, offload) = &mut self.context(now, index);
                 offload.load_first(context)?;
@@ -154,6 +154,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.retry_after(now, index, wait);
             }
             Next::WaitForMemory(bytes) => self.wait_for_memory(index, bytes),
+            Next::WaitForFewerIds => self.wait_for_fewer_ids(index),
             Next::WaitForRepair => _ = self.waits_for_repair(now, index),
             Next::WaitForLimit(reason) => self.wait_for_limit(now, index, reason),
             Next::GiveUp(reason) => self.give_up(now, index, &reason),

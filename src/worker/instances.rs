@@ -67,6 +67,11 @@ impl Instance {
             envelopes: self.mailbox.count(),
             envelope_bytes: self.mailbox.memory_bytes(),
             state_bytes: self.states.memory_bytes(),
+            waiting_bytes: if self.mailbox.is_empty() {
+                0
+            } else {
+                INSTANCE_BYTES + self.mailbox.mark_bytes()
+            },
         }
     }
 }
@@ -78,6 +83,8 @@ pub(crate) struct Holdings {
     /// Bytes of the waiting messages that are in memory.
     pub(crate) envelope_bytes: usize,
     pub(crate) state_bytes: usize,
+    /// Bytes that the instances with messages still take when all else of them is spilled and evicted.
+    pub(crate) waiting_bytes: usize,
 }
 
 impl Holdings {
@@ -86,6 +93,7 @@ impl Holdings {
             envelopes: self.envelopes + other.envelopes,
             envelope_bytes: self.envelope_bytes + other.envelope_bytes,
             state_bytes: self.state_bytes + other.state_bytes,
+            waiting_bytes: self.waiting_bytes + other.waiting_bytes,
         }
     }
 
@@ -94,6 +102,7 @@ impl Holdings {
             envelopes: self.envelopes - other.envelopes,
             envelope_bytes: self.envelope_bytes - other.envelope_bytes,
             state_bytes: self.state_bytes - other.state_bytes,
+            waiting_bytes: self.waiting_bytes - other.waiting_bytes,
         }
     }
 }
@@ -456,8 +465,7 @@ impl Instances {
         ready.collect::<Vec<_>>().into_iter().for_each(|(_, index)| self.requeue(index));
     }
 
-    /// Suspends an instance until `bytes` fit. It releases what it can read again later, so that waiting
-    /// instances do not hold the memory that they wait for.
+    /// Suspends an instance until `bytes` fit.
     pub(super) fn wait_for_memory(
         &mut self,
         index: InstanceIndex,
@@ -465,17 +473,23 @@ impl Instances {
         folded: Epoch,
         page_bytes: usize,
     ) {
-        let instance = self.at(index);
-        instance.status = Status::WaitingForMemory;
-        instance.states.shed(folded);
-        let envelopes = instance.mailbox.memory_bytes();
-        let states = instance.states.memory_bytes();
-        instance.spill(folded, 1);
-        instance.states.evict(folded);
-        let released = states - instance.states.memory_bytes();
+        let envelopes = self.at(index).mailbox.memory_bytes();
+        let released = self.suspend(index, folded);
         // On resuming, the instance reads back what it released here or lost to eviction. It must wait for
         // those bytes too, or it would retry forever. A page may exceed its bound by one message.
         self.memory_waiters.push_back((index, bytes + released + envelopes.min(2 * page_bytes)));
+    }
+
+    /// Suspends an instance until the caller queues it again. It releases what it can read again later, so
+    /// that waiting instances do not hold the memory that they wait for. Returns the bytes of those states.
+    pub(super) fn suspend(&mut self, index: InstanceIndex, folded: Epoch) -> usize {
+        let instance = self.at(index);
+        instance.status = Status::WaitingForMemory;
+        instance.states.shed(folded);
+        let states = instance.states.memory_bytes();
+        instance.spill(folded, 1);
+        instance.states.evict(folded);
+        states - instance.states.memory_bytes()
     }
 
     /// The bytes that the first instance that waits for memory needs.
@@ -521,4 +535,4 @@ impl Instances {
 }
 
 /// Approximate bytes of an instance without messages and states, including its entry in the index.
-const INSTANCE_BYTES: usize = size_of::<Instance>() + 2 * size_of::<Address>();
+pub(super) const INSTANCE_BYTES: usize = size_of::<Instance>() + 2 * size_of::<Address>();

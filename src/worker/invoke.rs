@@ -67,6 +67,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Called::Succeeded => match self.apply(now, index, 1, effects) {
                 Ok(()) => self.instances.queue_next(index),
                 Err(Unapplied::NoRoom(bytes)) => self.wait_for_memory(index, bytes),
+                Err(Unapplied::TooManyIds) => self.wait_for_fewer_ids(index),
                 Err(Unapplied::Failed(error)) => self.fail(now, index, &error),
             },
             Called::Remote(function) => self.run_remote(now, index, function, effects),
@@ -206,6 +207,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Err(size) = self.config.limits.sizes.check_effects(bytes) {
             return Err(Unapplied::Failed(too_many_effects(size)));
         }
+        if self.wakes_too_many(index, envelopes, effects) {
+            return Err(Unapplied::TooManyIds);
+        }
         let deletes = self.prepare_clears(index, effects, bytes).map_err(Unapplied::Failed)?;
         let bytes = bytes + deletes.bytes;
         if !self.fits(bytes) {
@@ -215,6 +219,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 return Err(Unapplied::NoRoom(bytes));
             }
         }
+        self.admission.on_applied(index, envelopes);
         for answer in &unread {
             self.report_unread(now, index, answer);
         }

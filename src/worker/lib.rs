@@ -32,6 +32,7 @@
 fogfun_core::tiny_limits_in_tests!();
 
 mod admin;
+mod admission;
 mod background;
 mod backpressure;
 mod call_context;
@@ -79,6 +80,7 @@ mod too_large;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use admission::Admission;
 use channels::{Channels, split};
 use connectors::Connectors;
 use dead_letters::DeadLetters;
@@ -227,6 +229,7 @@ pub struct Worker<B, N> {
     epochs: Epochs,
     storage: Storage<B>,
     account: Account,
+    admission: Admission,
     instances: Instances,
     functions: Functions,
     channels: Channels,
@@ -289,6 +292,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             epochs: Epochs::default(),
             storage: Storage::new(&config, base),
             account: Account::new(config.limits.memory_bytes),
+            admission: Admission::default(),
             instances: Instances::new(config.seed),
             functions: Functions::default(),
             channels: Channels::new(&config),

@@ -267,7 +267,12 @@ impl Mailbox {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.memory_bytes + self.timers.memory_bytes()
+        self.memory_bytes + self.mark_bytes()
+    }
+
+    /// The memory of the marks of timers, which cannot be spilled.
+    pub(crate) fn mark_bytes(&self) -> usize {
+        self.timers.memory_bytes()
     }
 
     pub(crate) fn assert_sum(&self) {

@@ -49,6 +49,8 @@ pub(super) enum Share {
     Channels = CHANNELS_PERCENT as isize,
     /// Replaces `Messages` above [`Stage::WithholdCredit`].
     MessagesWithoutRoom = 13,
+    /// While ids with messages take this, timers wait. An overdrawn account counts no more of them.
+    WaitingIds = 16,
     /// Calls in flight may hold this without causing a fold, which cannot free it. Most of it is room for
     /// replies that turn out small.
     CallsWithoutFold = 20,
@@ -57,6 +59,8 @@ pub(super) enum Share {
     /// Beyond this, connectors' entries count with their copies outside the account, so results for a slow
     /// peer close the intake at 47 %.
     Sessions = 38,
+    /// While ids with messages take this, functions and other workers [wake no more](super::admission).
+    WaitingIdsMax = 40,
     /// The deletes of a clear. They must fit after an eviction, or their address would wait forever.
     Clear = 50,
 }
@@ -71,6 +75,7 @@ const _: () = {
     assert!(MessagesWithoutRoom as u8 + Channels as u8 == Messages as u8);
     assert!(Fold as u8 + (CallsWithoutFold as u8) < CloseIntake as u8);
     assert!(Calm as u8 + (Clear as u8) < Suspend as u8);
+    assert!((WaitingIds as u8) < Calm as u8 && (WaitingIdsMax as u8) < OpenIntake as u8);
 };
 
 /// The bound of a worker's memory, and the backpressure that is in force.

@@ -4,6 +4,7 @@ mod admin;
 mod announced;
 mod backlog;
 mod bench;
+mod bursts;
 mod catch_up;
 mod damage;
 mod delayed;

@@ -123,6 +123,11 @@ impl Remote {
                 let is_yielded = self.yield_reply(context.index, context.instances);
                 Next::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
             }
+            // The replies of all addresses that wait so could fill the account.
+            Err(Unapplied::TooManyIds) => {
+                self.discard_reply(context.index, context.instances);
+                Next::WaitForFewerIds
+            }
             Err(Unapplied::Failed(error)) => {
                 self.free_reply(context.index);
                 if let Some(reason) = context.storage.take_too_large() {

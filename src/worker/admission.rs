@@ -1,0 +1,160 @@
+//! Admits further waiting ids only so far that the worker has room to finish their work.
+//!
+//! An id with a message keeps its instance in memory, and no fold frees that. So everything that *wakes* ids,
+//! by giving them a first message, has a bound:
+//!
+//! | source | waits |
+//! |---|---|
+//! | timers, `dlq retry` | above [`Share::WaitingIds`]. One still passes for every two consumed messages |
+//! | a function's messages, other workers | above [`Share::WaitingIdsMax`] |
+//! | records | while the intake is closed |
+//! | ticks for all ids | until the functions have taken [the last page](super::connectors) |
+//!
+//! Invariants:
+//! - Waiting ids never keep each other from running. If they fill the account all the same, as after a start
+//!   with less memory, the worker *overdraws* it: their bytes above `Share::WaitingIds` stop counting against
+//!   the effects of invocations.
+//! - A function's messages and other workers do not wait for a worker that has nothing left to finish.
+
+use fogfun_core::admin::Counter;
+use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::function::effects::Effects;
+use fogfun_core::state::base::BaseRead;
+use fogfun_core::value::Address;
+
+use super::instances::{INSTANCE_BYTES, InstanceIndex, Status};
+use super::memory::{Share, Stage};
+use super::{Notes, SESSION_TYPE, Worker};
+
+#[derive(Default)]
+pub(super) struct Admission {
+    /// The addresses whose messages would wake too many ids. The newest goes first, so that a tree of
+    /// messages is finished branch by branch, and not level by level.
+    senders: Vec<InstanceIndex>,
+    /// The sender whose next effects are applied however many ids they wake.
+    turn: Option<InstanceIndex>,
+    /// The messages that were consumed, and for which no timer has passed yet.
+    consumed: u32,
+    is_overdrawn: bool,
+}
+
+impl Admission {
+    pub(super) fn on_applied(&mut self, index: InstanceIndex, messages: u32) {
+        self.turn.take_if(|turn| *turn == index);
+        self.consumed = self.consumed.saturating_add(messages).min(CONSUMED_MAX);
+    }
+}
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Returns whether one more due timer or retried dead letter may be delivered.
+    pub(super) fn admit_stored_message(&mut self) -> bool {
+        // Unsent messages will wake ids on other workers.
+        let bytes = self.instances.held().waiting_bytes + self.channels.memory_bytes();
+        // Ids that wait for a broken function leave some room for the timers of other functions.
+        let share = if self.is_finishing_work() { Share::WaitingIds } else { Share::WaitingIdsMax };
+        if bytes < self.account.share(share) {
+            return true;
+        }
+        // A steady overload with records must not hold up all timers.
+        let has_earned = self.admission.senders.is_empty() && self.admission.consumed >= CONSUMED_PER_TIMER;
+        if has_earned {
+            self.admission.consumed -= CONSUMED_PER_TIMER;
+        }
+        has_earned
+    }
+
+    /// Whether other workers must wait until fewer ids do.
+    pub(super) fn is_full_of_ids(&self) -> bool {
+        self.has_most_waiting_ids() && self.is_finishing_work()
+    }
+
+    /// Whether an invocation that consumes `envelopes` messages must wait, because it adds waiting ids.
+    #[inline]
+    pub(super) fn wakes_too_many(&self, index: InstanceIndex, envelopes: u32, effects: &Effects) -> bool {
+        if effects.messages.is_empty() || !self.has_most_waiting_ids() || self.admission.turn == Some(index) {
+            return false;
+        }
+        let Some(sender) = self.instances.peek(index) else { return false };
+        let is_finished = sender.mailbox.count() <= u64::from(envelopes);
+        let wakes = |target: &Address| {
+            if *target == sender.address { is_finished } else { self.is_idle_here(target) }
+        };
+        let woken = effects.messages.iter().filter(|message| wakes(&message.target)).count();
+        woken > usize::from(is_finished)
+    }
+
+    /// Suspends an address whose effects [wake too many ids](Self::wakes_too_many).
+    pub(super) fn wait_for_fewer_ids(&mut self, index: InstanceIndex) {
+        self.outputs.count(Counter::WaitedForMemory);
+        self.instances.suspend(index, self.epochs.folded());
+        self.admission.senders.push(index);
+    }
+
+    /// Gives the next sender its turn if there is room, and ends an overdraft that is no longer needed.
+    #[inline]
+    pub(super) fn balance_waiting_ids(&mut self) {
+        if self.admission.is_overdrawn && self.excess_of_waiting_ids() == 0 {
+            self.admission.is_overdrawn = false;
+        }
+        if !self.admission.senders.is_empty() && self.has_room_for_sender() {
+            self.admission.turn = self.admission.senders.pop();
+            if let Some(index) = self.admission.turn {
+                self.instances.requeue(index);
+            }
+        }
+    }
+
+    /// Overdraws the account if an eviction has left no room to run any address.
+    pub(super) fn overdraw_if_stuck(&mut self) {
+        let lacks_room = self.instances.awaited_bytes().is_some_and(|bytes| !self.fits(bytes));
+        self.admission.is_overdrawn |= lacks_room && !self.is_finishing_work();
+    }
+
+    /// The bytes in use that do not count against the effects of invocations.
+    #[inline]
+    pub(super) fn overdraft_bytes(&self) -> usize {
+        if self.admission.is_overdrawn { self.excess_of_waiting_ids() } else { 0 }
+    }
+
+    fn has_room_for_sender(&self) -> bool {
+        if self.is_finishing_work() {
+            return !self.has_most_waiting_ids() && !self.is_turn_under_way();
+        }
+        // The senders cannot wait for each other. Any other id waits for its function, or for memory.
+        let of_senders = self.admission.senders.len() * INSTANCE_BYTES;
+        let of_others = self.instances.held().waiting_bytes.saturating_sub(of_senders);
+        of_others < self.account.stage(Stage::CloseIntake)
+    }
+
+    fn is_turn_under_way(&self) -> bool {
+        let sender = self.admission.turn.and_then(|index| self.instances.peek(index));
+        sender.is_some_and(|it| matches!(it.status(), Status::Queued | Status::Held | Status::Calling))
+    }
+
+    /// Whether the address is one of this worker's functions, and has no message.
+    fn is_idle_here(&self, address: &Address) -> bool {
+        let function_type = address.function_type();
+        self.storage.owns(address.key_group())
+            && *function_type != SESSION_TYPE
+            && *function_type != REPLY_TYPE
+            && !self.instances.has_messages(address)
+    }
+
+    fn is_finishing_work(&self) -> bool {
+        self.instances.has_runnable()
+            || self.remote.calls().in_flight() + self.offload.calls().in_flight() > 0
+    }
+
+    fn has_most_waiting_ids(&self) -> bool {
+        self.instances.held().waiting_bytes >= self.account.share(Share::WaitingIdsMax)
+    }
+
+    fn excess_of_waiting_ids(&self) -> usize {
+        self.instances.held().waiting_bytes.saturating_sub(self.account.share(Share::WaitingIds))
+    }
+}
+
+/// Timers so get half of the functions' time, and the waiting ids of a burst of timers become fewer.
+const CONSUMED_PER_TIMER: u32 = 2;
+/// A busy past lets no more than eight timers pass at once (chosen).
+const CONSUMED_MAX: u32 = 8 * CONSUMED_PER_TIMER;
