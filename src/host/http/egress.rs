@@ -150,7 +150,7 @@ impl Egress {
             connect: config.result_timeout().min(CONNECT_TIME_MAX),
             read: None,
             write: None,
-            pool_size: u16::try_from(config.requests_max).unwrap_or(u16::MAX),
+            pool_size: u16::try_from(config.places.count()).unwrap_or(u16::MAX),
             pool_ttl: IDLE_TIME_MAX,
             payload_bytes_max: if needs_body { REPLY_BYTES_MAX } else { ANSWER_BYTES_MAX },
             redirects_max: 0,

@@ -10,6 +10,7 @@ use hyper::Method;
 use hyper::header::HeaderName;
 
 use super::meaning::Meaning;
+use super::places::Places;
 use super::template::{Template, UrlTemplate};
 
 /// The settings of one `fogfun.http.v1/egress`. `Debug` shows no path, query or header value.
@@ -31,8 +32,7 @@ pub struct EgressConfig {
     pub spacing: Duration,
     /// The longest time from the start of a request to the status of its answer, if the module sets one.
     pub timeout: Option<Duration>,
-    /// The requests in flight, each on a connection of its own.
-    pub requests_max: usize,
+    pub places: Places,
     pub tls: TlsFiles,
     /// The files that the placeholders `{file:…}` name. The shell reads them.
     pub secret_files: Vec<PathBuf>,
@@ -100,9 +100,6 @@ impl BodyFormat {
     }
 }
 
-/// The default of `requestsMax`. Chosen: browsers open six connections, so small servers cope with about that
-/// many.
-pub const REQUESTS_MAX: usize = 8;
 const RESULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest secret in a file, in bytes. It leaves room in a header for a word such as `Bearer`.
 const SECRET_BYTES_MAX: usize = 4_000;

@@ -75,7 +75,7 @@ struct Stop {
 
 impl Egress {
     pub(super) fn new(now: Instant, config: Arc<EgressConfig>, opening: Opening<'_>) -> Self {
-        let lanes = Lanes::new(Pace::new(ticks(config.spacing), config.answers), config.requests_max);
+        let lanes = Lanes::new(Pace::new(ticks(config.spacing), config.answers), config.places);
         let expiry = Expiry::new(now, config.give_up_after.map(ticks));
         let mut tally = Tally::default();
         let mut next = 0;

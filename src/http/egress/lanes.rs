@@ -27,6 +27,7 @@ use fogfun_core::connector::queue::shrink;
 
 use super::outcome::{Cause, Failure, Outcome};
 use super::pace::Pace;
+use super::places::Places;
 use super::record::{Record, Sender};
 
 #[derive(Debug)]
@@ -41,7 +42,7 @@ pub(super) struct Lanes {
     /// The lanes that have had their turn, and wait for the clock.
     parked: Vec<Turn>,
     in_flight: BTreeMap<u64, Attempt>,
-    requests_max: usize,
+    places: Places,
     /// The requests whose records were removed in flight, until the shell is told.
     abandoned: Vec<u64>,
     pace: Pace,
@@ -156,7 +157,7 @@ pub(super) struct Circumstances {
 }
 
 impl Lanes {
-    pub(super) fn new(pace: Pace, requests_max: usize) -> Self {
+    pub(super) fn new(pace: Pace, places: Places) -> Self {
         Self {
             lanes: BTreeMap::new(),
             ready: VecDeque::new(),
@@ -165,7 +166,7 @@ impl Lanes {
             resting: BTreeSet::new(),
             parked: Vec::new(),
             in_flight: BTreeMap::new(),
-            requests_max,
+            places,
             abandoned: Vec::new(),
             pace,
             started: 0,
@@ -197,10 +198,11 @@ impl Lanes {
         while self.resting.first().is_some_and(|(until, _)| *until <= now) {
             self.ready_again.extend(self.resting.pop_first().map(|(_, sender)| sender));
         }
-        if self.in_flight.len() >= self.requests_max || now < self.pace.next_start() {
+        if self.next_turn_at().is_none_or(|at| now < at) {
             return None;
         }
-        let is_repeat = self.may_repeat() && (!self.was_repeat || self.ready.is_empty());
+        let may_repeat = self.next_repeat_at().is_some_and(|at| at <= now);
+        let is_repeat = may_repeat && (!self.was_repeat || self.ready.is_empty());
         let line = if is_repeat { &mut self.ready_again } else { &mut self.ready };
         let sender = line.pop_front()?;
         shrink(line);
@@ -242,15 +244,23 @@ impl Lanes {
 
     /// When [`next_turn`](Self::next_turn) has something to do, unless an answer comes first.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let is_ready = !self.ready.is_empty() || self.may_repeat();
-        let is_paced = is_ready && self.in_flight.len() < self.requests_max;
         let rested = self.resting.first().map(|(until, _)| *until);
-        rested.into_iter().chain(is_paced.then(|| self.pace.next_start())).min()
+        rested.into_iter().chain(self.next_turn_at()).min()
     }
 
-    fn may_repeat(&self) -> bool {
-        let repeats = || self.in_flight.values().filter(|attempt| attempt.is_repeat).count();
-        !self.ready_again.is_empty() && repeats() < (self.requests_max - 1).max(1)
+    /// When a lane that is ready may start its request, unless another request must end first.
+    fn next_turn_at(&self) -> Option<Instant> {
+        let ready_at = if self.ready.is_empty() { self.next_repeat_at()? } else { Instant::MIN };
+        let free_at = self.places.free_at(self.in_flight.values().map(|attempt| attempt.began), 0)?;
+        Some(ready_at.max(free_at).max(self.pace.next_start()))
+    }
+
+    fn next_repeat_at(&self) -> Option<Instant> {
+        if self.ready_again.is_empty() {
+            return None;
+        }
+        let repeats = self.in_flight.values().filter(|attempt| attempt.is_repeat);
+        self.places.free_at(repeats.map(|attempt| attempt.began), 1)
     }
 
     /// Returns a lane to the line in which it has had its turn.

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `connector` | what is stored, and when a record is finished |
 //! | `tally` | how much memory each sender takes, by which the worker holds one back |
-//! | `lanes`, `pace` | which sender has its turn, and how long failures make it wait |
+//! | `lanes`, `places`, `pace` | which sender has its turn, and how long failures make it wait |
 //! | `batches`, `influx`, `point_times` | the lines of `format: influx`, their times, and their requests |
 //! | `search` | which point of a failed batch is bad |
 //! | `stamp` | what makes a key unique, and when a result was sent |
@@ -38,6 +38,7 @@ mod mask;
 mod meaning;
 mod outcome;
 mod pace;
+mod places;
 mod point_times;
 mod questions;
 mod record;
@@ -62,10 +63,11 @@ use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use serde_json::json;
 
-pub use self::config::{BodyFormat, EgressConfig, InvalidSecret, REQUESTS_MAX};
+pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
 pub use self::mask::{Mask, secrets_in};
 pub use self::meaning::{Field, Meaning, Statuses};
 pub use self::outcome::{Answered, Cause, Outcome};
+pub use self::places::{Places, REQUESTS_MAX};
 use self::record::Record;
 pub use self::reply::{REPLY_BYTES_MAX, Reply};
 pub use self::request::{Abandon, Filled, OWN_HEADERS, Request, UnfitRecord};
@@ -113,7 +115,7 @@ impl ConnectorConfig for EgressConfig {
     }
 
     fn sockets_max(&self) -> usize {
-        self.requests_max
+        self.places.connections_max()
     }
 
     /// Has only the shapes of the path and the headers, because their texts may contain secrets.

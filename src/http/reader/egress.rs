@@ -16,9 +16,7 @@ use hyper::Method;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 
 use crate::client::is_reserved_header;
-use crate::egress::{
-    BodyFormat, EgressConfig, REQUESTS_MAX, Template, TemplateError, UrlTemplate, secrets_in,
-};
+use crate::egress::{BodyFormat, EgressConfig, Places, Template, TemplateError, UrlTemplate, secrets_in};
 
 mod service;
 
@@ -42,7 +40,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
     let spacing = keys::spacing(&mut fields, "requests", report);
     let secret_files: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
     let timeout = fields.duration("timeout", TIMEOUT_MIN, TIMEOUT_MAX, report);
-    let requests_max = fields.number("requestsMax", 1, REQUESTS_HIGHEST, report).unwrap_or(REQUESTS_MAX);
+    let requests_max = fields.number("requestsMax", 1, REQUESTS_HIGHEST, report);
     let is_plain = url.as_ref().is_some_and(|url| !url.is_tls());
     let tls = keys::tls_files(&mut fields, is_plain.then_some("http"), &mut files, report);
     fields.finish(report);
@@ -61,7 +59,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
         give_up_after,
         spacing,
         timeout,
-        requests_max,
+        places: requests_max.map_or(Places::Default, Places::Strict),
         tls,
         secret_files,
         secrets,

@@ -530,7 +530,7 @@ fn dozens_of_stuck_senders_hold_up_no_other_and_then_all_catch_up() {
 fn a_rare_result_does_not_queue_behind_the_repeats_of_stuck_senders() {
     let ids: Vec<_> = (0..40).map(|id| format!("stuck {id}")).collect();
     for do_repeats_hang in [false, true] {
-        let mut rig = Rig::new(PER_ID);
+        let mut rig = Rig::new(&format!("{PER_ID}, requestsMax: {REQUESTS_MAX}"));
         let open = rig.commit(&ids.iter().map(|id| (id.as_str(), "x")).collect::<Vec<_>>());
         rig.serve(open, 90, |_| status(500));
         if do_repeats_hang {

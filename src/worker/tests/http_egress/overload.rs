@@ -117,3 +117,26 @@ fn a_single_connection_also_serves_repeats() {
     rig.reply(&first[0], 500, "");
     assert_eq!(bodies(&rig.wait(1_000)), ["1"]);
 }
+
+/// Lets this many ids ask with a timeout of ten minutes, and returns the requests that start.
+fn ask_patiently(rig: &mut Rig, ids: usize) -> Vec<Request> {
+    let ids = numbers(0..ids);
+    rig.commit(&ids.iter().map(|id| (id.as_str(), "patient")).collect::<Vec<_>>())
+}
+
+#[test]
+fn lost_requests_give_up_their_places_up_to_a_bound_and_are_still_answered() {
+    let mut rig = Rig::asking(1, limits(), ASKED);
+    let first = ask_patiently(&mut rig, 100);
+    assert_eq!((first.len(), rig.wait(29_999).len(), rig.wait(1).len()), (8, 0, 8));
+    assert_eq!((0..10).flat_map(|_| rig.wait(30_000)).count(), 48);
+    rig.reply(&first[0], 200, "paid");
+    assert_eq!(rig.heard("0"), ["patient paid"]);
+}
+
+#[test]
+fn a_limit_that_the_module_sets_counts_old_requests_too() {
+    let mut rig = Rig::asking(1, limits(), &format!("{ASKED}, requestsMax: 8"));
+    assert_eq!(ask_patiently(&mut rig, 9).len(), 8);
+    assert_eq!(rig.wait(300_000), []);
+}

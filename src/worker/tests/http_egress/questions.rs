@@ -25,6 +25,7 @@ fn asking() -> Module {
             "plain" => context.egress(&WEB, text),
             "broker" => context.ask(&OUT, text.clone(), &text, Duration::from_secs(1)),
             "hasty" => context.ask(&WEB, text.clone(), &text, Duration::from_secs(4)),
+            "patient" => context.ask(&WEB, text.clone(), &text, Duration::from_secs(600)),
             "token" => context.ask(&WEB, with_token(), &text, Duration::from_millis(TIMEOUT_MS)),
             "plain token" => context.egress(&WEB, with_token()),
             "broker token" => context.egress(&OUT, with_token()),
