@@ -27,7 +27,7 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use super::batches::Batches;
 use super::config::{BodyFormat, EgressConfig};
 use super::expiry::Expiry;
-use super::lanes::{Circumstances, Disposition, Lanes, Numbered, Removed, Turn};
+use super::lanes::{Circumstances, Deadline, Disposition, Lanes, Numbered, Removed, Turn};
 use super::outcome::{Answered, Cause, Failure, Outcome};
 use super::pace::Pace;
 use super::point_times::PointTimes;
@@ -284,7 +284,8 @@ impl Egress {
 
     fn start_request(&mut self, turn: Turn, question_ends: Option<Instant>) -> Request {
         let sender = turn.sender.clone();
-        let number = self.lanes.start(self.now, turn, question_ends);
+        let deadline = question_ends.map(|at| Deadline { at, answer_time: self.questions.answer_time() });
+        let number = self.lanes.start(self.now, turn, deadline);
         let records = self.lanes.records_of(&sender);
         match sender {
             Sender::Caller(_) => {

@@ -102,6 +102,8 @@ pub(super) struct FailureStreak {
     conflicts: u32,
     /// Whether the server may still work on one of the attempts.
     is_in_doubt: bool,
+    /// Whether a wait was shortened for a question's last attempt.
+    has_hurried: bool,
 }
 
 /// A lane that has left its line. Its holder must start, skip or park it.
@@ -116,11 +118,29 @@ struct Attempt {
     sender: Sender,
     began: Instant,
     is_repeat: bool,
-    /// The end of the timeout, if the record is a question.
-    deadline: Option<Instant>,
+    /// Set if the record is a question.
+    deadline: Option<Deadline>,
     /// The pause and the number of taken requests when it started.
     pause: Duration,
     taken: u64,
+}
+
+/// The time that a question has.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deadline {
+    /// The end of its timeout.
+    pub(super) at: Instant,
+    /// How long the server has lately needed for an answer.
+    pub(super) answer_time: Duration,
+}
+
+impl Deadline {
+    /// The longest wait after which an attempt can still be answered. The failed attempt `took` this long.
+    fn wait_max(self, now: Instant, took: Duration) -> Duration {
+        let left = self.at.saturating_duration_since(now);
+        let needed = (self.answer_time.max(took) * 2).max(left / 4);
+        left.checked_sub(needed).unwrap_or_default().max(REST.first)
+    }
 }
 
 /// What becomes of the first records of a lane when its request has ended.
@@ -210,7 +230,7 @@ impl Lanes {
     }
 
     /// Starts a request, and returns its number. `deadline` is that of a question.
-    pub(super) fn start(&mut self, now: Instant, turn: Turn, deadline: Option<Instant>) -> u64 {
+    pub(super) fn start(&mut self, now: Instant, turn: Turn, deadline: Option<Deadline>) -> u64 {
         let Turn { sender, is_repeat } = turn;
         self.was_repeat = is_repeat;
         self.started += 1;
@@ -429,6 +449,7 @@ impl Lanes {
                 failures: 0,
                 conflicts: 0,
                 is_in_doubt: false,
+                has_hurried: false,
             })
         });
         streak.last = failure.clone();
@@ -436,8 +457,13 @@ impl Lanes {
         streak.conflicts = streak.conflicts.saturating_add(u32::from(failure.cause == Cause::Conflict));
         streak.is_in_doubt |= matches!(failure.cause, Cause::Unanswered | Cause::Failing);
         let mut rest = REST.nth(streak.failures);
-        if let Some(deadline) = attempt.deadline {
-            rest = rest.min(deadline.saturating_duration_since(now) / RESTS_MIN).max(REST.first);
+        if let Some(deadline) = attempt.deadline
+            && let wait_max = deadline.wait_max(now, now - attempt.began)
+            && wait_max < rest
+            && !streak.has_hurried
+        {
+            rest = wait_max;
+            streak.has_hurried = true;
         }
         self.resting.insert((now + rest, attempt.sender));
     }
@@ -483,8 +509,6 @@ impl Lanes {
 
 /// The wait of a sender after its failures.
 const REST: Backoff = Backoff::millis(250, 30_000);
-/// A question's wait is so short that this many more would fit into the time that it has left.
-const RESTS_MIN: u32 = 4;
 /// How often a 409 is taken for an earlier attempt that still runs. That is about a minute.
 const CONFLICTS_MAX: u32 = 8;
 /// The single records that a server may refuse in a row before the egress holds the rest. Chosen: half of

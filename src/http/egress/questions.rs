@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
 use fogfun_core::admin::questions::QuestionFailure;
 use fogfun_core::connector::WorkerApi;
 use fogfun_core::value::Address;
@@ -76,6 +76,10 @@ impl Questions {
     pub(super) fn is_too_late(&self, now: Instant, number: u64, deadline: Instant) -> bool {
         let Some(progress) = self.open.get(&number) else { return false };
         !progress.is_in_doubt && now + self.times.needed(progress.queued) > deadline
+    }
+
+    pub(super) fn answer_time(&self) -> Duration {
+        self.times.needed(Instant::MIN)
     }
 
     /// Notes the start of a request. Returns the path that it must get, if the server has named one.

@@ -330,19 +330,42 @@ fn q12_after_a_303_only_its_get_is_repeated_and_no_refusal_is_a_rejection() {
     assert!(rig.heard("a")[0].starts_with("1 unknown: the server answers 404"));
 }
 
-#[test]
-fn a_question_is_repeated_until_just_before_its_timeout() {
-    let mut rig = rig();
+/// Asks once, and returns the milliseconds at which a server that always gives this answer gets a request.
+fn attempts_ms(rig: &mut Rig, outcome: &Outcome) -> Vec<u64> {
     let mut requests = rig.commit(&[("a", "1")]);
-    let mut last_ms = 0;
-    for now_ms in (0..TIMEOUT_MS).step_by(100) {
+    let mut attempts = Vec::new();
+    for now_ms in (0..TIMEOUT_MS).step_by(50) {
         for request in &requests {
-            rig.reply(request, 503, "");
-            last_ms = now_ms;
+            rig.end(request, outcome.clone());
+            attempts.push(now_ms);
         }
-        requests = rig.wait(100);
+        requests = rig.wait(50);
     }
-    assert!(last_ms >= TIMEOUT_MS - 500, "{last_ms}");
+    attempts
+}
+
+#[test]
+fn the_pauses_of_a_question_grow_except_for_one_last_attempt() {
+    for code in [429, 503] {
+        let attempts = attempts_ms(&mut rig(), &status(code));
+        assert_eq!(attempts, [0, 250, 750, 1_750, 3_750, 7_750, 15_750, 31_750, 52_950]);
+    }
+}
+
+#[test]
+fn the_last_attempt_of_a_question_leaves_a_slow_server_its_time() {
+    let mut rig = rig();
+    let slow = rig.commit(&[("b", "1")]);
+    rig.wait(10_000);
+    rig.reply(&slow[0], 200, "paid");
+    let attempts = attempts_ms(&mut rig, &status(503));
+    assert_eq!(attempts[attempts.len() - 2..], [31_750, 38_000]);
+}
+
+#[test]
+fn no_attempt_of_a_question_comes_before_retry_after() {
+    let busy = answer(Response::builder().status(429).header("retry-after", "31"), "");
+    assert_eq!(attempts_ms(&mut rig(), &busy), [0, 31_000]);
 }
 
 #[test]
