@@ -35,6 +35,8 @@ pub(crate) struct Life {
     ended: Option<(String, Duration)>,
     /// When the first of the latest starts that were too slow began.
     silent_since: Option<Instant>,
+    /// Whether the start that is under way follows an end or a hang that a message may have caused.
+    restarts_after_message: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,6 +71,7 @@ impl Life {
             has_served: false,
             ended: None,
             silent_since: None,
+            restarts_after_message: false,
         }
     }
 
@@ -87,6 +90,7 @@ impl Life {
         }
         self.enter(now, State::Serving);
         self.has_served = true;
+        self.restarts_after_message = false;
         self.ended = None;
         self.silent_since = None;
         Some(start_time)
@@ -99,6 +103,7 @@ impl Life {
             State::Starting => None,
             State::Serving => Some(now - self.since),
         };
+        self.restarts_after_message = self.has_had_messages();
         let mut pause = self.restarts.on_end(served, &why);
         if served.is_none() && self.role == Role::Dev {
             // The developer must fix a file first. Repeated tracebacks would only flood the terminal.
@@ -126,6 +131,7 @@ impl Life {
     }
 
     pub(crate) fn replace_hung(&mut self, now: Instant, why: &str, outputs: &mut Outputs) {
+        self.restarts_after_message = self.has_had_messages();
         self.report(AlarmKind::ProgramHung, &format!("{why}; starting it again"), outputs);
         self.replace(now, outputs);
     }
@@ -203,8 +209,13 @@ impl Life {
             pause_ms: self.ended.as_ref().map(|(_, pause)| pause.as_millis()),
             keeps_ending: self.restarts.keeps_ending(served).map(str::to_owned),
             ends_without_answer: self.restarts.ends_without_answer(),
+            restarts_after_message: self.restarts_after_message,
             ..ProgramStatus::default()
         })
+    }
+
+    fn has_had_messages(&self) -> bool {
+        self.is_serving() && self.restarts.had_messages()
     }
 
     /// Starts the program as if it had never ended by itself.

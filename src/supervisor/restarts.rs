@@ -22,6 +22,10 @@ impl Restarts {
         self.had_messages = true;
     }
 
+    pub(crate) fn had_messages(&self) -> bool {
+        self.had_messages
+    }
+
     pub(crate) fn on_answer(&mut self) {
         self.ends_without_answer = 0;
     }

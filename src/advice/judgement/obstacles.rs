@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, FaultStatus};
-use fogfun_core::admin::{FaultKind, Status};
+use fogfun_core::admin::{FaultKind, ProgramState, Status};
 
 use super::{AlarmKind, GRACE_MS, Need, Platform, THIS_BOARD, because, judge, of_programs, pod};
 
@@ -26,8 +26,12 @@ pub fn seen(status: &Status) -> Vec<FaultStatus> {
 fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
     let node = &status.node;
     let needs = if node.serving { judge(status, 0).needs } else { of_programs(node, &[]) };
+    // The next board would meet the same message, and count its attempts from zero.
+    let mut absent = node.programs.iter().filter(|program| program.state != ProgramState::Serving);
+    let is_slow_start_excused = absent.all(|program| program.restarts_after_message);
     let obstacle = |need: Need| {
         let kind = match need.kind {
+            AlarmKind::ProgramSilent if is_slow_start_excused => return None,
             AlarmKind::ProgramEnded | AlarmKind::ProgramSilent => FaultKind::NoFunctions,
             AlarmKind::EndpointDown
             | AlarmKind::EndpointFailing
@@ -174,6 +178,18 @@ mod tests {
             assert_eq!(kinds(state, 12), ["functions-fail"]);
             assert!(kinds(state, 6).is_empty(), "one bad message moves no leadership");
         }
+    }
+
+    #[test]
+    fn a_slow_start_is_no_obstacle_if_a_message_has_ended_the_program() {
+        let obstacles = |restarts_after_message: bool| {
+            let mut program = json!({ "program": "f.py", "state": "starting", "for_ms": 17_000 });
+            program["restarts_after_message"] = restarts_after_message.into();
+            let node = json!({ "serving": true, "runtime_ms": 17_000, "programs": [program] });
+            let workers = json!([{ "endpoints": [{ "program": "f.py", "down_since_ms": 0 }] }]);
+            seen(&json!({ "node": node, "workers": workers }).into()).len()
+        };
+        assert_eq!([obstacles(true), obstacles(false)], [0, 1]);
     }
 
     #[test]

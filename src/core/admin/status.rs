@@ -327,6 +327,9 @@ pub struct ProgramStatus {
     pub keeps_ending: Option<String>,
     /// The ends of processes that were sent messages, since the program last answered one.
     pub ends_without_answer: u32,
+    /// Set during the first start after an end or a hang that a message may have caused.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restarts_after_message: bool,
     /// FogFun's own advice, with which `ended` and `keeps_ending` end. It may be empty.
     pub remedy: String,
     pub output: Vec<String>,

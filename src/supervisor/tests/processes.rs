@@ -68,6 +68,21 @@ fn a_process_that_does_not_listen_is_replaced_and_the_next_gets_twice_the_time()
 }
 
 #[test]
+fn only_the_first_start_after_an_end_with_messages_is_blamed_on_them() {
+    let is_blamed =
+        |bench: &Bench| bench.supervisor.process_status(bench.now, FIRST).unwrap().restarts_after_message;
+    let mut bench = serving(Role::Node);
+    bench.await_start();
+    assert!(!is_blamed(&bench));
+    bench.tell(Input::Listens(FIRST));
+    bench.calls(&[1]);
+    bench.await_start();
+    assert!(is_blamed(&bench));
+    bench.await_start();
+    assert!(!is_blamed(&bench));
+}
+
+#[test]
 fn during_a_long_pause_calls_fail_with_the_cause() {
     let mut bench = Bench::new(Role::Node, 1);
     bench.calls(&[1]);
