@@ -14,6 +14,7 @@
 use embassy_time::Instant;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::io::ConnectorInput;
+use fogfun_core::function::OperationOutcome;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::encode_envelope;
@@ -22,6 +23,8 @@ use fogfun_core::value::message::Message;
 use super::channels::{credit_of, split};
 use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
+use super::memory::Share;
+use super::operations::BLOCKED;
 use super::{Notes, SESSION_TYPE, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -132,7 +135,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.assert_sums();
         self.notes.committed();
-        self.operations.committed(epoch, &mut self.outputs);
+        for refused in self.operations.committed(now, epoch, self.account.share(Share::Operations)) {
+            self.end_operation(now, refused, OperationOutcome::Failure(BLOCKED.to_owned()));
+        }
+        self.operations.begin(&mut self.outputs);
         // An answer to `why` must follow the calls before it.
         self.journal.committed(&mut self.outputs);
         self.outputs.committed(epoch);

@@ -424,7 +424,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.drive(now, connector, |connector, api| connector.handle_parcel(&parcel, api));
             }
             WorkerInput::Operated { number, result } => {
-                let operation = self.operations.end(number);
+                let operation = self.operations.end(now, number);
                 let outcome = result.map_or_else(OperationOutcome::Failure, OperationOutcome::Success);
                 self.end_operation(now, operation, outcome);
                 self.operations.begin(&mut self.outputs);

@@ -49,6 +49,8 @@ pub(super) enum Share {
     Channels = CHANNELS_PERCENT as isize,
     /// Replaces `Messages` above [`Stage::WithholdCredit`].
     MessagesWithoutRoom = 13,
+    /// Beyond this, an address whose operations are blocked gets no further ones.
+    Operations = 15,
     /// While ids with messages take this, timers wait. An overdrawn account counts no more of them.
     WaitingIds = 16,
     /// Calls in flight may hold this without causing a fold, which cannot free it. Most of it is room for

@@ -10,9 +10,13 @@
 //! - The epoch that delivers an operation's outcome also deletes the operation.
 //! - At most [`OPERATIONS_RUNNING_MAX`] run at a time. The others wait, count against the memory account, and
 //!   appear in `status`.
+//! - The last quarter of these places is for addresses that have no running operation. So the blocked
+//!   operations of one address stop no other, and neither does their memory: see [`Operations::committed`].
+//! - The operations of an address begin in the order of their registration.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use embassy_time::{Duration, Instant};
 use fogfun_core::function::{OperationOutcome, OperationResult};
 use fogfun_core::limits::{OPERATIONS_RUNNING_MAX, SizeLimits};
 use fogfun_core::state::epoch::Epoch;
@@ -34,10 +38,23 @@ pub(crate) struct Operations {
     fresh: Vec<OperationKey>,
     /// Operations in the frame of an uncommitted epoch.
     put: VecDeque<(Epoch, OperationKey)>,
-    ready: VecDeque<OperationKey>,
+    /// Has each address with an operation that is ready or running.
+    lines: BTreeMap<Address, Line>,
+    /// The addresses with ready operations, which take turns.
+    turns: VecDeque<Address>,
     running: BTreeMap<OperationNumber, OperationKey>,
     begun: u64,
     memory_bytes: usize,
+}
+
+/// The committed operations of one address.
+#[derive(Debug)]
+struct Line {
+    /// Each with the time of its commit.
+    ready: VecDeque<(Instant, OperationKey)>,
+    running: usize,
+    /// When an operation last ended, or else when the first was committed.
+    moved: Instant,
 }
 
 /// An operation's identity: the group of its address, and a number in it.
@@ -92,19 +109,34 @@ impl Operations {
         );
     }
 
-    /// The epoch is durable, so its operations may begin.
-    pub(crate) fn committed(&mut self, epoch: Epoch, outputs: &mut Outputs) {
+    /// The epoch is durable, so its operations may begin. While all operations take more than `bytes_max`,
+    /// it refuses those of a blocked address, and returns them.
+    pub(crate) fn committed(
+        &mut self,
+        now: Instant,
+        epoch: Epoch,
+        bytes_max: usize,
+    ) -> Vec<(OperationKey, Operation)> {
+        let mut refused = Vec::new();
         while let Some((_, key)) = self.put.pop_front_if(|(put, _)| *put <= epoch) {
-            self.ready.push_back(key);
+            let address = &self.pending[&key].address;
+            let new_line = || Line { ready: VecDeque::new(), running: 0, moved: now };
+            let line = self.lines.entry(address.clone()).or_insert_with(new_line);
+            if self.memory_bytes > bytes_max && line.is_blocked(now) {
+                refused.push(self.remove(key));
+                continue;
+            }
+            if line.ready.is_empty() {
+                self.turns.push_back(address.clone());
+            }
+            line.ready.push_back((now, key));
         }
-        self.begin(outputs);
+        refused
     }
 
-    /// Begins ready operations as far as the bound allows.
+    /// Begins ready operations as far as the bounds allow.
     pub(crate) fn begin(&mut self, outputs: &mut Outputs) {
-        while self.running.len() < OPERATIONS_RUNNING_MAX.get()
-            && let Some(key) = self.ready.pop_front()
-        {
+        while let Some(key) = self.next_to_begin() {
             let Operation { operation, request, .. } = self.pending[&key].clone();
             self.begun += 1;
             let number = OperationNumber(self.begun);
@@ -113,11 +145,45 @@ impl Operations {
         }
     }
 
-    pub(crate) fn end(&mut self, number: OperationNumber) -> (OperationKey, Operation) {
-        let ended = self.running.remove(&number).and_then(|key| self.pending.remove_entry(&key));
-        let Some((key, operation)) = ended else { unreachable!("an operation ends once") };
+    fn next_to_begin(&mut self) -> Option<OperationKey> {
+        let places = OPERATIONS_RUNNING_MAX.get();
+        if self.running.len() >= places {
+            return None;
+        }
+        let is_reserved = self.running.len() >= places - places / 4;
+        let position = self.turns.iter().position(|it| !is_reserved || self.lines[it].running == 0)?;
+        let address = self.turns.remove(position)?;
+        let line = self.lines.get_mut(&address)?;
+        let (_, key) = line.ready.pop_front()?;
+        line.running += 1;
+        if !line.ready.is_empty() {
+            self.turns.push_back(address);
+        }
+        Some(key)
+    }
+
+    pub(crate) fn end(&mut self, now: Instant, number: OperationNumber) -> (OperationKey, Operation) {
+        let Some(key) = self.running.remove(&number) else { unreachable!("an operation ends once") };
+        let (key, operation) = self.remove(key);
+        let Some(line) = self.lines.get_mut(&operation.address) else { unreachable!("it has run") };
+        line.running -= 1;
+        line.moved = now;
+        if line.running == 0 && line.ready.is_empty() {
+            self.lines.remove(&operation.address);
+        }
+        (key, operation)
+    }
+
+    fn remove(&mut self, key: OperationKey) -> (OperationKey, Operation) {
+        let Some(operation) = self.pending.remove(&key) else { unreachable!("an operation ends once") };
         self.memory_bytes -= operation.memory_bytes();
         (key, operation)
+    }
+}
+
+impl Line {
+    fn is_blocked(&self, now: Instant) -> bool {
+        !self.ready.is_empty() && now >= self.moved + BLOCKED_AFTER
     }
 }
 
@@ -147,3 +213,8 @@ impl Operation {
         Message { target: address.clone(), caller: Some(address), argument, headers: None }
     }
 }
+
+/// Why a blocked address gets no further operation.
+pub(crate) const BLOCKED: &str =
+    "it has not begun: too many operations wait, and none of this id's has ended for a minute";
+const BLOCKED_AFTER: Duration = Duration::from_secs(60);

@@ -87,7 +87,7 @@ const _: () = assert!(2 + 1 + 1 + FUNCTION_TYPE_BYTES_MAX + SCOPE_BYTES_MAX <= B
 pub const DELAY_MS_MAX: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
 
 /// Concurrent operations of one worker, each on a thread. Further ones wait, and `status` shows them.
-pub const OPERATIONS_RUNNING_MAX: Limit<usize> = Limit { real: 16, tiny: 2 };
+pub const OPERATIONS_RUNNING_MAX: Limit<usize> = Limit { real: 16, tiny: 4 };
 /// How far the log fills a new segment with zeros ahead of its entries, in bytes. An append into written
 /// blocks changes no file metadata, so its sync costs one flush instead of two. A recycled segment needs no
 /// zeros.

@@ -100,7 +100,7 @@ fn more_than_may_run_wait_their_turn_visibly() {
     bench.settle();
     bench.commit();
     let status = bench.status(0);
-    assert_eq!((status.operations_running, status.operations_waiting), (2, 2));
+    assert_eq!((status.operations_running, status.operations_waiting), (3, 1));
     for ended in 1..=4 {
         bench.end_operation(Ok("paid".into()));
         bench.settle();
@@ -109,9 +109,49 @@ fn more_than_may_run_wait_their_turn_visibly() {
     assert!(bench.operations.is_empty());
 }
 
+/// Has an id register this many operations.
+fn register(bench: &mut Bench, id: &str, count: usize) {
+    for _ in 0..count {
+        bench.send(&address("test/a", id), "read");
+    }
+    bench.live();
+}
+
+#[test]
+fn the_blocked_operations_of_one_id_leave_places_for_the_others() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear, 1);
+    register(&mut bench, "silent", 20);
+    let blocked = std::mem::take(&mut bench.operations);
+    register(&mut bench, "good", 2);
+    register(&mut bench, "other", 1);
+    for id in ["good", "good", "other"] {
+        assert_eq!((blocked.len(), bench.operations.len()), (3, 1));
+        bench.end_operation(Ok("60".into()));
+        bench.settle();
+        assert_eq!(ear.take(), [format!("{id} read: 60")]);
+    }
+}
+
+#[test]
+fn the_blocked_operations_of_one_id_do_not_fill_the_memory() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear, 1);
+    bench.limits.memory_bytes = 64 * 1024;
+    bench.restart(1);
+    for _ in 0..1_000 {
+        register(&mut bench, "silent", 1);
+        bench.pass_time(std::time::Duration::from_secs(10));
+    }
+    assert_eq!(bench.counter(0, "intake-closed"), 0);
+    let refused = ear.take();
+    assert!(refused[0].starts_with("silent read: failed: it has not begun"), "{refused:?}");
+    assert_eq!(refused.len() as u64 + bench.status(0).operations_waiting + 3, 1_000);
+}
+
 impl Bench {
     /// Ends the oldest operation that runs.
-    fn end_operation(&mut self, result: Result<TypedValue, String>) {
+    pub(super) fn end_operation(&mut self, result: Result<TypedValue, String>) {
         let (worker, number): (usize, OperationNumber) = self.operations.remove(0);
         self.tell(worker, WorkerInput::Operated { number, result });
     }
