@@ -8,6 +8,7 @@
 //! - Connections, heads and the bytes of bodies are bounded. Each server has its own account of them.
 //! - A slow client cannot hold a connection: sending the head, sending the body and reading the response each
 //!   have a timeout.
+//! - Idle clients cannot take all connections: a nearly full server closes each after its response.
 //!
 //! Routes and logins are the handler's. TLS is left to a proxy, and HTTP/2 is not supported.
 
@@ -32,6 +33,7 @@ use fogfun_http::server::{
 };
 use fogfun_process::inbox::Inbox;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::rt::Sleep;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -218,6 +220,10 @@ impl HttpServer {
         let _best_effort = stream.write(TOO_MANY_CONNECTIONS).and_then(|_| stream.shutdown(Shutdown::Write));
     }
 
+    fn is_nearly_full(&self) -> bool {
+        Rc::weak_count(&self.clients) > self.connections_max - self.connections_max / 4
+    }
+
     fn report(&self, port: &str, why: &str) {
         if let Some(report) = self.report_refusal.get() {
             report(port, why);
@@ -255,7 +261,10 @@ impl HttpServer {
         let service = service_fn(|request| async {
             is_answering.set(true);
             traffic.begin();
-            let response = handler(request).await;
+            let mut response = handler(request).await;
+            if self.is_nearly_full() {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             is_answering.set(false);
             Ok::<_, Infallible>(response)
         });

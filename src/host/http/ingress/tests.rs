@@ -360,6 +360,24 @@ fn connections_are_bounded_and_idle_ones_end() {
 }
 
 #[test]
+fn clients_with_keep_alive_leave_a_connection_for_the_others() {
+    let mut rig = Rig::new(PATIENT);
+    let mut kept = Vec::new();
+    for _ in 0..2 * CONNECTIONS_MAX.get() {
+        let mut client = rig.client(0, post(PATH, TEXT, "hi"));
+        let (request, _) = rig.next_taken();
+        exchange::taken(&rig.server.shared, request, Taken::Accepted);
+        rig.hears(&mut client, "\"accepted\"");
+        if client.heard.contains("connection: close") {
+            rig.sees_the_end(&mut client);
+        } else {
+            kept.push(client);
+        }
+    }
+    assert_eq!((kept.len(), rig.count("connections_refused")), (CONNECTIONS_MAX.get() / 4 * 3, 0));
+}
+
+#[test]
 fn a_slow_loris_ends_at_the_head_and_at_the_body() {
     let mut rig = Rig::new(Times { head: SHORT, body: SHORT, ..PATIENT });
     let mut at_the_head = rig.client(0, "POST /test/fridge/1 HTTP/1.1\r\nhost:");
