@@ -187,7 +187,7 @@ impl Egress {
             Ok(filled) => filled,
             Err(error) => return unsent(Outcome::failed(Cause::Unfit, error.to_string())),
         };
-        let mask = secrets.mask.with(request.secrets());
+        let mask = secrets.mask.with(request.secrets(&self.config));
         let line = self.is_shown.then(|| self.line(request, &filled, &mask));
         if self.is_dry {
             show(&self.line(request, &filled, &mask), "not sent");

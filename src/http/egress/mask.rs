@@ -6,14 +6,14 @@
 //! Those runs have four or more characters. The secrets are the content of each `{file:…}`, a record's
 //! `secrets`, and the values of all headers except `Content-Type` and `Accept`. In the path and the query
 //! they are whatever came from a variable, each part of 16 or more characters, and the values of parameters
-//! with names such as `p`, `password`, `token` and `key`.
+//! with names such as `p`, `password`, `token` and `key`, also if a record fills those.
 
 use std::borrow::Cow;
 
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::percent::percent_encoded;
 
-use super::template::Template;
+use super::template::{Template, names_secret};
 
 /// The texts that an egress never shows.
 #[derive(Clone)]
@@ -83,12 +83,6 @@ pub fn secrets_in<'a>(
 
 fn is_worth_hiding(text: &str) -> bool {
     text.len() >= HIDDEN_BYTES_MIN && !["Basic", "Bearer", "Token"].contains(&text)
-}
-
-fn names_secret(parameter: &str) -> bool {
-    let name = parameter.to_ascii_lowercase();
-    name == "p"
-        || ["auth", "code", "key", "pass", "pw", "secret", "sig", "token"].iter().any(|it| name.contains(it))
 }
 
 /// A variable may hold a whole URL, whose scheme and host are no secret.

@@ -14,7 +14,7 @@ pub struct Meaning {
     pub field: Option<Field>,
     /// The statuses that make a dead letter, unless the answer is a delivery.
     pub refused: Statuses,
-    /// Whether each record fills a header itself. No operator can then correct a login that is refused.
+    /// Whether each record fills a login header itself. No operator can then correct a login that is refused.
     pub has_own_login: bool,
 }
 

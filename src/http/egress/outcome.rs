@@ -238,14 +238,14 @@ fn quoted(response: &Response<Bytes>, body: &[u8], mask: &Mask) -> String {
     }
 }
 
-/// Whether the target of a redirect has a word for a login, or a path in its query to which it returns.
+/// Whether the target of a redirect has a word for a login, or a parameter with a place to return to.
 pub(super) fn is_login(location: &str) -> bool {
-    let location = location.to_ascii_lowercase();
+    let location = location.to_ascii_lowercase().replace("%2f", "/").replace("%3a", ":");
     let query = location.split_once('?').map_or("", |(_, query)| query);
+    let mut values = query.split(['&', '=']);
     let joined = location.replace(['-', '_'], "");
     let mut words = location.split(|letter: char| !letter.is_ascii_alphabetic());
-    query.contains('/')
-        || query.contains("%2f")
+    values.any(|value| value.starts_with('/') || value.contains("://"))
         || LOGIN_PARTS.iter().any(|part| joined.contains(part))
         || words.any(|word| LOGIN_WORDS.contains(&word))
 }
@@ -306,7 +306,14 @@ mod tests {
     #[test]
     fn a_302_or_303_is_repeated_only_if_it_leads_to_a_login() {
         let causes = |to| [302, 303].map(|status| failure(status, &[("location", to)], "").cause);
-        for to in ["/done", "/authors/7", "/api/sessions/17", "https://b/thanks?id=7", "/"] {
+        for to in [
+            "/done",
+            "/authors/7",
+            "/api/sessions/17",
+            "https://b/thanks?id=7",
+            "/",
+            "/v2?zone=Europe%2FBerlin",
+        ] {
             assert_eq!(causes(to), [Cause::Refused, Cause::SeeOther], "{to}");
         }
         for to in [
@@ -316,6 +323,7 @@ mod tests {
             "https://sso.b/",
             "/anmelden?ziel=%2Fhook",
             "/?next=/a",
+            "/portal?rd=https%3A%2F%2Fb%2Fhook",
         ] {
             assert_eq!(causes(to), [Cause::Denied; 2], "{to}");
         }

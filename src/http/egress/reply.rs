@@ -8,7 +8,7 @@ use encoding_rs::Encoding;
 use fogfun_core::connector::format::Format;
 use fogfun_core::remote::call::CallFailure;
 use fogfun_core::value::question::{AnswerFormat, BODY_BYTES_MAX, RawAnswer, body_too_long};
-use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
 
 use crate::client::{Failure, Partial};
@@ -17,6 +17,7 @@ use crate::client::{Failure, Partial};
 /// `delivered`, a service may echo the whole result.
 pub const REPLY_BYTES_MAX: usize = 256 * 1024;
 const _: () = assert!(REPLY_BYTES_MAX > BODY_BYTES_MAX);
+const ENCODINGS: [&str; 3] = ["gzip", "x-gzip", "deflate"];
 
 /// The body is not masked.
 #[derive(Debug, Clone)]
@@ -68,11 +69,16 @@ impl Reply {
 }
 
 /// Returns the body without its `Content-Encoding`. Some servers compress although no request asks for it.
+/// Others name a charset in that header, so an unknown encoding means none.
 pub(super) fn decompressed(response: &Response<Bytes>) -> Result<Bytes, Failure> {
-    if !response.headers().contains_key(CONTENT_ENCODING) {
+    let values = response.headers().get_all(CONTENT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    let mut names = values.flat_map(|value| value.split(',')).map(str::trim);
+    let known = |name: &str| ENCODINGS.into_iter().find(|known| known.eq_ignore_ascii_case(name));
+    let Some(encoding) = names.find_map(known) else {
         return Ok(response.body().clone());
-    }
-    let mut body = Partial::new(response.headers(), 0, REPLY_BYTES_MAX)?;
+    };
+    let headers = HeaderMap::from_iter([(CONTENT_ENCODING, HeaderValue::from_static(encoding))]);
+    let mut body = Partial::new(&headers, 0, REPLY_BYTES_MAX)?;
     body.take(response.body().clone(), true)?;
     body.end()
 }
@@ -133,6 +139,16 @@ mod tests {
         assert_eq!(read(&gzip(b"ok")).body.unwrap(), "ok");
         assert_eq!(read(&gzip(&vec![b' '; 10 * REPLY_BYTES_MAX])).failure, Some(body_too_long()));
         assert!(read(b"not gzip, and long enough").failure.unwrap().contains("cannot be read"));
+    }
+
+    #[test]
+    fn an_unknown_encoding_means_none() {
+        let read =
+            |encoding, body: &[u8]| answer(200, ("content-encoding", encoding), body, AnswerFormat::Text);
+        for encoding in ["UTF-8", "none", "identity, binary", ""] {
+            assert_eq!(read(encoding, b"ok").body.unwrap(), "ok");
+        }
+        assert_eq!(read("utf-8, GZip", &gzip(b"ok")).body.unwrap(), "ok");
     }
 
     #[test]

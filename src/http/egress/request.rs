@@ -77,9 +77,10 @@ impl Request {
         self.question_ends.is_some()
     }
 
-    /// The secrets that the record has brought.
-    pub fn secrets(&self) -> impl Iterator<Item = &Secret> {
-        self.parameters.iter().filter(|it| it.is_secret).filter_map(|it| it.text.as_ref())
+    /// The secrets that the record has brought, and the values that it puts where a URL has its secrets.
+    pub fn secrets(&self, config: &EgressConfig) -> impl Iterator<Item = &Secret> {
+        let is_secret = |it: &&Parameter| it.is_secret || config.url.path().takes_secret(&it.name);
+        self.parameters.iter().filter(is_secret).filter_map(|it| it.text.as_ref())
     }
 
     /// Fills URL and headers. `files` has the contents of the egress's secret files.
@@ -145,7 +146,8 @@ impl Filled {
         if next.tls != self.url.tls || next.server != self.url.server {
             return false;
         }
-        let may_get_answer = self.is_question && !is_login(&next.path);
+        let may_get_answer =
+            self.is_question && !is_login(&without_parameters_of(&self.url.path, &next.path));
         match status.as_u16() {
             301 | 307 | 308 => self.url = next,
             302 if may_get_answer && self.method == Method::GET => self.get_answer_from(next.path),
@@ -164,6 +166,14 @@ impl Filled {
             self.headers.remove(name);
         }
     }
+}
+
+/// Removes from a redirect's target the parameters that the request had too. They say nothing about a login.
+fn without_parameters_of(request: &str, target: &str) -> String {
+    let Some((path, query)) = target.split_once('?') else { return target.to_owned() };
+    let own = request.split_once('?').map_or("", |(_, query)| query);
+    let added: Vec<_> = query.split('&').filter(|it| own.split('&').all(|own| own != *it)).collect();
+    format!("{path}?{}", added.join("&"))
 }
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");

@@ -158,6 +158,18 @@ impl Template {
         self.0.iter().filter_map(|part| if let Part::Named(name) = part { Some(name.as_str()) } else { None })
     }
 
+    /// Whether a named placeholder stands for a secret, by its name or by that of its parameter in a query.
+    pub(super) fn takes_secret(&self, placeholder: &str) -> bool {
+        let fills_secret = |parts: &[Part]| match parts {
+            [Part::Text(before), Part::Named(name)] if name == placeholder => {
+                let parameter = before.rsplit(['?', '&']).next().and_then(|last| last.split_once('='));
+                names_secret(name) || parameter.is_some_and(|(parameter, _)| names_secret(parameter))
+            }
+            _ => false,
+        };
+        self.0.windows(2).any(fills_secret)
+    }
+
     /// The template with `x` in place of all that may be secret. It keeps what decides whether a record fits:
     /// the record's placeholders, and the `/`, `?` and `.` around them.
     pub fn shape(&self) -> String {
@@ -237,6 +249,13 @@ impl Part {
             },
         }))
     }
+}
+
+/// Whether a parameter of a query has a name that suggests a secret.
+pub(super) fn names_secret(parameter: &str) -> bool {
+    let name = parameter.to_ascii_lowercase();
+    name == "p"
+        || ["auth", "code", "key", "pass", "pw", "secret", "sig", "token"].iter().any(|it| name.contains(it))
 }
 
 fn is_placeholder(name: &str) -> bool {

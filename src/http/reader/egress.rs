@@ -34,7 +34,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
     let entries = fields.optional("headers").map(Yaml::entries).unwrap_or_default();
     let header_names = entries.iter().map(|entry| entry.key.clone()).collect();
     let mut meaning = service::meaning(&mut fields, report);
-    meaning.has_own_login = headers.iter().any(|(_, value)| value.names().next().is_some());
+    meaning.has_own_login = headers.iter().any(|(name, value)| is_own_login(name, value));
     let answers = fields.optional("answers").and_then(|node| fields::boolean(node, report)).unwrap_or(false);
     let give_up_after = fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report);
     let spacing = keys::spacing(&mut fields, "requests", report);
@@ -124,6 +124,16 @@ fn header_name(entry: &Entry, earlier: &[(HeaderName, Template)], report: &mut R
     report.reject(entry.key_place, format!("`{}` {fault}", entry.key), None)
 }
 
+/// Whether each record fills this header with a login, as the name of the header or of its placeholder says.
+fn is_own_login(header: &HeaderName, value: &Template) -> bool {
+    let names_login = |name: &str| {
+        let name = name.to_ascii_lowercase();
+        name.split(['-', '_']).any(|word| LOGIN_WORDS.iter().any(|login| word.ends_with(login)))
+    };
+    header != "idempotency-key"
+        && value.names().any(|placeholder| names_login(header.as_str()) || names_login(placeholder))
+}
+
 fn check_influx(egress: &Declared<EgressConfig>, report: &mut Report) {
     if egress.varies_by_record() || egress.templates().any(Template::has_key) {
         let message =
@@ -155,6 +165,20 @@ const METHODS: [(&str, &Method); 5] = [
     ("PATCH", &Method::PATCH),
     ("DELETE", &Method::DELETE),
     ("GET", &Method::GET),
+];
+
+const LOGIN_WORDS: [&str; 11] = [
+    "auth",
+    "authentication",
+    "authorization",
+    "cookie",
+    "jwt",
+    "key",
+    "login",
+    "password",
+    "secret",
+    "session",
+    "token",
 ];
 
 /// The highest `requestsMax`. Each request has a socket, and may hold an answer of 256 KiB.

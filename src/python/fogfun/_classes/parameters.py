@@ -12,6 +12,8 @@ from .._values.plain import message_json
 REQUEST = "fogfun.types/http-request"
 
 _PLACEHOLDER = re.compile(r"(?<!\$)\{([A-Za-z_][A-Za-z0-9_]*)\}")
+_IN_QUERY = re.compile(r"[?&]([^?&=]+)=[^?&{]*\{(\w+)\}")
+_SECRET_NAME = re.compile(r"token|secret|passw|signature|key$|^(auth|code|pass|pw|pwd|sig)$", re.IGNORECASE)
 _FILLED_BY_NODE = {"id", "value", "idempotencyKey"}
 _CODECS = OutsideCodecs({})
 
@@ -22,8 +24,8 @@ class Parameters:
         values = [str(value) for value in (headers or {}).values()]
         texts = [url, *values]
         self.names = names_in(texts)
-        # Any other name may fill a header, and so is a secret.
-        self._shown = self.names - names_in(values)
+        # A name that is not among these may fill a header, and so is a secret too.
+        self._shown = self.names - names_in(values) - _secrets_in(url)
         self._is_complete = bool(url) and not any("${" in text for text in texts)
         self.may_use_value = not self._is_complete or any("{value}" in text for text in texts)
 
@@ -46,6 +48,12 @@ class Parameters:
 
 def names_in(texts: Iterable[str]) -> set[str]:
     return {name for text in texts for name in _PLACEHOLDER.findall(text)} - _FILLED_BY_NODE
+
+
+def _secrets_in(url: str) -> set[str]:
+    """Returns the placeholders whose name suggests a secret, or that fill such a parameter of the query."""
+    filling = {name for parameter, name in _IN_QUERY.findall(url) if _SECRET_NAME.search(parameter)}
+    return filling | {name for name in names_in([url]) if _SECRET_NAME.search(name)}
 
 
 def request_text(request: Mapping[str, Any]) -> str:

@@ -45,6 +45,12 @@ class Placeholders(unittest.TestCase):
         waits_for = effects.delayed[0][3]["waits_for"]
         self.assertEqual(waits_for, 'home/prices area="SE3" day="2027-01-02" key=***, then plan()')
 
+    def test_a_secret_in_the_query_is_masked_too(self) -> None:
+        for query, name in [("token={day}", "day"), ("day={api_key}", "api_key")]:
+            with self.subTest(query):
+                _, effects = run(ASK.replace("day=", f"{name}="), ("day={day}", query))
+                self.assertIn(f"{name}=***", effects.delayed[0][3]["waits_for"])
+
     def test_keywords_fill_a_result_with_or_without_a_body(self) -> None:
         _, effects = run('self.plug(turn=True); self.log({"a": 1}, level=None)')
         self.assertEqual(effects.published, [("home/plug", None), ("home/log", {"a": 1})])

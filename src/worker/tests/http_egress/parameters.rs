@@ -49,6 +49,41 @@ fn a_refused_login_ends_a_record_that_has_brought_its_own_secret() {
 }
 
 #[test]
+fn only_a_header_for_a_login_makes_a_record_bring_its_own() {
+    let has_own_login = |header: &str| {
+        config(&format!("url: 'http://web/', format: text, headers: {{{header}}}")).meaning.has_own_login
+    };
+    for header in ["Authorization: 'Bearer {a}'", "X-Api-Key: '{a}'", "Cookie: '{a}'", "X-Shop: '{apiToken}'"]
+    {
+        assert!(has_own_login(header), "{header}");
+    }
+    for header in ["Title: '{title}'", "X-Author: '{a}'", "Idempotency-Key: '{key}'", "X-Api-Key: fixed"] {
+        assert!(!has_own_login(header), "{header}");
+    }
+}
+
+#[test]
+fn a_plain_parameter_is_a_secret_if_it_fills_one_in_the_query() {
+    let request = rig().commit(&[("a", "token")]).remove(0);
+    let secrets = |url: &str| request.secrets(&config(&format!("url: '{url}', format: text"))).count();
+    assert_eq!(secrets("http://web/?page={page}&t={token}"), 1);
+    assert_eq!(secrets("http://web/?t={token}&access_token={page}"), 2);
+}
+
+#[test]
+fn a_question_follows_a_redirect_that_keeps_its_query() {
+    let request = rig().commit(&[("a", "1")]).remove(0);
+    let follows = |query: &str, added: &str| {
+        let config = config(&format!("url: 'http://web/a?{query}', format: text, method: GET"));
+        let response = Response::builder().status(302).header("location", format!("/v2/a?{query}{added}"));
+        request.fill(&config, &[]).unwrap().follow(&response.body(Bytes::new()).unwrap(), &config)
+    };
+    for query in ["zone=Europe%2FBerlin", "folder=/photos", "auth=7"] {
+        assert!(follows(query, "") && !follows(query, "&next=/a"), "{query}");
+    }
+}
+
+#[test]
 fn q9_beside_a_board_without_parameters_none_is_stored_for_the_egress() {
     let mut rig = rig();
     rig.bench.tell_features(0, Features::before(Feature::Parameters));
