@@ -125,6 +125,9 @@ explain! {
 
     "Raise a limit":
     "Raise the limit that the row names, or send less." {
+        ResultsLate =>
+            "Results, questions or a subscriber's records are [a minute late](#late-or-refused-work), and \
+             not catching up. Raise the egress's `rate` or `requestsMax`, or make the receiver faster.";
         NothingComesIn =>
             "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
              wait. Mend other alarms first.";
@@ -169,7 +172,7 @@ explain! {
             "A call has been unanswered for 10 s. If several ids wait and a program has answered none for \
              30 s, the node is [stalled](remote-functions.md#programs).";
         FunctionBehind =>
-            "A function needs 30 s or more for its waiting messages. This is normal after an outage.";
+            "Messages, timers or operations are [a minute late](#late-or-refused-work), and not catching up.";
         ProgramEnded, ProgramKeepsEnding =>
             "A [program](remote-functions.md#programs) has ended, once or repeatedly, and the node \
              restarts it.";
@@ -358,6 +361,9 @@ explain! {
 
     "Correct the client":
     "Check the settings, the power and the network of the client that the text names." {
+        MostlyRefused =>
+            "An ingress, an egress or the listener has had [most of its messages \
+             refused](#late-or-refused-work). The text has the last reason.";
         TakenOver, SessionTakenOver =>
             "Another client uses the node's `clientId`, perhaps from a copied data directory. Or the broker \
              allows a device only one connection, which needs `oneSession: true`.";

@@ -6,7 +6,7 @@
 //! Invariants:
 //! - Every problem comes with a next step.
 //! - If clients do not get in or results do not get out, the headline says so even if no rule knows the cause
-//!   (`progress`).
+//!   (`progress`). It also does if work is late or mostly refused (`symptoms`).
 //! - An outage shorter than `GRACE_MS` is no problem yet, but the headline names it.
 
 mod backlogs;
@@ -29,6 +29,7 @@ mod questions;
 mod schedules;
 mod stalls;
 mod states;
+mod symptoms;
 
 use std::collections::BTreeMap;
 
@@ -173,7 +174,6 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         needs.extend(programs::of_refused_call(status));
         needs.extend(of_failing(status, &clock));
         needs.extend(questions::of_questions(status, &clock));
-        needs.extend(functions::of_lag(status));
     }
     needs.extend(obstacles::of_obstacles(cluster, &needs));
     needs.extend(obstacles::of_other_code(cluster, &node.platform));
@@ -186,6 +186,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     if node.serving {
         needs.extend(progress::of_progress(status, &clock, &needs));
         needs.extend(declared::of_sites(status));
+        needs.extend(symptoms::of_symptoms(status, &clock, &needs));
     }
     listener::mention_qos_0(status, &mut needs);
     let (mut needs, others): (Vec<_>, Vec<_>) = needs.into_iter().partition(|need| need.halts);
@@ -256,9 +257,9 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     moving
         .map(|_| "the move to Flink".to_owned())
         .or_else(|| status.migration().map(|migration| format!("`{}`", migration.command)))
-        .or_else(|| behind().map(|function| format!("{} to catch up", function.function_type)))
         .or_else(|| endpoint.map(|endpoint| format!("an answer from {}", endpoint.url)))
         .or_else(|| retried().map(|function| format!("{} to retry a failed message", function.function_type)))
+        .or_else(|| behind().map(|function| format!("{} to catch up", function.function_type)))
         .or_else(|| silent().map(|connector| format!("an answer from {}", place_of(connector))))
         .or_else(|| away().map(|connector| format!("a connection to {}", place_of(connector))))
         .or_else(|| unheard().map(|_| "an answer from Flink".to_owned()))
@@ -599,7 +600,7 @@ mod tests {
     }
 
     #[test]
-    fn a_function_that_falls_behind_is_not_well() {
+    fn the_headline_names_a_function_whose_messages_have_waited_for_seconds() {
         let behind = |lag_seconds| {
             let function = FunctionStatus {
                 function_type: "a/f".to_owned(),
@@ -614,7 +615,7 @@ mod tests {
         };
         assert_eq!(behind(4).headline, "All is well");
         assert_eq!(behind(5).headline, "Running, and waiting for a/f to catch up");
-        assert_eq!(texts(&behind(250)), ["a/f is behind: its 500 waiting messages will take about 250 s"]);
+        assert_eq!(behind(250).needs, [], "a backlog may be draining");
     }
 
     #[test]

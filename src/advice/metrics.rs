@@ -20,8 +20,8 @@ use fogfun_core::admin::BUCKET_BOUNDS_US;
 use fogfun_core::admin::Histogram;
 use fogfun_core::admin::status::{HostStatus, StoreSummary};
 use fogfun_core::admin::{
-    ConnectorStatus, DeclaredStatus, EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, Status,
-    WorkerStatus,
+    ConnectorStatus, DeclaredStatus, EndpointStatus, FunctionStatus, ListenerStatus, NodeStatus, QueueKind,
+    RefusalStatus, Status, WorkerStatus,
 };
 
 use super::copies::{BoardCopy, copies};
@@ -47,6 +47,7 @@ fn export(status: &Status, board: &HostSensors, sink: &mut dyn Sink) {
     exporter.node(&status.node);
     exporter.board(board);
     exporter.workers(&status.workers);
+    exporter.symptoms(status);
     exporter.rows(LISTENER, status.listener().map(|listener| (Vec::new(), listener)).as_slice());
     let mut declared: Vec<_> = status.listener().iter().flat_map(|listener| &listener.declared).collect();
     if let Some(sites) = crate::sites::of(status) {
@@ -266,8 +267,8 @@ fn topic(name: &str, labels: &Labels) -> String {
     for (label, of) in labels.iter().filter(|(label, _)| *label != WORKER_LABEL) {
         topic.push('/');
         for letter in of.chars() {
-            // A session's name takes two levels, like a function type.
-            let is_split = letter == '/' && *label != "session";
+            // The name of a session or a queue takes two levels, like a function type.
+            let is_split = letter == '/' && !matches!(*label, "session" | "of");
             if is_split || matches!(letter, '+' | '#' | '%') || letter.is_control() {
                 let _never = write!(topic, "%{:02X}", u32::from(letter));
             } else {
@@ -344,6 +345,25 @@ impl Exporter<'_> {
         self.rows(FUNCTION, &functions);
         let help = "Duration of each attempt to call a remote function.";
         self.histogram("functions_remote_invocation_latency_seconds", help, latencies);
+    }
+
+    fn symptoms(&mut self, status: &Status) {
+        let mut queues = status.queues();
+        // Clients choose their ids, so the oldest of their queues stands for all.
+        let of_clients = queues.extract_if(.., |queue| queue.kind == QueueKind::Subscriber);
+        let oldest_ms = of_clients.map(|queue| queue.age_ms).max().or(status.listener().map(|_| 0));
+        let named = queues.iter().map(|queue| (queue.kind, queue.name.as_str(), queue.age_ms));
+        let all = named.chain(oldest_ms.map(|age_ms| (QueueKind::Subscriber, "", age_ms)));
+        let mut ages = all.map(|(kind, name, age_ms)| {
+            let name = if name.is_empty() { "all" } else { name };
+            (vec![("queue", kind.as_str().to_owned()), ("of", name.to_owned())], (age_ms / 1000) as f64)
+        });
+        self.family("fogfun_queue_age_seconds", "How long the oldest item of a queue has waited.", &mut ages);
+
+        let share = |of: &RefusalStatus| of.refused as f64 / of.all.max(1) as f64;
+        let mut shares = status.refusals().map(|of| (vec![("of", of.name.clone())], share(of)));
+        let help = "The share of the last minutes' messages that were refused at an entrance or exit.";
+        self.family("fogfun_refused_ratio", help, &mut shares);
     }
 
     fn declared(&mut self, all: &[&DeclaredStatus], runtime_ms: u64) {

@@ -169,6 +169,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
         ("Memory", format!("{memory} of {}", bytes(status.sum(|worker| worker.memory_bytes_max)))),
         ("Storage", format!("{written} written since the start")),
     ];
+    rows.splice(3..3, oldest(status).iter().flat_map(|words| wrapped_row("Oldest", words)));
     rows.splice(2..2, describe_skips(status).iter().flat_map(|words| wrapped_row("Skipped", words)));
     rows.extend(of_processes(node).iter().flat_map(|words| wrapped_row("Processes", words)));
     rows.extend(of_replicas(node).map(|words| ("Replicas", words)));
@@ -188,6 +189,16 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     rows.extend(status.flink().map(|flink| ("Flink", flink.words())));
     rows.extend(boards);
     rows
+}
+
+/// Names the queues whose oldest items have waited for more than a moment.
+fn oldest(status: &Status) -> Option<String> {
+    let mut queues = status.queues();
+    queues.retain(|queue| queue.age_ms >= 10_000);
+    queues.sort_by_key(|queue| std::cmp::Reverse(queue.age_ms));
+    let ages =
+        queues.iter().take(3).map(|queue| format!("{} among {}", duration(queue.age_ms), queue.items()));
+    (!queues.is_empty()).then(|| printable(&ages.collect::<Vec<_>>().join(", "), &[]).into_owned())
 }
 
 fn wrapped_row(name: &'static str, words: &str) -> Vec<(&'static str, String)> {

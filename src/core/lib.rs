@@ -32,6 +32,8 @@ pub mod state;
 #[doc(hidden)]
 pub mod support;
 #[doc(hidden)]
+pub mod watch;
+#[doc(hidden)]
 pub mod wiring;
 
 // The names that `fogfun` has at its root, so that the examples in this crate read as an application's.

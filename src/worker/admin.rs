@@ -11,7 +11,7 @@ pub(super) use find::Search;
 use find::Wanted;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
-    StateEntry, Stopped, WorkerStatus,
+    QueueKind, StateEntry, Stopped, WorkerStatus,
 };
 use fogfun_core::function::effects::{Change, Mutation};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
@@ -161,6 +161,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let count = found.len() as u64;
         for key in found {
             if let Some(dead) = self.read_dead_letter(&key)? {
+                self.connectors.forget_refusals(&key);
                 self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
             }
         }
@@ -175,14 +176,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut functions = self.functions.status(cost);
         let mut spilled = 0;
         let mut retrying = 0;
-        let mut longest = BTreeMap::<&str, u64>::new();
         for (_, instance) in self.instances.iter() {
             spilled += instance.mailbox.spilled_count();
             if let Some(function) = functions.get_mut(instance.address.function_type().as_str()) {
                 let is_calling = instance.status() == Status::Calling;
                 function.num_backlog += instance.mailbox.count();
-                let longest = longest.entry(instance.address.function_type().as_str()).or_default();
-                *longest = instance.mailbox.count().max(*longest);
                 function.inflight_async_ops += u64::from(is_calling);
                 function.ids += 1;
                 function.ids_failing += u64::from(instance.failures > 0);
@@ -198,53 +196,55 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Status::WaitingForMemory | Status::Damaged | Status::Paused => {}
             }
         }
-        for function in functions.values_mut() {
-            let name = function.function_type.as_str();
-            // Calls for different ids run side by side, and those for one id in turn.
-            let shared = function.num_backlog / function.inflight_async_ops.max(1);
-            let in_turn = shared.max(longest.get(name).copied().unwrap_or(0));
-            let per_message_us = self.remote.per_message_us(name).or(function.cost_us).unwrap_or(0);
-            function.lag_seconds = in_turn.saturating_mul(per_message_us) / 1_000_000;
+        let queues = self.queue_status(now, functions.keys().map(String::as_str));
+        for queue in queues.iter().filter(|queue| queue.kind == QueueKind::Mailboxes) {
+            if let Some(function) = functions.get_mut(&queue.name) {
+                function.lag_seconds = queue.age_ms / 1000;
+            }
         }
         let invocations = (Counter::Invocations.to_string(), self.functions.invocations());
-        self.connectors.add_status(WorkerStatus {
-            worker: self.config.index.0,
-            failed_questions: self.failed_questions(),
-            working_epoch: self.epochs.working().0,
-            committed_epoch: self.epochs.committed().0,
-            memory_bytes: self.memory_used() as u64,
-            memory_bytes_max: self.account.limit() as u64,
-            instances: self.instances.count() as u64,
-            messages_waiting: self.instances.held().envelopes,
-            messages_spilled: spilled,
-            messages_unsent: self.channels.unsent_count() as u64,
-            messages_delayed: self.timers.count() as u64,
-            timers_wait_for: self.lifecycle.catch_up().and_then(|catch_up| catch_up.status()),
-            timers_held: self
-                .lifecycle
-                .catch_up()
-                .is_some_and(|it| it.holds_any(now, &self.timers, &self.connectors)),
-            messages_unbound: unbound.into_iter().collect(),
-            too_large: self.too_large_status(),
-            dead_letters: self.dead_letters.count(),
-            dead_letter_piles: self.dead_letters.status(&self.storage),
-            addresses_retrying: retrying,
-            calls_out: (self.remote.calls().in_flight() + self.offload.calls().in_flight()) as u64,
-            addresses_held: (self.remote.held() + self.offload.held()) as u64,
-            endpoints: self.remote.status(&self.instances),
-            operations_running: self.operations.running_count() as u64,
-            operations_waiting: self.operations.waiting_count() as u64,
-            saturated: self.instances.is_saturated(),
-            stopped: self.stopped_status(),
-            migration: self.passes.migrator.running(),
-            renames: self.passes.migrator.rename_status(&self.config, &self.instances),
-            functions: functions.into_values().collect(),
-            flows: self.functions.flow_status(&self.connectors.flow_names()),
-            next_timers: show::next_timers(&self.timers, self.storage.base(), self.epochs.committed())?,
-            intake_closed: self.intake_status(),
-            counters: self.outputs.counters().chain([invocations]).collect(),
-            ..WorkerStatus::default()
-        })
+        self.connectors.add_status(
+            now,
+            WorkerStatus {
+                queues,
+                worker: self.config.index.0,
+                failed_questions: self.failed_questions(),
+                working_epoch: self.epochs.working().0,
+                committed_epoch: self.epochs.committed().0,
+                memory_bytes: self.memory_used() as u64,
+                memory_bytes_max: self.account.limit() as u64,
+                instances: self.instances.count() as u64,
+                messages_waiting: self.instances.held().envelopes,
+                messages_spilled: spilled,
+                messages_unsent: self.channels.unsent_count() as u64,
+                messages_delayed: self.timers.count() as u64,
+                timers_wait_for: self.lifecycle.catch_up().and_then(|catch_up| catch_up.status()),
+                timers_held: self
+                    .lifecycle
+                    .catch_up()
+                    .is_some_and(|it| it.holds_any(now, &self.timers, &self.connectors)),
+                messages_unbound: unbound.into_iter().collect(),
+                too_large: self.too_large_status(),
+                dead_letters: self.dead_letters.count(),
+                dead_letter_piles: self.dead_letters.status(&self.storage),
+                addresses_retrying: retrying,
+                calls_out: (self.remote.calls().in_flight() + self.offload.calls().in_flight()) as u64,
+                addresses_held: (self.remote.held() + self.offload.held()) as u64,
+                endpoints: self.remote.status(&self.instances),
+                operations_running: self.operations.running_count() as u64,
+                operations_waiting: self.operations.waiting_count() as u64,
+                saturated: self.instances.is_saturated(),
+                stopped: self.stopped_status(),
+                migration: self.passes.migrator.running(),
+                renames: self.passes.migrator.rename_status(&self.config, &self.instances),
+                functions: functions.into_values().collect(),
+                flows: self.functions.flow_status(&self.connectors.flow_names()),
+                next_timers: show::next_timers(&self.timers, self.storage.base(), self.epochs.committed())?,
+                intake_closed: self.intake_status(),
+                counters: self.outputs.counters().chain([invocations]).collect(),
+                ..WorkerStatus::default()
+            },
+        )
     }
 
     fn change_state(&mut self, now: Instant, state: [&str; 3], change: Change) -> Result<(), String> {
@@ -312,6 +312,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 error.get_or_insert(text);
                 continue;
             }
+            self.connectors.forget_refusals(&key);
             // Deleting first leaves room in the group if the retry fails.
             self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
             if is_record {

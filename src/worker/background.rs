@@ -73,7 +73,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.epochs.add_dirty(credit_of(&message) as usize);
         if let Some(mark) = mark {
             let arrival = self.storage.next_arrival(to);
-            self.instances.enqueue_timer(message, arrival, mark);
+            self.instances.enqueue_timer(now, message, arrival, mark);
             self.journal.fired(to, arrival);
         } else if self.send(now, group, message).is_here && !has_left {
             self.journal.fired(to, self.storage.arrivals()[to.index()]);

@@ -113,7 +113,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
         let index = self.instances.find_or_insert(&target);
-        let index = self.instances.enqueue(index, arrival, envelope);
+        let index = self.instances.enqueue(now, index, arrival, envelope);
         if is_late && let Some((epoch, frame)) = self.epochs.late_frame(group) {
             let instance = self.instances.at(index);
             instance.mailbox.put_newest(&instance.address, epoch, frame);

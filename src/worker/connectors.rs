@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, Stopped, WorkerStatus};
+use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, QueueKind, Stopped, WorkerStatus};
 use fogfun_core::connector::moving::Phase;
 use fogfun_core::connector::shared::{News, RESULT_TYPENAME};
 use fogfun_core::connector::{
@@ -23,11 +23,13 @@ use fogfun_core::connector::{
 use fogfun_core::function::router::Router;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
+use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::support::Features;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName};
+use fogfun_core::watch::Outcomes;
 
 use super::SESSION_TYPE;
 use super::io::ConnectorIndex;
@@ -113,6 +115,7 @@ struct Slot {
     records: u64,
     away_since: Option<Instant>,
     outflow: Outflow,
+    outcomes: Outcomes,
 }
 
 struct Home {
@@ -145,6 +148,7 @@ impl Connectors {
                 records: 0,
                 away_since: None,
                 outflow: Outflow::default(),
+                outcomes: Outcomes::default(),
             }
         };
         let find = |role| module.iter().position(|config| config.role() == role).map(ConnectorIndex);
@@ -266,7 +270,7 @@ impl Connectors {
     }
 
     /// Adds the connectors, and the records and kept keys of those that the module does not name.
-    pub(super) fn add_status(&self, mut status: WorkerStatus) -> Result<WorkerStatus, String> {
+    pub(super) fn add_status(&self, now: Instant, mut status: WorkerStatus) -> Result<WorkerStatus, String> {
         for orphan in self.orphans.as_ref()?.iter().filter(|orphan| orphan.unsent() > 0) {
             status.records_without_session += orphan.unsent();
             status.egresses_without_session.push(orphan.name.clone());
@@ -276,9 +280,21 @@ impl Connectors {
         }
         for &index in &self.open {
             self.slots[index].config.add_status(&mut status);
+            self.slots[index].add_progress(now, &mut status);
         }
         status.connectors = self.slots.iter().filter_map(|slot| slot.status(&status)).collect();
         Ok(status)
+    }
+
+    /// The operator has dealt with the dead letter of this key, and so with its connector's refusals.
+    pub(super) fn forget_refusals(&mut self, dead_letter: &[u8]) {
+        if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(dead_letter)
+            && function_type == SESSION_TYPE.as_str()
+        {
+            for slot in self.slots.iter_mut().filter(|slot| slot.is_named(id)) {
+                slot.outcomes = Outcomes::default();
+            }
+        }
     }
 
     /// Checks that the sum has each connector's current size, in debug builds only.
@@ -464,6 +480,22 @@ impl Slot {
         Some(status)
     }
 
+    fn add_progress(&self, now: Instant, status: &mut WorkerStatus) {
+        let Some(connector) = &self.connector else { return };
+        connector.add_progress(now, status);
+        // The HTTP ports have no home. Their server counts their requests.
+        if self.home.is_none() || !matches!(self.role, ConnectorRole::Ingress | ConnectorRole::Egress) {
+            return;
+        }
+        let name = self.config.name().as_str();
+        status.refusals.push(self.outcomes.status(now, name));
+        if !self.is_ingress() {
+            let kind =
+                if self.config.answers_questions() { QueueKind::Questions } else { QueueKind::Results };
+            status.queues.push(self.outflow.status(now, (kind, name), connector.records_since_oldest()));
+        }
+    }
+
     /// Notes whether the peer is away, and whether results leave. The condition must be current.
     fn observe(&mut self, now: Instant) {
         if self.condition.is_away {
@@ -482,8 +514,10 @@ impl Slot {
                 entered: self.records,
                 in_outbox: connector.unsent(),
                 in_backlog: self.backlog.records(),
+                at_peer: connector.questions_at_peer(),
             };
-            self.outflow.observe(now, counts);
+            let left = self.outflow.observe(now, counts);
+            self.outcomes.count(now, left);
         }
     }
 

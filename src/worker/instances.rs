@@ -337,21 +337,22 @@ impl Instances {
     #[inline]
     pub(super) fn enqueue(
         &mut self,
+        now: Instant,
         index: InstanceIndex,
         arrival: u64,
         mut envelope: Envelope,
     ) -> InstanceIndex {
         let index = if self.has_pause_or_detour() { self.end_of_queue(index, &mut envelope) } else { index };
-        self.append(index, arrival, envelope);
+        self.append(now, index, arrival, envelope);
         index
     }
 
     /// Adds a message to this very mailbox.
     #[inline]
-    pub(super) fn append(&mut self, index: InstanceIndex, arrival: u64, envelope: Envelope) {
+    pub(super) fn append(&mut self, since: Instant, index: InstanceIndex, arrival: u64, envelope: Envelope) {
         self.touch(index);
         let instance = self.at(index);
-        instance.mailbox.push(Waiting { arrival, persisted: Epoch(0), envelope });
+        instance.mailbox.push(Waiting { arrival, persisted: Epoch(0), since, envelope });
         if instance.status == Status::Idle {
             self.requeue(index);
         }

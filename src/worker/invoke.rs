@@ -378,7 +378,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn consume_first(&mut self, now: Instant, at: InstanceIndex) {
         let Instance { address, hash, mailbox, failures, .. } = self.instances.at(at);
         *failures = 0;
-        let Some(Waiting { arrival, persisted, envelope }) = mailbox.in_memory().next() else { return };
+        let Some(Waiting { arrival, persisted, envelope, .. }) = mailbox.in_memory().next() else { return };
         if *persisted != Epoch(0) {
             self.epochs.delete(&key_of(address, *arrival));
         }

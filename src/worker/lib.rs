@@ -55,6 +55,7 @@ mod instances;
 mod invoke;
 pub mod io;
 mod journal;
+mod lateness;
 mod lifecycle;
 mod logged;
 mod mailbox;
@@ -109,6 +110,7 @@ use functions::Functions;
 use instances::{Instance, InstanceIndex, Instances};
 use io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
 use journal::Journal;
+use lateness::Lateness;
 use lifecycle::Lifecycle;
 use memory::Account;
 use migration::Migrator;
@@ -230,6 +232,7 @@ pub struct Worker<B, N> {
     storage: Storage<B>,
     account: Account,
     admission: Admission,
+    lateness: Lateness,
     instances: Instances,
     functions: Functions,
     channels: Channels,
@@ -293,6 +296,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             storage: Storage::new(&config, base),
             account: Account::new(config.limits.memory_bytes),
             admission: Admission::default(),
+            lateness: Lateness::default(),
             instances: Instances::new(config.seed),
             functions: Functions::default(),
             channels: Channels::new(&config),
@@ -515,7 +519,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let function = *function.get_or_insert_with(|| self.functions.index_of(address.function_type()));
             let arrival = self.storage.next_arrival(*group);
             let (_, envelope) = split(message);
-            self.instances.enqueue(index, arrival, envelope);
+            self.instances.enqueue(now, index, arrival, envelope);
             return Sent { is_here: true, to: Some(function) };
         }
         let group = message.target.key_group();
@@ -549,7 +553,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         } else {
             let arrival = self.storage.next_arrival(group);
             let index = self.instances.find_or_insert(&target);
-            self.instances.enqueue(index, arrival, envelope);
+            self.instances.enqueue(now, index, arrival, envelope);
         }
     }
 
@@ -575,6 +579,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.flush_connectors(now);
         self.advance_backlogs(now);
         self.balance_memory(now);
+        self.observe_lateness(now);
         let has_room = !self.channels.is_empty() && self.has_room();
         self.channels.flush(has_room, &mut self.outputs);
         self.remote.watch_delays(now, &self.instances, &mut self.epochs);

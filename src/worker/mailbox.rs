@@ -12,6 +12,7 @@ mod timers;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
+use embassy_time::Instant;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -38,6 +39,8 @@ pub(crate) struct Waiting {
     pub(crate) arrival: u64,
     /// The epoch whose frame holds it; 0 if none does yet.
     pub(crate) persisted: Epoch,
+    /// When it entered the mailbox; `Instant::MIN` if that was before the start.
+    pub(crate) since: Instant,
     pub(crate) envelope: Envelope,
 }
 
@@ -47,6 +50,8 @@ pub(crate) struct Spilled {
     pub(crate) from: u64,
     pub(crate) to: u64,
     pub(crate) count: u64,
+    /// When the first and the last entered the mailbox. The others are taken to have come evenly between.
+    pub(crate) since: [Instant; 2],
 }
 
 impl Mailbox {
@@ -76,6 +81,10 @@ impl Mailbox {
 
     pub(crate) fn first_arrival(&self) -> Option<u64> {
         self.front.front().map(|first| first.arrival).or(self.spilled.map(|spilled| spilled.from))
+    }
+
+    pub(crate) fn oldest_since(&self) -> Option<Instant> {
+        self.front.front().map(|first| first.since).or(self.spilled.map(|spilled| spilled.since[0]))
     }
 
     /// The leading messages that are in memory, oldest first.
@@ -125,7 +134,7 @@ impl Mailbox {
         let mut value = Vec::new();
         base.get(&key, &mut value)?;
         let envelope = decode_envelope(&value).ok_or_else(|| damaged(&key))?;
-        Ok(Waiting { arrival, persisted: REPLAYED, envelope })
+        Ok(Waiting::recovered(arrival, envelope))
     }
 
     /// Cancels a timer that [`read`](Self::read) returned.
@@ -181,14 +190,12 @@ impl Mailbox {
     /// Evicts the messages that the base holds, except the first `keep`.
     pub(crate) fn spill(&mut self, folded: Epoch, keep: usize) {
         let mut freed = 0;
-        let mut from = u64::MAX;
-        let mut to = 0;
-        let mut count = 0;
+        let mut range = self.spilled;
         let mut evict = |waiting: &Waiting| {
             freed += waiting.memory_bytes();
-            from = from.min(waiting.arrival);
-            to = to.max(waiting.arrival);
-            count += 1;
+            range
+                .get_or_insert(Spilled::at(waiting.arrival, waiting.since))
+                .add(waiting.arrival, waiting.since);
         };
         let is_held = |waiting: &Waiting| waiting.persisted != Epoch(0) && waiting.persisted <= folded;
         if self.spilled.is_none() {
@@ -209,10 +216,8 @@ impl Mailbox {
                 evict(&waiting);
             }
         }
-        if count > 0 {
-            let old = self.spilled.unwrap_or(Spilled { from, to, count: 0 });
-            self.spilled =
-                Some(Spilled { from: old.from.min(from), to: old.to.max(to), count: old.count + count });
+        if freed > 0 {
+            self.spilled = range;
             self.front.shrink_to_fit();
             self.back.shrink_to_fit();
         }
@@ -332,7 +337,8 @@ impl Mailbox {
                 return ControlFlow::Break(());
             };
             last = arrival;
-            let waiting = Waiting { arrival, persisted: REPLAYED, envelope };
+            let since = spilled.since_of(front.len() as u64);
+            let waiting = Waiting { arrival, persisted: REPLAYED, since, envelope };
             bytes += waiting.memory_bytes();
             self.memory_bytes += waiting.memory_bytes();
             front.push_back(waiting);
@@ -344,13 +350,40 @@ impl Mailbox {
             self.front.append(&mut self.back);
         } else {
             let count = spilled.count - front.len() as u64;
-            self.spilled = Some(Spilled { from: last + 1, to: spilled.to, count });
+            let since = [spilled.since_of(front.len() as u64), spilled.since[1]];
+            self.spilled = Some(Spilled { from: last + 1, to: spilled.to, count, since });
         }
         Ok(())
     }
 }
 
+impl Spilled {
+    /// A range that has no message yet.
+    pub(crate) fn at(arrival: u64, since: Instant) -> Self {
+        Self { from: arrival, to: arrival, count: 0, since: [since; 2] }
+    }
+
+    pub(crate) fn add(&mut self, arrival: u64, since: Instant) {
+        self.from = self.from.min(arrival);
+        self.to = self.to.max(arrival);
+        self.count += 1;
+        self.since = [self.since[0].min(since), self.since[1].max(since)];
+    }
+
+    /// Estimates when the message at this position entered the mailbox.
+    fn since_of(&self, position: u64) -> Instant {
+        let [first, last] = self.since.map(|since| since.as_ticks());
+        let step = (last - first) / self.count.saturating_sub(1).max(1);
+        Instant::from_ticks((first + step * position).min(last))
+    }
+}
+
 impl Waiting {
+    /// A message that the log or the base holds.
+    pub(crate) fn recovered(arrival: u64, envelope: Envelope) -> Self {
+        Self { arrival, persisted: REPLAYED, since: Instant::MIN, envelope }
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.envelope.heap_bytes()
     }

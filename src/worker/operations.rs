@@ -98,6 +98,12 @@ impl Operations {
         self.pending.len() - self.running.len()
     }
 
+    /// Each address whose operations wait for a place, with their number and the time of the oldest.
+    pub(crate) fn ready(&self) -> impl Iterator<Item = (&Address, u64, Instant)> {
+        let lines = self.lines.iter();
+        lines.filter_map(|(address, line)| Some((address, line.ready.len() as u64, line.ready.front()?.0)))
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         self.memory_bytes
     }

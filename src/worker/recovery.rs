@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use embassy_time::Instant;
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::moving::FENCE_KEY;
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -20,6 +21,7 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 
+use super::SESSION_TYPE;
 use super::channels::join;
 use super::connectors::{StoredConnectors, TopicHash};
 use super::damage::{Peek, damaged, scan, unless_damaged};
@@ -29,7 +31,6 @@ use super::instances::Instances;
 use super::mailbox::{Spilled, Waiting};
 use super::operations::{Operation, OperationKey};
 use super::storage::Storage;
-use super::{REPLAYED, SESSION_TYPE};
 
 /// Replayed log records that still have to be merged with the base.
 ///
@@ -154,7 +155,7 @@ impl Recovery {
                 let mailbox = &mut instances.at(index).mailbox;
                 if let Some(value) = value {
                     let envelope = decode_envelope(value).ok_or_else(damaged)?;
-                    mailbox.replay_put(Waiting { arrival, persisted: REPLAYED, envelope });
+                    mailbox.replay_put(Waiting::recovered(arrival, envelope));
                     if let Some(mark) = decode_timer_mark(value) {
                         instances.mark_timer(index, arrival, mark);
                     }
@@ -271,13 +272,11 @@ impl Recovery {
                 let mailbox = &mut instances.at(index).mailbox;
                 if !mailbox.leave_in_base(arrival) {
                     let envelope = decode_envelope(value)?;
-                    mailbox.replay_put(Waiting { arrival, persisted: REPLAYED, envelope });
+                    mailbox.replay_put(Waiting::recovered(arrival, envelope));
                     return Some(());
                 }
             }
-            let range = in_base.entry(address).or_insert(Spilled { from: arrival, to: arrival, count: 0 });
-            range.to = arrival;
-            range.count += 1;
+            in_base.entry(address).or_insert(Spilled::at(arrival, Instant::MIN)).add(arrival, Instant::MIN);
             Some(())
         })
     }

@@ -31,6 +31,7 @@ mod remote;
 mod shared;
 mod sizes;
 mod states;
+mod symptoms;
 mod tables;
 mod wall_clock;
 mod why;

@@ -102,23 +102,6 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Need> {
     needs.into_values().collect()
 }
 
-/// Returns one need per function that needs long for the messages that already wait.
-pub(super) fn of_lag(status: &Status) -> Vec<Need> {
-    let mut lags = BTreeMap::<&str, (u64, u64)>::new();
-    for function in status.functions() {
-        let (seconds, messages) = lags.entry(&function.function_type).or_default();
-        *seconds = function.lag_seconds.max(*seconds);
-        *messages += function.num_backlog;
-    }
-    let need = |(name, (seconds, messages))| {
-        let text = format!("{name} is behind: its {messages} waiting messages will take about {seconds} s");
-        let advice = "Nothing is lost, but its results and timers are late. If this lasts, make the function faster, send it less, or give its program more `processes`.";
-        (seconds >= LAG_SECONDS_MAX)
-            .then(|| Need::new(AlarmKind::FunctionBehind, text, advice).with_command("fogfun top"))
-    };
-    lags.into_iter().filter_map(need).collect()
-}
-
 pub(super) fn of_unbound(status: &Status) -> Vec<Need> {
     let mut waiting = BTreeMap::<&str, u64>::new();
     for (function_type, count) in status.workers.iter().flat_map(|worker| &worker.messages_unbound) {
@@ -159,6 +142,3 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Need> {
 fn drop_command(function_type: &str) -> String {
     format!("fogfun messages drop {}", fogfun_core::admin::wording::quoted(function_type))
 }
-
-/// A shorter lag is taken for a burst (chosen).
-const LAG_SECONDS_MAX: u64 = 30;

@@ -100,7 +100,7 @@ fn of_results(connector: &ConnectorStatus, clock: &Clock) -> Option<Need> {
 }
 
 /// Whether the rules for brokers and for Flink say why the results of this session wait.
-fn has_need_of_its_own(connector: &ConnectorStatus, clock: &Clock) -> bool {
+pub(super) fn has_need_of_its_own(connector: &ConnectorStatus, clock: &Clock) -> bool {
     let is_away = !connector.is_connected()
         && connector.away_since_ms.is_none_or(|since| clock.age_ms(since) >= GRACE_MS);
     let is_silent = connector.silent_since_ms.is_some_and(|since| clock.age_ms(since) >= HANGS_AFTER_MS);

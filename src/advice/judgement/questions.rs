@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::questions::QuestionFailure;
+use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
 
 use super::{AlarmKind, Clock, Need, Status, because, short_with_remedy};
 
 /// Returns one need for each egress or function type, and each cause.
 pub(super) fn of_questions(status: &Status, clock: &Clock) -> Vec<Need> {
-    let all = status.workers.iter().flat_map(|worker| &worker.failed_questions);
     let mut by_asked = BTreeMap::new();
-    for failed in all.filter(|failed| clock.age_ms(failed.last_ms) < SHOWN_MS) {
-        by_asked.entry((&failed.asked, failed.cause)).or_insert((0, &failed.reason)).0 += failed.count;
+    for failed in recent_failures(status, clock) {
+        by_asked.entry((&failed.asked, failed.cause)).or_insert((0, failed)).0 += failed.count;
     }
     let mut needs = Vec::new();
-    for ((asked, cause), (count, reason)) in by_asked {
+    for ((asked, cause), (count, failed)) in by_asked {
         let what = match (cause, count) {
             (QuestionFailure::Unread, 1) => format!("An answer of {asked} was not read"),
             (QuestionFailure::Unread, _) => format!("{count} answers of {asked} were not read"),
@@ -22,17 +21,32 @@ pub(super) fn of_questions(status: &Status, clock: &Clock) -> Vec<Need> {
             _ => format!("{count} questions to {asked} have failed"),
         };
         let advice = match cause {
+            QuestionFailure::Unanswered if failed.is_crowded => OF_CROWDED,
             QuestionFailure::Unanswered => OF_FAILED,
             QuestionFailure::Overload => OF_OVERLOAD,
             QuestionFailure::Unread => OF_UNREAD,
         };
-        needs.push(Need::new(AlarmKind::QuestionsFailing, because(what, &short_with_remedy(reason)), advice));
+        needs.push(Need::new(
+            AlarmKind::QuestionsFailing,
+            because(what, &short_with_remedy(&failed.reason)),
+            advice,
+        ));
     }
     needs
 }
 
-const OF_FAILED: &str = "The askers have gone on without an answer, and `fogfun why` shows each. Mend the service or \
+pub(super) fn recent_failures<'a>(
+    status: &'a Status,
+    clock: &Clock,
+) -> impl Iterator<Item = &'a FailedQuestions> {
+    let all = status.workers.iter().flat_map(|worker| &worker.failed_questions);
+    all.filter(|failed| clock.age_ms(failed.last_ms) < SHOWN_MS)
+}
+
+const OF_FAILED: &str = "The askers have gone on without an answer, and `fogfun why` shows each. Fix the service or \
     the function. This notice ends after an hour, or with a service's next answer.";
+const OF_CROWDED: &str = "The server has answered others, so it may serve one request after the other. Lower the egress's \
+    `requestsMax` (`requests_max` in Python), for example to 1. Then only the excess fails, and is not sent.";
 const OF_OVERLOAD: &str = "They have not left, and their askers know that. Ask less often, or with a longer timeout. \
     If the service can take more from different ids, raise the egress's `requestsMax` or `rate`. This notice ends \
     after an hour.";

@@ -107,6 +107,8 @@ catalogue! {
         HttpFailing = "http-failing",
         BacklogFilling = "backlog-filling",
         ResultsStuck = "results-stuck",
+        ResultsLate = "results-late",
+        MostlyRefused = "mostly-refused",
         ClientsShutOut = "clients-shut-out",
         CannotServe = "cannot-serve",
         ConnectRefused = "connect-refused",

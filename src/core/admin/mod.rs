@@ -22,6 +22,7 @@ pub use migration::{
 };
 pub use platform::Platform;
 pub use questions::FailedQuestions;
+pub use queues::{QueueKind, QueueStatus, RefusalStatus};
 pub use read::LineError;
 pub use replicas::ReplicaStatus;
 pub use schedules::ScheduleStatus;
@@ -54,6 +55,7 @@ mod methods;
 mod migration;
 mod platform;
 pub mod questions;
+mod queues;
 mod read;
 pub mod reasons;
 mod replicas;
@@ -383,6 +385,8 @@ pub struct WorkerStatus {
     pub gaps: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failed_questions: Vec<FailedQuestions>,
+    pub queues: Vec<QueueStatus>,
+    pub refusals: Vec<RefusalStatus>,
     pub dead_letters: u64,
     pub dead_letter_piles: Vec<DeadLetterSummary>,
     pub addresses_retrying: u64,
@@ -489,7 +493,7 @@ pub struct FunctionStatus {
     pub inflight_async_ops: u64,
     pub num_blocked_address: u64,
     pub num_backlog: u64,
-    /// How long the waiting messages will take at the function's recent speed.
+    /// How long the oldest of these messages has waited.
     pub lag_seconds: u64,
     /// Ids in memory, which are those called recently.
     pub ids: u64,

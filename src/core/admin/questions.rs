@@ -24,6 +24,23 @@ pub struct FailedQuestions {
     /// In milliseconds of runtime time.
     pub last_ms: u64,
     pub cause: QuestionFailure,
+    /// Whether the last one has timed out at a server that has answered others.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_crowded: bool,
+}
+
+/// What the end of a question means to the operator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuestionEnd {
+    /// The service has answered, or has declined for a reason of its business, as with 402.
+    Ordinary,
+    /// The service has found fault with the request, as with 400. That matters if most questions end so.
+    Refused,
+    Unanswered,
+    /// The question has timed out at a server that has answered others.
+    Crowded,
+    /// The question has waited too long for its turn.
+    Overload,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]

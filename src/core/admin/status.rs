@@ -389,6 +389,9 @@ pub struct HttpServerStatus {
     /// Where and why the last request or connection was refused; empty if none was.
     pub last_refusal: String,
     pub last_refusal_age_ms: u64,
+    /// Has each port that has had a request.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<super::RefusalStatus>,
     /// Records whose client had disconnected before the commit.
     pub answers_unheard: u64,
     /// Replies for which no client was waiting.

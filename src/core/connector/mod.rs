@@ -354,6 +354,20 @@ pub trait Connector {
         0
     }
 
+    /// How many of the unsent records are questions that a server is working on, as in a long poll.
+    fn questions_at_peer(&self) -> u64 {
+        0
+    }
+
+    /// The records that have entered the outbox since the oldest that waits, including that one. Only an
+    /// outbox whose records overtake each other needs to say so.
+    fn records_since_oldest(&self) -> u64 {
+        0
+    }
+
+    /// Adds the queues and entrances that the connector has beside its outbox.
+    fn add_progress(&self, now: Instant, status: &mut WorkerStatus) {}
+
     /// How many more records the outbox takes now, if more than its share of memory limits that.
     fn room(&self) -> Option<usize> {
         None

@@ -12,7 +12,7 @@ use super::id::RepeatKey;
 use super::io::{ConnectorIndex, IdQuery, Notice, Parcel, SocketRequest};
 use super::moving::Query;
 use super::shared::News;
-use crate::admin::questions::QuestionFailure;
+use crate::admin::questions::QuestionEnd;
 use crate::admin::{AlarmKind, Counter, DeadLetterKind};
 use crate::state::base::BaseError;
 use crate::state::epoch::Epoch;
@@ -49,6 +49,11 @@ pub trait WorkerApi {
 
     /// Counts an event under `kind`, a short kebab-case name, and logs it at a limited rate.
     fn event(&mut self, kind: AlarmKind, text: &str);
+
+    /// Reports a record that is refused and leaves no dead letter.
+    fn drop_record(&mut self, kind: AlarmKind, text: &str) {
+        self.event(kind, text);
+    }
 
     /// Counts something that needs no line in the log.
     fn count(&mut self, counter: Counter);
@@ -127,8 +132,7 @@ pub trait FunctionApi {
     fn messages_waiting(&self) -> u64;
 
     /// Sends a function the answer to its question. The connector deletes the question in the same epoch.
-    /// `notice` is set for a failure that concerns the operator too.
-    fn answer(&mut self, asker: Address, answer: &RawAnswer, notice: Option<QuestionFailure>);
+    fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd);
 
     /// False while the states are on their way to another engine. An `Intake` follows each change.
     fn takes_answers(&self) -> bool;

@@ -463,6 +463,20 @@ impl Connector for Egress {
         self.tally.count()
     }
 
+    fn questions_at_peer(&self) -> u64 {
+        if self.questions.count() == 0 {
+            return 0;
+        }
+        let in_flight = self.lanes.in_flight().filter_map(|sender| self.lanes.records_of(sender).front());
+        in_flight.filter(|(number, _)| self.questions.is_at_server(*number)).count() as u64
+    }
+
+    fn records_since_oldest(&self) -> u64 {
+        let waits = |number: &u64| !self.questions.is_at_server(*number);
+        let firsts = self.lanes.all_records().filter_map(|lane| lane.iter().map(|it| it.0).find(waits));
+        firsts.min().map_or(0, |oldest| self.outbox.next() - oldest)
+    }
+
     fn queue_of(&self, sender: Option<&Address>) -> SenderQueue {
         self.tally.queue_of(&Sender::Caller(sender.cloned()))
     }

@@ -486,6 +486,10 @@ impl Lanes {
         &self.lanes[sender].records
     }
 
+    pub(super) fn all_records(&self) -> impl Iterator<Item = &VecDeque<Numbered>> {
+        self.lanes.values().map(|lane| &lane.records)
+    }
+
     pub(super) fn unreachable(&self) -> Option<&String> {
         self.unreachable.as_ref()
     }

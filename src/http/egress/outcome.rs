@@ -165,6 +165,12 @@ impl Failure {
         }
     }
 
+    /// Whether the server finds fault with the form of the request, so that the next one may fare no better.
+    pub(super) fn is_of_request(&self) -> bool {
+        self.cause == Cause::Refused
+            || self.cause == Cause::Declined && matches!(self.status, Some(405 | 406 | 411))
+    }
+
     /// Names the key of the module that would settle the answer, as a sentence to append.
     pub(super) fn remedy(&self) -> String {
         match self.status {

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::questions::QuestionFailure;
+use fogfun_core::admin::questions::QuestionEnd;
 use fogfun_core::connector::WorkerApi;
 use fogfun_core::value::Address;
 use fogfun_core::value::credentials::Secret;
@@ -28,7 +28,10 @@ pub(super) struct Questions {
     recovered: u64,
     start: Instant,
     /// The answers for the next flush, each with its asker.
-    answers: Vec<(Address, RawAnswer, Option<QuestionFailure>)>,
+    answers: Vec<(Address, RawAnswer, QuestionEnd)>,
+    last_answer: Option<Instant>,
+    /// Until when a timeout is put down to too many requests at once.
+    crowded_until: Instant,
 }
 
 struct Progress {
@@ -39,6 +42,8 @@ struct Progress {
     /// Whether the server may have carried out an attempt that has ended.
     is_in_doubt: bool,
     last_status: Option<u16>,
+    /// Whether an attempt has timed out at a server that answers others.
+    is_crowded: bool,
     /// The path at which the server has the answer, once it has carried out the request.
     see_other: Option<Secret>,
 }
@@ -56,7 +61,15 @@ pub(super) enum End<'a> {
 
 impl Questions {
     pub(super) fn new(start: Instant, recovered: u64) -> Self {
-        Self { open: BTreeMap::new(), times: AnswerTimes::default(), recovered, start, answers: Vec::new() }
+        Self {
+            open: BTreeMap::new(),
+            times: AnswerTimes::default(),
+            recovered,
+            start,
+            answers: Vec::new(),
+            last_answer: None,
+            crowded_until: Instant::MIN,
+        }
     }
 
     /// Notes a record that enters its lane.
@@ -67,8 +80,14 @@ impl Questions {
         // The backlog of a restored snapshot may have left since.
         let is_older = record.sent.is_some_and(|sent| sent.runtime_ms < self.start.as_millis());
         let is_in_doubt = number < self.recovered || is_older;
-        let progress =
-            Progress { queued: now, attempt: None, is_in_doubt, last_status: None, see_other: None };
+        let progress = Progress {
+            queued: now,
+            attempt: None,
+            is_in_doubt,
+            last_status: None,
+            is_crowded: false,
+            see_other: None,
+        };
         self.open.insert(number, progress);
     }
 
@@ -91,12 +110,16 @@ impl Questions {
 
     pub(super) fn on_attempt_ended(&mut self, now: Instant, number: u64, answered: &Answered) {
         let Some(progress) = self.open.get_mut(&number) else { return };
-        let took = now.saturating_duration_since(progress.attempt.take().unwrap_or(now));
+        let began = progress.attempt.take().unwrap_or(now);
+        let took = now.saturating_duration_since(began);
         if answered.see_other.is_some() {
             progress.see_other.clone_from(&answered.see_other);
             progress.is_in_doubt = true;
         }
-        let Outcome::Failed(failure) = &answered.outcome else { return self.times.on_answer(now, took) };
+        let Outcome::Failed(failure) = &answered.outcome else {
+            self.last_answer = Some(now);
+            return self.times.on_answer(now, took);
+        };
         progress.is_in_doubt |= failure.may_have_effect;
         progress.last_status = failure.status.or(progress.last_status);
         // A failure that is repeated says little about the time of an answer.
@@ -104,6 +127,11 @@ impl Questions {
             self.times.on_answer(now, took);
         } else if failure.cause == Cause::Unanswered {
             self.times.on_no_answer(now, took);
+            // A server that is busy with abandoned requests soon answers none in time.
+            if self.last_answer.is_some_and(|at| at > began) || began < self.crowded_until {
+                progress.is_crowded = true;
+                self.crowded_until = now + CROWDED_FOR;
+            }
         }
     }
 
@@ -125,22 +153,35 @@ impl Questions {
         if let Some(reply) = reply {
             answer = reply.add_to(answer, question.answer_format.unwrap_or_default());
         }
-        let notice = match end {
+        let meaning = match end {
             // The service has declined this request, but an earlier one may have had its effect.
             End::Refused(failure, _) if !failure.may_have_effect && !answer.rejected => {
-                Some(QuestionFailure::Unanswered)
+                QuestionEnd::Unanswered
             }
-            End::Refused(failure, _) if failure.is_ordinary_refusal() => None,
-            End::TooLate => Some(QuestionFailure::Overload),
-            _ => answer.failure.is_some().then_some(QuestionFailure::Unanswered),
+            End::Refused(failure, _) if failure.is_ordinary_refusal() => {
+                if failure.is_of_request() {
+                    QuestionEnd::Refused
+                } else {
+                    QuestionEnd::Ordinary
+                }
+            }
+            End::TooLate => QuestionEnd::Overload,
+            _ if answer.failure.is_none() => QuestionEnd::Ordinary,
+            _ if progress.is_crowded => QuestionEnd::Crowded,
+            _ => QuestionEnd::Unanswered,
         };
-        self.answers.push((asker, answer, notice));
+        self.answers.push((asker, answer, meaning));
     }
 
     pub(super) fn flush(&mut self, worker: &mut dyn WorkerApi) {
-        for (asker, answer, notice) in self.answers.drain(..) {
-            worker.functions().answer(asker, &answer, notice);
+        for (asker, answer, meaning) in self.answers.drain(..) {
+            worker.functions().answer(asker, &answer, meaning);
         }
+    }
+
+    /// Whether the record is a question whose request is in flight.
+    pub(super) fn is_at_server(&self, number: u64) -> bool {
+        self.open.get(&number).is_some_and(|progress| progress.attempt.is_some())
     }
 
     pub(super) fn count(&self) -> u64 {
@@ -153,3 +194,5 @@ impl Questions {
 }
 
 const TOO_LATE: &str = "it has waited so long for its turn that the answer would come too late";
+/// Chosen: longer than the pause between the rounds of a usual poll.
+const CROWDED_FOR: Duration = Duration::from_secs(60);

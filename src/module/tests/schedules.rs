@@ -107,7 +107,7 @@ impl FunctionApi for Recorded {
         &mut self,
         _: fogfun_core::value::Address,
         _: &fogfun_core::value::question::RawAnswer,
-        _: Option<fogfun_core::admin::questions::QuestionFailure>,
+        _: fogfun_core::admin::questions::QuestionEnd,
     ) {
         unreachable!()
     }

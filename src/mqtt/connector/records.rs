@@ -75,7 +75,7 @@ pub(super) fn accept_posted(
         let is_allowed = parts.origin.is_none_or(&mut *may_dead_letter);
         if !is_allowed {
             let topic = parts.topic.escape_debug();
-            worker.event(
+            worker.drop_record(
                 AlarmKind::ClientLettersDropped,
                 &format!("dropped an invalid record on `{topic}`: its client has sent too many"),
             );

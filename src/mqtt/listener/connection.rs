@@ -23,6 +23,7 @@ use super::connect::Connect;
 use super::context::ListenerContext;
 use super::cursor::{Refusal, code};
 use super::io::{Output, Reached};
+use super::lateness::Lateness;
 use super::reader::{Packet, Publish, Reader};
 use super::topics::TopicHash;
 use super::waiting::{WaitingBounds, WaitingPublishes};
@@ -34,6 +35,7 @@ use crate::config::Qos;
 pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) writer: Writer,
+    pub(super) lateness: Lateness,
     pub(super) is_bridge: bool,
     pub(super) is_resumed: bool,
     /// Whether the client's next packets wait until storage has taken the retained values.
@@ -109,6 +111,7 @@ impl Connection {
         Self {
             peer,
             writer: Writer::new(connection, &connect),
+            lateness: Lateness::default(),
             is_bridge: connect.is_bridge,
             is_resumed: false,
             is_throttled: false,

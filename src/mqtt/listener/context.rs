@@ -9,6 +9,7 @@ use fogfun_core::admin::{AlarmKind, ListenerStatus, ListenerTrouble, LostResult}
 use fogfun_core::connector::PostApi;
 use fogfun_core::connector::io::{ConnectionNumber, Parcel};
 use fogfun_core::state::epoch::Epoch;
+use fogfun_core::watch::Outcomes;
 use smol_str::SmolStr;
 
 use super::access::{AccessList, Action, Identity};
@@ -37,6 +38,8 @@ pub(super) struct Common {
     pub(super) retry_at: Option<Instant>,
     /// The counters and troubles. The other fields are set on request.
     pub(super) status: ListenerStatus,
+    /// The records of clients, and the clients that were turned away.
+    pub(super) outcomes: Outcomes,
     /// Has an entry for the client id of each declared session.
     pub(super) notes: BTreeMap<SmolStr, Notes>,
     /// One for each topic, the newest first.
@@ -159,6 +162,17 @@ impl ListenerContext<'_> {
         let count = before.map_or(1, |before| before.count + 1);
         let last_ms = self.now.as_millis();
         troubles.push(ListenerTrouble { kind: kind.into(), text: text.to_owned(), count, last_ms });
+    }
+
+    /// Reports records or clients that the listener does not take. A wrong login is no such refusal.
+    pub(super) fn refuse(&mut self, kind: AlarmKind, count: u64, text: &str) {
+        self.event(kind, text);
+        self.common.outcomes.refuse(self.now, count, text);
+    }
+
+    pub(super) fn count_received(&mut self) {
+        self.common.status.received += 1;
+        self.common.outcomes.count(self.now, 1);
     }
 
     /// Logs a refused login, and keeps the text for `status` if the client has a declared session.

@@ -400,7 +400,11 @@ fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8
     // Subscribers disconnect at a control character.
     if parts.topic.starts_with('$') || check_topic_name(parts.topic).is_err() {
         let why = "begins with `$`, has a control character or too many levels";
-        context.event(AlarmKind::TopicRefused, &format!("dropped a record: {} {why}", quoted(parts.topic)));
+        context.refuse(
+            AlarmKind::TopicRefused,
+            1,
+            &format!("dropped a record: {} {why}", quoted(parts.topic)),
+        );
         context.common.status.dropped += 1;
         return Some(code::TOPIC_INVALID);
     }
@@ -419,7 +423,7 @@ fn keep(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -
         let bytes_max = context.common.config.packet_bytes_max;
         let text =
             format!("a record of {bytes} bytes on {topic} was dropped: `packetBytesMax` is {bytes_max}");
-        context.event(AlarmKind::PacketTooLarge, &text);
+        context.refuse(AlarmKind::PacketTooLarge, 1, &text);
         context.common.status.dropped += 1;
         return false;
     }

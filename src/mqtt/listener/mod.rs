@@ -46,6 +46,7 @@ mod held;
 mod inherited;
 mod interrupted;
 pub mod io;
+mod lateness;
 mod missed;
 mod notes;
 mod outdated;
@@ -85,7 +86,7 @@ use connectors::{SubscribedConnectors, mark_key};
 use context::{Common, ListenerContext};
 pub use cursor::CLIENT_ID_BYTES_MAX;
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, ListenerStatus};
+use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus};
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SessionStart};
 use fogfun_core::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening, Outgoing, SendError, WorkerApi,
@@ -285,6 +286,11 @@ impl Connector for ListenerConnector {
 
     fn unsent(&self) -> u64 {
         self.server.dispatcher.waiting() as u64
+    }
+
+    fn add_progress(&self, now: Instant, worker: &mut WorkerStatus) {
+        worker.queues.extend(status::of_subscribers(now, &self.server));
+        worker.refusals.push(self.common.outcomes.status(now, LISTENER_NAME));
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {

@@ -16,7 +16,7 @@
 //! - A full queue drops its oldest records, but none that is known to be in flight.
 
 use std::collections::VecDeque;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Kind;
@@ -315,6 +315,17 @@ impl Queue {
         let flights = if self.stored_as.is_some() { 0 } else { self.flights.len() };
         self.stored_records.saturating_sub(self.stored_releases)
             + (unstored + flights + self.unnumbered.len()) as u64
+    }
+
+    /// The numbers from the oldest record that the client has yet to acknowledge, up to the next record. A
+    /// record whose acknowledgement it has skipped holds up nothing, and does not count.
+    pub(super) fn unfinished(&self) -> Range<u64> {
+        let skipped = self.flights.partition_point(|flight| flight.number < self.acknowledged);
+        self.flights.get(skipped).map_or_else(|| self.first_unsent(), |flight| flight.number)..self.next
+    }
+
+    pub(super) fn unnumbered(&self) -> &Unnumbered {
+        &self.unnumbered
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -197,7 +197,7 @@ impl Server {
             Input::TurnedAway { peer, connections_max } => {
                 let text =
                     format!("a client at {} is turned away: {connections_max} are connected", peer.ip());
-                context.event(AlarmKind::ListenerFull, &text);
+                context.refuse(AlarmKind::ListenerFull, 1, &text);
             }
             Input::Received { connection, bytes } => {
                 match self
@@ -439,7 +439,9 @@ impl Server {
             return;
         }
         let is_report = self.take_report(session_number, record, context);
-        context.common.status.received += u64::from(!is_report);
+        if !is_report {
+            context.count_received();
+        }
         let is_allowed =
             self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context));
         let reason = if is_report {
@@ -514,7 +516,7 @@ impl Server {
         publish: &mut Publish,
         context: &mut ListenerContext<'_>,
     ) -> bool {
-        context.common.status.received += 1;
+        context.count_received();
         let record = &publish.record;
         if !self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context)) {
             return false;
@@ -575,7 +577,7 @@ impl Server {
         );
         match code {
             code::KEEP_ALIVE_TIMEOUT => context.event(AlarmKind::ClientSilent, &text),
-            code::TOO_LARGE | code::QUOTA_EXCEEDED => context.event(AlarmKind::PacketTooLarge, &text),
+            code::TOO_LARGE | code::QUOTA_EXCEEDED => context.refuse(AlarmKind::PacketTooLarge, 1, &text),
             _ => context.event(AlarmKind::ClientRefused, &text),
         }
         self.disconnect(session_number, Some(code), context);

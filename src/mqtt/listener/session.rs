@@ -387,7 +387,7 @@ impl Session {
         if count > 0 {
             let text =
                 format!("records with QoS 0 of {} are dropped where they wait, because {why}", self.name());
-            context.event(AlarmKind::Qos0Dropped, &text);
+            context.refuse(AlarmKind::Qos0Dropped, count, &text);
             context.common.status.dropped += count;
         }
     }

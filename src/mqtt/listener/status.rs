@@ -1,8 +1,10 @@
 //! Describes the listener and its sessions for `status`.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
-use fogfun_core::admin::{ClientStatus, DeclaredStatus, ListenerStatus};
+use embassy_time::Instant;
+use fogfun_core::admin::{ClientStatus, DeclaredStatus, ListenerStatus, QueueStatus};
 
 use super::access::Action;
 use super::connection::Connection;
@@ -49,6 +51,18 @@ pub(super) fn of(server: &Server, common: &Common) -> ListenerStatus {
         status.undeclared = sessions.iter().filter(|it| is_undeclared_site(it)).map(of_client).collect();
     }
     status
+}
+
+/// The queues of the connected clients that are furthest behind.
+pub(super) fn of_subscribers(now: Instant, server: &Server) -> Vec<QueueStatus> {
+    let of_session = |session: &Session| {
+        let connection = session.connection.as_deref().filter(|connection| connection.is_open())?;
+        connection.lateness.status(now, &session.id, &session.queue)
+    };
+    let mut queues: Vec<_> = server.sessions.iter().filter_map(of_session).collect();
+    queues.sort_by_key(|queue| Reverse((queue.is_behind, queue.age_ms)));
+    queues.truncate(QUEUES_LISTED_MAX);
+    queues
 }
 
 fn of_client(session: &Session) -> ClientStatus {
@@ -118,3 +132,5 @@ fn of_declared(session: &Session, server: &Server, common: &Common) -> Option<De
 
 /// The clients that `status` lists: first those that have lost records, or that have some waiting.
 const CLIENTS_LISTED_MAX: usize = 100;
+/// Chosen: each may be an alarm.
+const QUEUES_LISTED_MAX: usize = 5;

@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 
+use embassy_time::Instant;
 use fogfun_core::state::epoch::Epoch;
 
 use super::context::ListenerContext;
@@ -31,6 +32,7 @@ struct Entry {
     /// The number of the first numbered record that came after this one.
     precedes: u64,
     awaited: Epoch,
+    since: Instant,
     delivery: Delivery,
 }
 
@@ -44,7 +46,7 @@ impl Unnumbered {
         context: &ListenerContext<'_>,
     ) {
         let topic = delivery.record.topic_hash;
-        let entry = Entry { position: self.next, precedes, awaited, delivery };
+        let entry = Entry { position: self.next, precedes, awaited, since: context.now, delivery };
         let front = self.after_commit.front().map(|front| front.position);
         self.next += 1;
         self.entry_bytes += entry.memory_bytes();
@@ -86,6 +88,10 @@ impl Unnumbered {
 
     pub(super) fn awaits_commit(&self, context: &ListenerContext<'_>) -> bool {
         self.after_commit.front().is_some_and(|entry| !context.is_committed(entry.awaited))
+    }
+
+    pub(super) fn oldest_since(&self) -> Option<Instant> {
+        self.at_once.front().into_iter().chain(self.after_commit.front()).map(|entry| entry.since).min()
     }
 
     pub(super) fn len(&self) -> usize {

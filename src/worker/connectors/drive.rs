@@ -345,7 +345,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             || is_ingress && self.connectors.is_closed_by_move(index)
         {
             if is_ingress {
-                self.count_record(index);
+                self.count_record(now, index);
             }
             self.push_backlog(index, arrival, &envelope);
             return true;

@@ -1,14 +1,18 @@
-//! Watches whether the results that wait at an egress leave it, for the first line of `status`.
+//! Watches whether the results that wait at an egress leave it, and how late they are.
 //!
 //! The watch needs only counts, so it covers every kind of egress, and every cause.
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::{QueueKind, QueueStatus};
+use fogfun_core::watch::{Arrivals, Trend};
 
 #[derive(Default)]
 pub(super) struct Outflow {
     last: Counts,
     /// Since when results wait and none has left.
     unmoved_since: Option<Instant>,
+    arrivals: Arrivals,
+    trend: Trend,
 }
 
 /// The results of one egress at one moment.
@@ -18,17 +22,43 @@ pub(super) struct Counts {
     pub(super) entered: u64,
     pub(super) in_outbox: u64,
     pub(super) in_backlog: u64,
+    /// The questions in the outbox that a server is working on.
+    pub(super) at_peer: u64,
+}
+
+impl Counts {
+    fn all(self) -> u64 {
+        self.in_outbox + self.in_backlog
+    }
+
+    fn waiting(self) -> u64 {
+        self.all().saturating_sub(self.at_peer)
+    }
 }
 
 impl Outflow {
-    pub(super) fn observe(&mut self, now: Instant, counts: Counts) {
-        let have_some_left = counts.in_outbox < self.last.in_outbox + (counts.entered - self.last.entered);
-        self.last = counts;
-        if counts.in_outbox + counts.in_backlog == 0 {
+    /// Returns how many results have left since the last observation.
+    pub(super) fn observe(&mut self, now: Instant, counts: Counts) -> u64 {
+        let last = std::mem::replace(&mut self.last, counts);
+        let left = (last.in_outbox + (counts.entered - last.entered)).saturating_sub(counts.in_outbox);
+        if counts.all() == 0 {
             self.unmoved_since = None;
-        } else if have_some_left || self.unmoved_since.is_none() {
+        } else if left > 0 || self.unmoved_since.is_none() {
             self.unmoved_since = Some(now);
         }
+        let arrived = (counts.all() + left).saturating_sub(last.all());
+        self.arrivals.observe(now, self.arrivals.count() + arrived, counts.all() == 0);
+        self.trend.observe(now, counts.waiting());
+        left
+    }
+
+    /// `since_oldest` is the connector's count of records since the oldest in its outbox. It can only make
+    /// the results older than their number does.
+    pub(super) fn status(&self, now: Instant, queue: (QueueKind, &str), since_oldest: u64) -> QueueStatus {
+        let waiting = self.last.waiting();
+        let number = self.arrivals.count().saturating_sub(waiting.max(since_oldest + self.last.in_backlog));
+        let oldest = self.arrivals.time_of(number).filter(|_| waiting > 0);
+        self.trend.status(now, queue, waiting, oldest)
     }
 
     /// The peer is back. After a long outage the results get their time anew. A connection that keeps
@@ -36,6 +66,7 @@ impl Outflow {
     pub(super) fn on_peer_back(&mut self, now: Instant, away_since: Instant) {
         if now >= away_since + LONG_OUTAGE {
             self.unmoved_since = self.unmoved_since.and(Some(now));
+            self.trend.forget();
         }
     }
 
@@ -57,7 +88,7 @@ mod tests {
         second: u64,
         [entered, in_outbox, in_backlog]: [u64; 3],
     ) -> Option<u64> {
-        outflow.observe(Instant::from_secs(second), Counts { entered, in_outbox, in_backlog });
+        outflow.observe(Instant::from_secs(second), Counts { entered, in_outbox, in_backlog, at_peer: 0 });
         outflow.unmoved_since().map(|since| since.as_secs())
     }
 

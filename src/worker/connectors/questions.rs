@@ -9,7 +9,7 @@
 //! docs/internals/protocols/questions.md has the schedules.
 
 use embassy_time::Instant;
-use fogfun_core::admin::questions::{QuestionFailure, TOKEN_PREFIX};
+use fogfun_core::admin::questions::{QuestionEnd, QuestionFailure, TOKEN_PREFIX};
 use fogfun_core::admin::{AlarmKind, Counter, EventText, FailedQuestions};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::remote::extension::Unread;
@@ -32,7 +32,7 @@ pub(super) struct Failures(Vec<FailedQuestions>);
 
 impl Failures {
     /// Adds a failure to the earlier ones of its kind.
-    fn add(&mut self, now: Instant, asked: &str, cause: QuestionFailure, reason: &str) {
+    fn add(&mut self, now: Instant, asked: &str, cause: QuestionFailure, reason: &str, is_crowded: bool) {
         let earlier = self.0.extract_if(.., |it| it.asked == asked && it.cause == cause).next();
         if self.0.len() == FAILURES_MAX {
             self.0.remove(0);
@@ -43,6 +43,7 @@ impl Failures {
             reason: reason.to_owned(),
             last_ms: now.as_millis(),
             cause,
+            is_crowded,
         });
     }
 
@@ -123,13 +124,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         };
         let Some(question) = Question::of(&message.value) else { return false };
         let answer = question.answer().rejected(reason);
-        self.send_answer(
-            now,
-            from,
-            [asked.clone(), asker.clone()],
-            &answer,
-            Some(QuestionFailure::Unanswered),
-        );
+        self.send_answer(now, from, [asked.clone(), asker.clone()], &answer, QuestionEnd::Unanswered);
         true
     }
 
@@ -139,15 +134,21 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         from: KeyGroup,
         [asked, asker]: [Address; 2],
         answer: &RawAnswer,
-        notice: Option<QuestionFailure>,
+        end: QuestionEnd,
     ) {
         if answer.failure.is_some() {
             self.outputs.count(Counter::QuestionsFailed);
         }
         let is_egress = *asked.function_type() == SESSION_TYPE;
         let name = if is_egress { asked.id() } else { asked.function_type().as_str() };
-        match notice.zip(answer.failure.as_ref()) {
-            Some((cause, reason)) => self.connectors.failures.add(now, name, cause, reason),
+        let cause = match end {
+            QuestionEnd::Ordinary | QuestionEnd::Refused => None,
+            QuestionEnd::Unanswered | QuestionEnd::Crowded => Some(QuestionFailure::Unanswered),
+            QuestionEnd::Overload => Some(QuestionFailure::Overload),
+        };
+        let is_crowded = end == QuestionEnd::Crowded;
+        match cause.zip(answer.failure.as_ref()) {
+            Some((cause, reason)) => self.connectors.failures.add(now, name, cause, reason, is_crowded),
             None => self.connectors.failures.on_service_works(name),
         }
         let message =
@@ -163,7 +164,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let text = format!("an answer of {asked} was not read: {reason}");
         let text = EventText::of_address(&self.instances.at(index).address, &text);
         self.outputs.event(AlarmKind::QuestionsFailing, text);
-        self.connectors.failures.add(now, asked, QuestionFailure::Unread, reason);
+        self.connectors.failures.add(now, asked, QuestionFailure::Unread, reason, false);
     }
 
     /// Sends an answer to the class that has the timer of its question.

@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use embassy_time::Instant;
-use fogfun_core::admin::questions::QuestionFailure;
+use fogfun_core::admin::questions::QuestionEnd;
 use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
 use fogfun_core::connector::id::RepeatKey;
 use fogfun_core::connector::io::{IdQuery, Notice, Parcel, SocketRequest};
@@ -99,7 +99,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
             envelope
         };
         match via {
-            Via::Peer => worker.count_record(index),
+            Via::Peer => worker.count_record(now, index),
             Via::Retry { .. } => worker.outputs.count(Counter::RecordsIn),
             Via::Backlog { .. } | Via::SetAside => {}
         }
@@ -153,7 +153,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
         match taken {
             Taken::Accepted => {
                 worker.epochs.mark_dirty(self.now);
-                worker.count_record(self.index);
+                worker.count_record(self.now, self.index);
             }
             Taken::Refused(_) => worker.outputs.count(Counter::RecordsRefused),
             Taken::Repeated => {}
@@ -172,6 +172,13 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
     fn event(&mut self, kind: AlarmKind, text: &str) {
         let text = EventText::about(self.worker.connectors.slots[self.index].config.name(), text);
         self.worker.outputs.event(kind, text);
+    }
+
+    fn drop_record(&mut self, kind: AlarmKind, text: &str) {
+        self.event(kind, text);
+        let outcomes = &mut self.worker.connectors.slots[self.index].outcomes;
+        outcomes.count(self.now, 1);
+        outcomes.refuse(self.now, 1, text);
     }
 
     fn count(&mut self, counter: Counter) {
@@ -295,9 +302,14 @@ impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
         self.worker.instances.held().envelopes
     }
 
-    fn answer(&mut self, asker: Address, answer: &RawAnswer, notice: Option<QuestionFailure>) {
-        let home = self.worker.connectors.slots[self.index].home();
-        self.worker.send_answer(self.now, home.group, [home.address.clone(), asker], answer, notice);
+    fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd) {
+        let slot = &mut self.worker.connectors.slots[self.index];
+        if let Some(reason) = answer.failure.as_ref().filter(|_| end != QuestionEnd::Ordinary) {
+            slot.outcomes.refuse(self.now, 1, reason);
+        }
+        let home = slot.home();
+        let (group, egress) = (home.group, home.address.clone());
+        self.worker.send_answer(self.now, group, [egress, asker], answer, end);
     }
 
     fn takes_answers(&self) -> bool {
@@ -439,13 +451,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.record_refusal(now, addressees, &record, Refusal::Ignored, "its message id has come before");
     }
 
-    pub(super) fn count_record(&mut self, index: usize) {
+    pub(super) fn count_record(&mut self, now: Instant, index: usize) {
         self.outputs.count(Counter::RecordsIn);
-        self.connectors.slots[index].records += 1;
+        let slot = &mut self.connectors.slots[index];
+        slot.records += 1;
+        slot.outcomes.count(now, 1);
     }
 
     pub(super) fn dead_letter_for(&mut self, now: Instant, index: usize, letter: Envelope, reason: Reason) {
-        let target = self.connectors.slots[index].home().address.clone();
+        let slot = &mut self.connectors.slots[index];
+        slot.outcomes.refuse(now, 1, &reason.text);
+        let target = slot.home().address.clone();
         self.dead_letter(now, &target, letter, reason, 1);
     }
 

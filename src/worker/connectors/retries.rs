@@ -43,6 +43,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let bytes = self.hold(now, index, hash, arrival, letter);
         let slot = &mut self.connectors.slots[index];
         self.outputs.event(AlarmKind::ResultsRefused, EventText::about(slot.config.name(), &text));
+        slot.outcomes.refuse(now, 1, &text);
         slot.backlog.refused.on_refusal(now, hash, bytes, text);
     }
 

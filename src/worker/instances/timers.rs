@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use embassy_time::Instant;
 use fogfun_core::function::effects::DelayedEffect;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::TimerMark;
@@ -32,10 +33,10 @@ impl Cancellations {
 
 impl Instances {
     /// Adds a timer that its target has set for itself.
-    pub(crate) fn enqueue_timer(&mut self, timer: Message, arrival: u64, mark: TimerMark) {
+    pub(crate) fn enqueue_timer(&mut self, now: Instant, timer: Message, arrival: u64, mark: TimerMark) {
         let (target, envelope) = split(timer);
         let index = self.find_or_insert(&target);
-        let index = self.enqueue(index, arrival, envelope);
+        let index = self.enqueue(now, index, arrival, envelope);
         self.mark_timer(index, arrival, mark);
     }
 

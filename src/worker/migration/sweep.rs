@@ -375,7 +375,7 @@ impl Sweep {
                 let mark = mark.map(|mark| renamed_mark(mark).unwrap_or(mark));
                 let arrival = parts.storage.next_arrival(to.key_group());
                 let to = parts.instances.find_or_insert(to);
-                parts.instances.append(to, arrival, waiting.envelope);
+                parts.instances.append(waiting.since, to, arrival, waiting.envelope);
                 if let Some(mark) = mark {
                     parts.instances.mark_timer(to, arrival, mark);
                 }

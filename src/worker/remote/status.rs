@@ -82,12 +82,6 @@ impl Remote {
         })
     }
 
-    /// The recent time per message of a remote function, at its slowest process.
-    pub(crate) fn per_message_us(&self, function_type: &str) -> Option<u64> {
-        let processes = self.types.iter().filter(|function| function.name.as_str() == function_type);
-        processes.filter_map(|function| function.per_message_us.into_iter().min()).max()
-    }
-
     /// A function counts as failing only while it has a message that failed. One that was removed from its
     /// endpoint never answers again. The hangs of a single id say nothing about other ids.
     fn failing(&self, index: usize) -> Option<FailingFunction> {

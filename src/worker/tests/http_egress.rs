@@ -24,6 +24,7 @@ mod overload;
 mod parameters;
 mod points;
 mod questions;
+pub(super) mod symptoms;
 mod told;
 
 const WEB: TypeName = TypeName::from_static("test/web");

@@ -19,6 +19,7 @@ mod relay;
 mod retained;
 mod sites;
 mod stored;
+pub(super) mod symptoms;
 mod wills;
 
 use std::sync::Arc;

@@ -28,7 +28,7 @@ impl StatefulFunction for Cashier {
     }
 }
 
-fn bench(ear: &Ear, workers: usize) -> Bench {
+pub(super) fn bench(ear: &Ear, workers: usize) -> Bench {
     let ear = ear.clone();
     let module = Module::new()
         .namespace("test", move |_| Box::new(Cashier(ear.clone())))

@@ -96,6 +96,7 @@ fn talk(
                     }
                     ConnectorInput::Disconnected { cause, .. } => return (got, Some(cause)),
                     ConnectorInput::Moved { .. } | ConnectorInput::TimedOut { .. } => {}
+                    ConnectorInput::TlsFailed { .. } => {}
                     _ => unreachable!(),
                 }
             }

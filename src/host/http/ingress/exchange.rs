@@ -48,12 +48,12 @@ pub(super) async fn answer(
         HttpRole::Ingress(ingress) => (take(shared, config, ingress, &mut request).await, ingress.methods()),
         HttpRole::PlaygroundEgress { .. } => (fetch(shared, &request), "GET"),
     };
+    shared.refusals.note_request(&config.name, &request, answered.as_ref().err());
     answered.unwrap_or_else(|refusal| {
         match refusal.status {
             StatusCode::SERVICE_UNAVAILABLE => shared.counters.borrow_mut().unavailable += 1,
             _ => shared.counters.borrow_mut().refused += 1,
         }
-        shared.refusals.report_request(config.name.as_str(), &request, &refusal);
         answer::refused(&refusal, methods)
     })
 }

@@ -147,7 +147,7 @@ impl Session {
             self.name(),
             quoted(topic)
         );
-        context.event(AlarmKind::RecordForbidden, &text);
+        context.refuse(AlarmKind::RecordForbidden, 1, &text);
         context.common.status.forbidden += 1;
         if let Some(notes) = context.common.notes.get_mut(&self.id) {
             notes.forbidden_topic = Some(topic.to_owned());

@@ -83,6 +83,7 @@ impl Session {
         }
         if let Some(connection) = &mut self.connection {
             connection.finish(allowance.waiting, context);
+            connection.lateness.observe(context.now, &self.queue);
         }
     }
 

@@ -45,7 +45,7 @@ fn a_status_under_refused_makes_dead_letters_however_often_it_comes() {
 }
 
 #[test]
-fn the_rate_counts_retries_and_neither_stops_functions_nor_raises_an_alarm() {
+fn the_rate_counts_retries_and_neither_stops_functions_nor_counts_as_a_stall() {
     let limits = WorkerLimits { memory_bytes: 256 * 1024, ..limits() };
     let mut rig = Rig::with(limits, &format!("{PER_ID}, rate: 1/min"));
     rig.flood("a", 0..3_000);
@@ -56,7 +56,9 @@ fn the_rate_counts_retries_and_neither_stops_functions_nor_raises_an_alarm() {
     let again = rig.wait(1);
     assert_eq!(rig.end(&again[0], status(200)), []);
     assert_eq!(rig.wait(59_999), []);
-    assert!(rig.alarms().iter().all(|alarm| alarm.starts_with("backlog-filling")));
+    let is_of_backlog =
+        |alarm: &String| alarm.starts_with("backlog-filling") || alarm.starts_with("results-late");
+    assert!(rig.alarms().iter().all(is_of_backlog), "{:?}", rig.alarms());
     assert_eq!(bodies(&rig.wait(1)), ["1"]);
 }
 

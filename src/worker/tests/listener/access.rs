@@ -17,7 +17,7 @@ fn list(text: &str) -> Input {
     Input::Access(Arc::new(AccessList::read(text.as_bytes()).unwrap()))
 }
 
-fn guarded() -> Rig {
+pub(super) fn guarded() -> Rig {
     let mut rig = Rig::with(|config| {
         config.users_file = Some("users".into());
         config.access_file = Some("access".into());
@@ -27,7 +27,7 @@ fn guarded() -> Rig {
     rig
 }
 
-fn login(user: &str) -> Hello<'_> {
+pub(super) fn login(user: &str) -> Hello<'_> {
     Hello { login: Some((user, "right")), ..clean(user) }
 }
 

@@ -46,15 +46,16 @@ fn the_backlog_of_a_slow_function_ends_without_a_timeout() {
 }
 
 #[test]
-fn status_tells_how_long_a_backlog_will_take_and_which_call_is_out() {
+fn status_tells_how_long_a_backlog_has_waited_and_which_call_is_out() {
     let mut bench = bench(&Ear::default(), 1);
     let mut endpoint = endpoint();
     send_many(&mut bench, 10);
     serve(&mut bench, &mut endpoint, Duration::from_millis(500));
     send_many(&mut bench, 400);
     bench.settle();
+    bench.pass_time(Duration::from_secs(7));
     let status = bench.status(0);
-    assert_eq!(status.functions.iter().map(|function| function.lag_seconds).max(), Some(200));
+    assert_eq!(status.functions.iter().map(|function| function.lag_seconds).max(), Some(7));
     assert_eq!(status.endpoints[0].unanswered.as_deref(), Some("shared/a/x"));
 }
 

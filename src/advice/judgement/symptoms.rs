@@ -1,0 +1,121 @@
+//! Two rules that know no cause: work that is a minute late and not catching up, and work that is mostly
+//! refused. The owners of the queues, entrances and exits measure both with [`fogfun_core::watch`].
+//!
+//! Invariants:
+//! - Neither halts. So they never fail `--healthy`, and cause no takeover.
+//! - A symptom that another need explains is not reported twice.
+
+use fogfun_core::admin::wording::{duration, grouped};
+use fogfun_core::admin::{LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
+
+use super::progress::has_need_of_its_own;
+use super::questions::recent_failures;
+use super::{AlarmKind, Clock, Need, Status, followed_by, short_with_remedy};
+
+/// Reports the symptoms that none of the `reported` needs explains.
+pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Need]) -> Vec<Need> {
+    // A stalled program holds up only its functions. Any other stall may explain every symptom.
+    if reported.iter().any(|need| need.halts && !need.kind.is_of_remote_functions()) {
+        return Vec::new();
+    }
+    let causes = Causes { status, clock, reported };
+    let mut late = status.queues();
+    late.retain(|queue| queue.is_behind && !causes.explain_lateness(queue));
+    // Timers wait for room in the mailboxes.
+    if late.iter().any(|queue| queue.kind == QueueKind::Mailboxes) {
+        late.retain(|queue| queue.kind != QueueKind::Timers);
+    }
+    let refused = status.refusals().filter(|it| is_mostly_refused(it) && !causes.explain_refusals(&it.name));
+    late.iter().map(of_late).chain(refused.map(of_refused)).collect()
+}
+
+fn is_mostly_refused(outcomes: &RefusalStatus) -> bool {
+    outcomes.refused >= REFUSALS_MIN && outcomes.refused > outcomes.all / 2
+}
+
+fn of_late(queue: &QueueStatus) -> Need {
+    let (kind, advice) = match queue.kind {
+        QueueKind::Mailboxes | QueueKind::Timers => (
+            AlarmKind::FunctionBehind,
+            "Nothing is lost, but results and timers are late. Make the function faster, send it less, or give its program more `processes`.",
+        ),
+        QueueKind::Operations => (
+            AlarmKind::FunctionBehind,
+            "They wait for running operations to end. Give each operation a timeout, or start fewer.",
+        ),
+        QueueKind::Results | QueueKind::Questions => (
+            AlarmKind::ResultsLate,
+            "The receiver or the egress's `rate` is too slow. Raise `rate`, or send less. At an HTTP server, the requests of one id leave one after the other, and `requestsMax` limits those of all ids.",
+        ),
+        QueueKind::Subscriber => (
+            AlarmKind::ResultsLate,
+            "The client is connected, but reads or acknowledges too slowly. Restart it, or let it subscribe to less. A full queue loses its oldest messages.",
+        ),
+    };
+    let age = duration(queue.age_ms);
+    let mut text = format!("{} are {age} late, and not catching up", queue.items());
+    text[..1].make_ascii_uppercase();
+    if queue.kind != QueueKind::Timers {
+        text += &format!(" ({} waiting)", grouped(queue.length));
+    }
+    let command = (queue.kind == QueueKind::Mailboxes).then(|| "fogfun top".to_owned());
+    Need { command, ..Need::new(kind, text, advice) }
+}
+
+fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> Need {
+    let place = if name == LISTENER_NAME { "the listener" } else { name };
+    let text =
+        format!("At {place}, {} of the last {} messages were refused", grouped(*refused), grouped(*all));
+    let text = followed_by(format!("{text}; the last one"), &short_with_remedy(reason));
+    let advice = "Correct the sender, or the settings of the receiver. If an HTTP server's status is an ordinary answer to a question, list it under the egress's `refused`. This notice ends when most messages pass again, or 15 minutes after the last refusal.";
+    Need::new(AlarmKind::MostlyRefused, text, advice)
+}
+
+/// The problems whose causes are known.
+struct Causes<'a> {
+    status: &'a Status,
+    clock: &'a Clock,
+    reported: &'a [Need],
+}
+
+impl Causes<'_> {
+    fn explain_lateness(&self, queue: &QueueStatus) -> bool {
+        let holds_messages = |kind: AlarmKind| {
+            kind.is_of_remote_functions()
+                || matches!(
+                    kind,
+                    AlarmKind::MessagesUnbound | AlarmKind::ValueTooLarge | AlarmKind::KeyGroupsStopped
+                )
+        };
+        match queue.kind {
+            QueueKind::Mailboxes | QueueKind::Timers => {
+                self.status.migration().is_some()
+                    || self.reported.iter().any(|need| holds_messages(need.kind))
+            }
+            QueueKind::Results | QueueKind::Questions => self.concern_connector(&queue.name),
+            QueueKind::Operations | QueueKind::Subscriber => false,
+        }
+    }
+
+    fn explain_refusals(&self, name: &str) -> bool {
+        if name == LISTENER_NAME {
+            let kinds = [AlarmKind::PacketTooLarge, AlarmKind::ListenerFull, AlarmKind::ClientsShutOut];
+            return self.reported.iter().any(|need| kinds.contains(&need.kind));
+        }
+        // The members of a shared session have their dead letters under the name of its owner.
+        let owner = self.status.connectors().find(|it| it.name == name).and_then(|it| it.shares.as_deref());
+        let home = owner.unwrap_or(name);
+        self.status
+            .dead_letters()
+            .any(|group| group.of == home && !group.kind.is_empty() && group.letters > 0)
+            || recent_failures(self.status, self.clock).any(|failed| failed.asked == name)
+            || self.concern_connector(name)
+    }
+
+    fn concern_connector(&self, name: &str) -> bool {
+        self.status.connectors().any(|it| it.name == name && has_need_of_its_own(it, self.clock))
+    }
+}
+
+/// Fewer refusals are too few for a share.
+const REFUSALS_MIN: u64 = 10;

@@ -1,0 +1,68 @@
+//! The ages of a node's queues, and the shares that its entrances and exits refuse.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct QueueStatus {
+    pub kind: QueueKind,
+    /// The function type, the egress or the quoted client id. Empty for timers.
+    pub name: String,
+    /// The items that wait. For timers it includes those that are not due yet.
+    pub length: u64,
+    /// How long the oldest item has waited, or for how long a timer has been due.
+    pub age_ms: u64,
+    /// Whether the oldest item is a minute late, and the queue does not become shorter.
+    pub is_behind: bool,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[serde(rename_all = "kebab-case")]
+pub enum QueueKind {
+    #[default]
+    Mailboxes,
+    Timers,
+    Operations,
+    Results,
+    Questions,
+    Subscriber,
+}
+
+/// What an ingress, an egress or the listener has handled in the last minutes.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct RefusalStatus {
+    pub name: String,
+    pub all: u64,
+    pub refused: u64,
+    /// The reason of the last refusal.
+    pub reason: String,
+}
+
+impl QueueStatus {
+    /// Names the items of the queue, as in "the results for example/out".
+    pub fn items(&self) -> String {
+        let name = &self.name;
+        match self.kind {
+            QueueKind::Mailboxes => format!("the messages for {name}"),
+            QueueKind::Timers => "the timers".to_owned(),
+            QueueKind::Operations => format!("the operations of {name}"),
+            QueueKind::Results => format!("the results for {name}"),
+            QueueKind::Questions => format!("the questions to {name}"),
+            QueueKind::Subscriber => format!("the messages for the client {name}"),
+        }
+    }
+}
+
+impl QueueKind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Mailboxes => "mailboxes",
+            Self::Timers => "timers",
+            Self::Operations => "operations",
+            Self::Results => "results",
+            Self::Questions => "questions",
+            Self::Subscriber => "subscriber",
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Counts what an entrance or an exit has lately handled, and how much of that was refused.
+
+use std::collections::VecDeque;
+
+use embassy_time::{Duration, Instant};
+
+use crate::admin::RefusalStatus;
+
+#[derive(Default, Debug)]
+pub struct Outcomes {
+    /// The newest is first.
+    periods: VecDeque<Period>,
+    /// The reason of the last refusal.
+    reason: String,
+}
+
+#[derive(Debug)]
+struct Period {
+    begin: Instant,
+    all: u64,
+    refused: u64,
+}
+
+impl Outcomes {
+    /// Counts items, whether they are taken or refused.
+    #[inline]
+    pub fn count(&mut self, now: Instant, items: u64) {
+        if items > 0 {
+            self.period(now).all += items;
+        }
+    }
+
+    /// Notes refused items. Some are refused before anything counts them, and that is allowed for.
+    pub fn refuse(&mut self, now: Instant, items: u64, reason: &str) {
+        self.period(now).refused += items;
+        reason.clone_into(&mut self.reason);
+    }
+
+    /// Sums up the last minute, and as many earlier ones as it takes to have enough items for a share.
+    pub fn status(&self, now: Instant, name: &str) -> RefusalStatus {
+        let mut status = RefusalStatus { name: name.to_owned(), ..RefusalStatus::default() };
+        for period in &self.periods {
+            let age = now.saturating_duration_since(period.begin);
+            let has_enough = age >= WINDOW_MIN + PERIOD && status.all.max(status.refused) >= ITEMS_MIN;
+            if has_enough || age >= WINDOW_MAX {
+                break;
+            }
+            status.all += period.all;
+            status.refused += period.refused;
+        }
+        status.all = status.all.max(status.refused);
+        if status.refused > 0 {
+            status.reason.clone_from(&self.reason);
+        }
+        status
+    }
+
+    #[inline]
+    fn period(&mut self, now: Instant) -> &mut Period {
+        if self.periods.front().is_none_or(|period| now >= period.begin + PERIOD) {
+            self.periods.truncate(PERIODS_MAX - 1);
+            self.periods.push_front(Period { begin: now, all: 0, refused: 0 });
+        }
+        &mut self.periods[0]
+    }
+}
+
+const PERIOD: Duration = Duration::from_secs(15);
+const WINDOW_MIN: Duration = Duration::from_secs(60);
+/// Chosen: a device that sends once a minute is refused ten times in it.
+const WINDOW_MAX: Duration = Duration::from_secs(900);
+const PERIODS_MAX: usize = 60;
+/// Twice the refusals that an alarm needs.
+const ITEMS_MIN: u64 = 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Has an item in every `step`th second, refuses those before `fixed`, and returns the sums at `end`.
+    fn sums(step: usize, fixed: u64, end: u64) -> [u64; 2] {
+        let mut outcomes = Outcomes::default();
+        for second in (0..=end).step_by(step) {
+            outcomes.count(Instant::from_secs(second), 1);
+            if second < fixed {
+                outcomes.refuse(Instant::from_secs(second), 1, "no");
+            }
+        }
+        let status = outcomes.status(Instant::from_secs(end), "a/in");
+        [status.refused, status.all]
+    }
+
+    #[test]
+    fn a_busy_entrance_is_judged_by_its_last_minute() {
+        assert_eq!(sums(1, 3_600, 3_599), [75, 75]);
+        assert_eq!(sums(1, 3_600, 3_660), [0, 61]);
+    }
+
+    #[test]
+    fn a_quiet_entrance_is_judged_by_a_quarter_of_an_hour() {
+        assert_eq!(sums(60, 3_601, 3_600), [15, 15]);
+        assert_eq!(sums(10_000, 1, 900), [0, 0]);
+    }
+}

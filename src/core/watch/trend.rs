@@ -1,0 +1,134 @@
+//! Tells a queue that falls behind from one that catches up, by its lengths in the last minute.
+
+use std::collections::VecDeque;
+
+use embassy_time::{Duration, Instant};
+
+use crate::admin::{QueueKind, QueueStatus};
+
+/// Observes a queue after each change. A queue that empties within seconds costs no allocation.
+#[derive(Default, Debug)]
+pub struct Trend {
+    /// Since when the queue has not been empty, and the current period.
+    current: Option<(Instant, Period)>,
+    past: VecDeque<Period>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Period {
+    begin: Instant,
+    shortest: u64,
+    last: u64,
+}
+
+impl Trend {
+    #[inline]
+    pub fn observe(&mut self, now: Instant, length: u64) {
+        if length == 0 {
+            return self.forget();
+        }
+        let new = Period { begin: now, shortest: length, last: length };
+        let (_, period) = self.current.get_or_insert((now, new));
+        if now < period.begin + PERIOD {
+            period.shortest = period.shortest.min(length);
+            period.last = length;
+            return;
+        }
+        self.past.push_back(std::mem::replace(period, new));
+        while self.past.get(1).is_some_and(|next| next.begin + LATE <= now) {
+            self.past.pop_front();
+        }
+    }
+
+    /// Gives the queue a new minute from its next observation on.
+    #[inline]
+    pub fn forget(&mut self) {
+        self.current = None;
+        self.past.clear();
+    }
+
+    /// Since when the queue has not been empty.
+    pub fn began(&self) -> Option<Instant> {
+        self.current.map(|(began, _)| began)
+    }
+
+    /// Whether the item that came at `oldest` is a minute late, and the queue has not become shorter.
+    pub fn is_behind(&self, now: Instant, oldest: Instant) -> bool {
+        let Some((began, current)) = self.current else { return false };
+        let from = began.max(oldest);
+        if now < from + LATE {
+            return false;
+        }
+        // A burst gets half a minute to arrive.
+        let then = (now - LATE).max(from + LATE / 2);
+        let periods = self.past.iter().chain([&current]);
+        let period = periods.take_while(|period| period.begin <= then).last().unwrap_or(&current);
+        let length_then = if then < period.begin + PERIOD { period.shortest } else { period.last };
+        current.last >= length_then
+    }
+
+    /// Describes a queue whose oldest item came at `oldest`, if it has one.
+    pub fn status(
+        &self,
+        now: Instant,
+        (kind, name): (QueueKind, &str),
+        length: u64,
+        oldest: Option<Instant>,
+    ) -> QueueStatus {
+        QueueStatus {
+            kind,
+            name: name.to_owned(),
+            length,
+            age_ms: oldest.map_or(0, |oldest| now.saturating_duration_since(oldest).as_millis()),
+            is_behind: oldest.is_some_and(|oldest| self.is_behind(now, oldest)),
+        }
+    }
+}
+
+const LATE: Duration = Duration::from_secs(60);
+/// The lengths within this time are summed up by their shortest and their last (chosen).
+const PERIOD: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Observes the length in every `step`th second up to `end`, and judges an item of the second 0.
+    fn is_behind_at(end: u64, step: usize, length: fn(u64) -> u64) -> bool {
+        let mut trend = Trend::default();
+        for second in (0..=end).step_by(step) {
+            trend.observe(Instant::from_secs(second), length(second));
+            assert!(trend.past.len() <= 13);
+        }
+        trend.is_behind(Instant::from_secs(end), Instant::MIN)
+    }
+
+    #[test]
+    fn a_queue_that_grows_or_stands_is_behind_after_a_minute() {
+        assert!(!is_behind_at(59, 1, |second| 1 + second));
+        assert!(is_behind_at(60, 1, |second| 1 + second));
+        assert!(is_behind_at(900, 1, |second| 1 + second));
+        assert!(is_behind_at(60, 1, |_| 7));
+        assert!(is_behind_at(900, 1_000, |_| 7), "nothing has happened since the first observation");
+        assert!(is_behind_at(200, 1, |second| 500 + second / 20 - second % 4), "batches leave");
+    }
+
+    #[test]
+    fn a_burst_that_drains_is_never_behind() {
+        for end in 0..300 {
+            assert!(!is_behind_at(end, 1, |second| (1 + 100 * second).min(2_000 - second)), "{end}");
+            assert!(!is_behind_at(end, 20, |second| 100 - second / 20), "{end}");
+        }
+    }
+
+    #[test]
+    fn a_backlog_that_stops_draining_is_behind_a_minute_later() {
+        assert!(!is_behind_at(150, 1, |second| 200 - second.min(100)));
+        assert!(is_behind_at(160, 1, |second| 200 - second.min(100)));
+    }
+
+    #[test]
+    fn a_queue_that_was_empty_begins_anew() {
+        assert!(!is_behind_at(100, 1, |second| second.abs_diff(50)));
+    }
+}

@@ -1,0 +1,54 @@
+//! The listener's rows in the tables of `tests::symptoms`.
+
+use super::access::{guarded, login};
+use super::*;
+use crate::tests::symptoms::{Gate, Queue, status_of};
+
+pub(in crate::tests) fn subscriber() -> Queue {
+    let mut rig = Rig::new();
+    let client = rig.subscriber(clean("slow"), "news", 1);
+    let mut acknowledged = 0;
+    Box::new(move |arriving, leaving| {
+        (0..arriving).for_each(|_| rig.publish("news", "text", 0));
+        for _ in 0..leaving {
+            acknowledged += 1;
+            rig.send(client, ack(PUBACK, acknowledged));
+        }
+        rig.send(client, PINGREQ);
+        rig.wait(1_000);
+        status_of(&mut rig.bench)
+    })
+}
+
+pub(in crate::tests) fn absent_subscriber() -> Queue {
+    let mut rig = Rig::new();
+    let client = rig.subscriber(persistent("away"), "news", 1);
+    rig.hang_up(client);
+    Box::new(move |arriving, _| {
+        (0..arriving).for_each(|_| rig.publish("news", "text", 0));
+        rig.wait(1_000);
+        status_of(&mut rig.bench)
+    })
+}
+
+pub(in crate::tests) fn forbidden_topic() -> Gate {
+    let mut rig = guarded();
+    let client = rig.connect(login("lamp"));
+    gate(rig, client, [("stat/lamp", "on"), ("cmnd/door", "open")])
+}
+
+pub(in crate::tests) fn unreadable_payload() -> Gate {
+    let mut rig = Rig::new();
+    let client = rig.connect(clean("meter"));
+    gate(rig, client, [("in/a", "1"), ("number/a", "many")])
+}
+
+fn gate(mut rig: Rig, client: usize, [of_good, of_bad]: [(&'static str, &'static str); 2]) -> Gate {
+    Box::new(move |good, bad| {
+        for (topic, payload) in [vec![of_good; good], vec![of_bad; bad]].concat() {
+            rig.send(client, publish(0, 0, topic, payload));
+        }
+        rig.wait(1_000);
+        status_of(&mut rig.bench)
+    })
+}
