@@ -165,7 +165,9 @@ explain! {
      messages wait meanwhile, unless they become dead letters." {
         InvocationFailed, BatchFailed =>
             "A function has failed, and the node tries again.";
-        EndpointFailing => "A remote function fails on every message.";
+        EndpointFailing =>
+            "A remote function fails on every message. If the messages are at fault, `fogfun dlq add TYPE` \
+             makes dead letters of those that fail, and the others go on.";
         EndpointDown =>
             "An endpoint does not answer, or answers 408, 429, 502, 503 or 504.";
         EndpointSlow =>

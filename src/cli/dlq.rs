@@ -4,6 +4,7 @@
 //! operator expects, so without `--yes` the command only counts them.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
@@ -18,7 +19,7 @@ pub(super) fn dlq(command: DlqCommand) -> Result<Exit, Failure> {
         DlqCommand::Show(show) => show_letter(show),
         DlqCommand::Retry(retry) => retry_letters(retry),
         DlqCommand::Drop(drop) => drop_letters(drop),
-        DlqCommand::Add(add) => add_letter(add),
+        DlqCommand::Add(add) => add_letters(add),
     }
 }
 
@@ -93,8 +94,46 @@ fn drop_letters(drop: DlqDrop) -> Result<Exit, Failure> {
     }
 }
 
-fn add_letter(DlqAdd { egress, data }: DlqAdd) -> Result<Exit, Failure> {
-    if ask::count(&data, &AdminRequest::DeadLetterAdd { egress: egress.clone() })? == 0 {
+fn add_letters(DlqAdd { name, data }: DlqAdd) -> Result<Exit, Failure> {
+    let outcome = add_result(&data, &name);
+    let waiting = AdminRequest::MessageCount { function_type: name.clone(), id: None };
+    if outcome.is_err()
+        && let Ok(count @ 1..) = ask::count(&data, &waiting)
+    {
+        return add_messages(&data, &name, count);
+    }
+    outcome
+}
+
+/// An id's next message can be set aside only after it has failed, so this goes on in rounds. It ends at
+/// `count_max`, because bad messages may keep coming.
+fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit, Failure> {
+    let question = AdminRequest::MessageSetAside { function_type: function_type.to_owned() };
+    let mut count = 0;
+    let mut last_found = Instant::now();
+    let mut outcome = Ok(Exit::Done);
+    while outcome.is_ok() && count < count_max && last_found.elapsed() < FAILURE_AWAITED {
+        match ask::count(data, &question) {
+            Ok(0) => std::thread::sleep(Duration::from_millis(20)),
+            Ok(more) => {
+                count += more;
+                last_found = Instant::now();
+            }
+            Err(failure) => outcome = Err(failure),
+        }
+    }
+    if count > 0 {
+        print(&format!("set aside: {count}; `fogfun dlq list --type {function_type}` shows them"));
+    } else if outcome.is_ok() {
+        let text =
+            format!("not found: {function_type} has answered none of its waiting messages with an error");
+        return Err(Failure(Exit::NotFound, text));
+    }
+    outcome
+}
+
+fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
+    if ask::count(data, &AdminRequest::DeadLetterAdd { egress: egress.to_owned() })? == 0 {
         let text = format!("not found: no result of `{egress}` is failing at an HTTP server");
         return Err(Failure(Exit::NotFound, text));
     }
@@ -150,3 +189,6 @@ fn row(letter: &DeadLetterEntry) -> Vec<String> {
         cause_first(&letter.reason),
     ]
 }
+
+/// Chosen: a function on a small board fails in less, even while it writes tracebacks.
+const FAILURE_AWAITED: Duration = Duration::from_secs(3);

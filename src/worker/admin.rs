@@ -130,6 +130,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::MessageDrop { function_type, id } => {
                 self.drop_messages(now, &function_type, id.as_deref())
             }
+            AdminRequest::MessageSetAside { function_type } => self.set_aside_failing(now, &function_type),
             AdminRequest::MessageSend { function_type, id, value } => {
                 self.send_test_message(now, parse_address(&function_type, &id)?, &value)
             }
@@ -433,6 +434,35 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.outputs.event(AlarmKind::MessagesDropped, EventText::about(function_type, &what));
         } else if let Some(error) = unread {
             return Err(error.to_string());
+        }
+        Ok(AdminReply::Done { count })
+    }
+
+    /// Gives up the failed messages that wait for a retry, until the epoch or the dead letters are full.
+    fn set_aside_failing(&mut self, now: Instant, function_type: &str) -> Result<AdminReply, String> {
+        let mut count = 0;
+        for (index, _) in self.mailboxes(function_type, None)? {
+            let Instance { address, mailbox, group, .. } = self.instances.at(index);
+            if !self.dead_letters.has_room(address.function_type()) {
+                if count > 0 {
+                    break;
+                }
+                return Err(format!(
+                    "the dead letters of {function_type} are full: retry or drop some first"
+                ));
+            }
+            if count > 0 && self.epochs.is_full() {
+                break;
+            }
+            let Some(reason) = self.remote.error_of(index) else { continue };
+            let is_readable = self.storage.is_sound(*group)
+                && mailbox.first(address, self.storage.base(), self.account.page_bytes()).is_ok();
+            if is_readable && self.instances.cancel_retry(index) {
+                let (mut context, remote, _) = self.context(now, index);
+                remote.finish_batch(&mut context, 1);
+                self.give_up(now, index, &reason);
+                count += 1;
+            }
         }
         Ok(AdminReply::Done { count })
     }

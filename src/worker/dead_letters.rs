@@ -127,11 +127,12 @@ impl DeadLetters {
 
     /// Whether the module forbids drops, and the function's group may lack room.
     pub(crate) fn refuses(&self, function_type: &TypeName) -> bool {
-        self.when_full == WhenFull::Wait
-            && self
-                .groups
-                .get(&GroupName::of(function_type.as_str(), "", ""))
-                .is_some_and(|group| self.is_full(group))
+        self.when_full == WhenFull::Wait && !self.has_room(function_type)
+    }
+
+    pub(crate) fn has_room(&self, function_type: &TypeName) -> bool {
+        let group = self.groups.get(&GroupName::of(function_type.as_str(), "", ""));
+        group.is_none_or(|group| !self.is_full(group))
     }
 
     /// Whether another dead letter of this kind may drop an earlier one.

@@ -450,6 +450,12 @@ impl Instances {
         self.retries.insert((due, index));
     }
 
+    /// Returns whether the instance has waited for a retry. The caller must then give it another status.
+    pub(super) fn cancel_retry(&mut self, index: InstanceIndex) -> bool {
+        let Status::Retrying { due } = self.at(index).status else { return false };
+        self.retries.remove(&(due, index))
+    }
+
     pub(super) fn wait_for_limit(&mut self, index: InstanceIndex, due: Instant) {
         self.at(index).status = Status::WaitingForLimit { due };
         self.retries.insert((due, index));

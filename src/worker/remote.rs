@@ -556,7 +556,7 @@ impl Remote {
     }
 
     /// Ends a batch whose `envelopes` messages were consumed or became dead letters.
-    fn finish_batch(&mut self, context: &mut CallContext<'_, impl BaseRead>, envelopes: u32) {
+    pub(super) fn finish_batch(&mut self, context: &mut CallContext<'_, impl BaseRead>, envelopes: u32) {
         context.instance().called_envelopes = 0;
         let batch = self.calls.batch(context.index);
         batch.pass(envelopes);
@@ -575,6 +575,11 @@ impl Remote {
                 context.instances.requeue(next);
             }
         }
+    }
+
+    /// The error with which the function has answered the address's first message, when it was sent alone.
+    pub(super) fn error_of(&self, index: InstanceIndex) -> Option<String> {
+        self.calls.get(index).filter(|batch| batch.probe.is_none())?.error.clone()
     }
 
     /// Makes an address repeat its current call instead of applying the reply.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::IdsTooLarge;
+use fogfun_core::admin::wording::quoted;
 
 use super::programs::{explains_outage, serves_classes, slow_replicas};
 use super::stalls::Stall;
@@ -87,14 +88,21 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Need> {
             let need = needs.entry(name).or_insert_with(|| {
                 let text =
                     followed_by(format!("{name} fails for every id"), &short_with_remedy(&function.error));
-                let advice = if endpoint.program.as_deref().is_some_and(serves_classes) {
-                    "Fix the class: its messages wait. If you have renamed it, keep its stored name with `name=\"OLD_NAME\"`. If you have removed it, drop the messages."
+                let is_class = endpoint.program.as_deref().is_some_and(serves_classes);
+                let advice = match (function.has_bad_messages, is_class) {
+                    (true, true) => "Fix the class: its messages wait. If the messages are at fault, let it raise `Reject` for them. Or set aside those that fail as dead letters, and the others go on.",
+                    (true, false) => "Fix the function: its messages wait. If the messages are at fault, set aside those that fail as dead letters, and the others go on.",
+                    (false, true) => "Fix the class: its messages wait. If you have renamed it, keep its stored name with `name=\"OLD_NAME\"`. If you have removed it, drop the messages.",
+                    (false, false) => "Fix the function: its messages wait. If it was renamed or removed, drop them.",
+                };
+                let command = if function.has_bad_messages {
+                    format!("fogfun dlq add {}", quoted(name))
                 } else {
-                    "Fix the function: its messages wait. If it was renamed or removed, drop them."
+                    drop_command(name)
                 };
                 let need =
                     Need::new(AlarmKind::EndpointFailing, format!("{text} (at {})", endpoint.url), advice);
-                need.with_command(&drop_command(name))
+                need.with_command(&command)
             });
             need.since_ms = earlier(need.since_ms, clock.wall(function.since_ms));
         }
@@ -140,5 +148,5 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Need> {
 
 /// An HTTP client chooses the name of the function that it sends to, so the name is quoted.
 fn drop_command(function_type: &str) -> String {
-    format!("fogfun messages drop {}", fogfun_core::admin::wording::quoted(function_type))
+    format!("fogfun messages drop {}", quoted(function_type))
 }

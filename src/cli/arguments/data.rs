@@ -264,13 +264,14 @@ pub(crate) struct DlqDrop {
     pub(crate) data: PathBuf,
 }
 
-/// Set aside the result that has been failing longest at an HTTP egress, so that later ones can leave.
+/// Set aside what keeps failing, so that later messages can pass: the messages that a remote or Python
+/// function answers with an error, or the result that has been failing longest at an HTTP egress.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "add", example = "{command_name} example/notify", note = "The node must run.")]
 pub(crate) struct DlqAdd {
-    /// the id of the egress
+    /// the function type, or the id of the egress
     #[argh(positional)]
-    pub(crate) egress: String,
+    pub(crate) name: String,
     /// the data directory (default: data, else the service's)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,

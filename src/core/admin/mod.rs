@@ -128,6 +128,8 @@ pub enum AdminRequest {
     MessageCount { function_type: String, id: Option<String> },
     /// Deletes as many of these waiting messages as one epoch holds, per address the oldest first.
     MessageDrop { function_type: String, id: Option<String> },
+    /// Makes a dead letter of each id's first message, if a remote function has answered it with an error.
+    MessageSetAside { function_type: String },
     /// Puts a message without a caller into an id's mailbox, to try its function.
     MessageSend { function_type: String, id: String, value: AdminValue },
     /// Fires the schedules of this name now.
@@ -172,6 +174,7 @@ impl AdminRequest {
             Self::Migrate { migration } => migration.action == Action::Count,
             Self::MigrationProgress | Self::StoredStates { .. } => true,
             Self::MessageCount { .. } => true,
+            Self::MessageSetAside { .. } => false,
             Self::MessageSend { .. } | Self::JournalFlush | Self::JournalErase => false,
             Self::Snapshot | Self::MessageDrop { .. } | Self::Trigger { .. } => false,
             Self::AcceptDegraded | Self::Recover | Self::AddBoards | Self::RemoveBoards { .. } => false,
@@ -562,6 +565,9 @@ pub struct FailingFunction {
     /// In milliseconds of runtime time.
     pub since_ms: u64,
     pub error: String,
+    /// Whether the function answers a call without messages, so that the messages may be at fault.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_bad_messages: bool,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

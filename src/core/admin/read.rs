@@ -208,6 +208,7 @@ mod tests {
                 },
             },
             AdminRequest::DeadLetterAdd { egress: text("a/web") },
+            AdminRequest::MessageSetAside { function_type: text("a/f") },
             AdminRequest::MessageCount { function_type: text("a/b"), id: None },
             AdminRequest::MessageDrop { function_type: text("a/b"), id: Some(text("1")) },
             AdminRequest::MessageSend {

@@ -189,7 +189,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Has an egress make a dead letter of the result that has been failing longest. Returns their number.
     pub(crate) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
         let Some(index) = self.connectors.find(egress) else {
-            return Err(format!("no egress `{egress}` runs: start the node, and use the name in its alarm"));
+            return Err(format!(
+                "no egress `{egress}` runs, and no message waits for such a function: start the node, and use the \
+                 name in its alarm"
+            ));
         };
         self.check_may_answer(index)?;
         let is_found = self.call_connector(now, index, Via::SetAside, |egress, api| egress.set_aside(api));

@@ -92,6 +92,7 @@ impl Remote {
             function_type: function.name.to_string(),
             since_ms: since.as_millis(),
             error: function.last_error.clone().unwrap_or_default(),
+            has_bad_messages: self.calls.iter().any(|(_, it)| it.function.0 == index && it.error.is_some()),
         })
     }
 }

@@ -120,6 +120,27 @@ fn one_request_per_address_is_out_and_what_comes_meanwhile_is_the_next_batch() {
 }
 
 #[test]
+fn the_operator_sets_aside_the_bad_messages_of_a_function_that_fails_for_every_id() {
+    use fogfun_core::admin::{AdminReply, AdminRequest};
+    let mut bench = bench(&Ear::default(), 1);
+    let mut endpoint = endpoint();
+    for text in ["bad", "bad", "bad", "count"] {
+        ["x", "y", "z"].iter().for_each(|id| bench.send(&address("remote/a", id), text));
+    }
+    bench.settle();
+    let mut set_aside = 0;
+    for _ in 0..4 {
+        answer_for(&mut bench, Duration::from_millis(50), |body| endpoint.answer(body));
+        let request = AdminRequest::MessageSetAside { function_type: "remote/a".to_owned() };
+        let AdminReply::Done { count } = bench.ask_all(request) else { panic!("no count") };
+        set_aside += count;
+        bench.settle();
+    }
+    assert_eq!((set_aside, bench.status(0).dead_letters), (9, 9));
+    assert_eq!(["x", "y", "z"].map(|id| count(&mut bench, id)), [long(1), long(1), long(1)]);
+}
+
+#[test]
 fn a_new_version_may_change_the_type_of_a_state() {
     fn overwrite(context: &mut Context<'_>, _: &TypedValue) -> Result<(), FunctionError> {
         PersistedValue::<f64>::new("count").set(context, 0.5)

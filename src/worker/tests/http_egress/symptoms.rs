@@ -66,7 +66,7 @@ fn a_slow_id_is_late_although_the_results_of_others_overtake_its_own() {
         }
         rig.wait(1_000);
     }
-    let expected = "results-late The results for test/web are 70 s late, and not catching up (1 waiting)";
+    let expected = "results-late The results for test/web are 1 minute late, and not catching up (1 waiting)";
     assert_eq!(rig.alarms(), [expected]);
 }
 
