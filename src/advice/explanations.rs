@@ -335,6 +335,9 @@ explain! {
              dropped.";
         UsersUnread,
         AccessUnread,
+        CertificateExpires =>
+            "A certificate that the node presents or trusts [ends soon](tls.md#before-a-certificate-ends), or \
+             has ended.";
         CertificateUnread =>
             "A changed file is unusable. The previous one still applies, but the next start would fail.";
     }

@@ -42,7 +42,7 @@ pub(super) use faults::{is_damaged, keeps_no_copy};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
-use fogfun_core::admin::{DeadLetterSummary, FullGroup, Platform, Status};
+use fogfun_core::admin::{CertificateStatus, DeadLetterSummary, FullGroup, Platform, Status};
 use fogfun_core::value::percent::percent_encoded;
 use functions::{of_endpoints, of_failing, of_too_large, of_unbound};
 use intake::of_intake;
@@ -155,6 +155,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     needs.extend(of_other_number(cluster).or_else(|| of_boards(cluster, &node.platform)));
     needs.extend(of_snapshots(node.snapshots.as_ref(), wall_ms));
     needs.extend(helpers::of_helpers(node));
+    needs.extend(of_certificates(node, wall_ms));
     if node.serving {
         needs.extend(of_intake(status, &clock));
         needs.extend(of_brokers(status, &clock));
@@ -306,6 +307,11 @@ fn of_storage(node: &HostStatus) -> Vec<Need> {
         needs.push(Need::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept"));
     }
     needs
+}
+
+fn of_certificates(node: &HostStatus, wall_ms: u64) -> impl Iterator<Item = Need> {
+    let warnings = node.certificates.iter().filter_map(move |certificate| certificate.warning(wall_ms));
+    warnings.map(|text| Need::new(AlarmKind::CertificateExpires, text, CertificateStatus::ADVICE))
 }
 
 /// The command that shows the errors of a disk. An image has none.

@@ -295,6 +295,10 @@ impl Exporter<'_> {
         if let Some(store) = &node.store {
             self.rows(STORE, &[(Vec::new(), store)]);
         }
+        let mut ends =
+            node.certificates.iter().map(|of| (vec![("file", of.file.clone())], (of.ends_ms / 1000) as f64));
+        let help = "When the first certificate of a file ends, in Unix time.";
+        self.family("fogfun_certificate_end_timestamp_seconds", help, &mut ends);
         let copies = copies(node);
         let own_name = node.cluster.as_ref().map_or("", |cluster| &cluster.own_name);
         let own_name = self.sink.own_board(own_name);

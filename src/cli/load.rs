@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use argh::FromArgs;
 use fogfun_cluster::raft::TURN;
+use fogfun_core::admin::CertificateStatus;
 use fogfun_disk::base::is_of_first_version;
 use fogfun_host::cluster::key::ClusterKey;
 use fogfun_host::cluster::replace::{end_process, replace_process};
@@ -222,6 +223,11 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     if let Some(tls) = application.listener.as_ref().and_then(|listener| listener.tls.as_ref()) {
         fogfun_host::connections::listener::server_config(tls)
             .map_err(|error| format!("the listener: {error}"))?;
+    }
+    for certificate in tls::expiry::read(&application.certificate_files()) {
+        if let Some(warning) = certificate.warning(wall_ms()) {
+            print_error(&format!("warning: {warning}. {}", CertificateStatus::ADVICE));
+        }
     }
     if arguments.start {
         try_programs(&application)?;

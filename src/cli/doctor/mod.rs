@@ -9,13 +9,14 @@ mod writes;
 
 use std::path::Path;
 
+use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::wording::with_data_in;
-use fogfun_core::admin::{AdminRequest, AlarmKind, FlinkStatus, Status, WorkerStatus};
+use fogfun_core::admin::{AdminRequest, AlarmKind, CertificateStatus, FlinkStatus, Status, WorkerStatus};
 use fogfun_core::connector::probe::Purpose;
 use fogfun_host::connections::listener::{
     files_needed, lack_of_files, remedy, remedy_for_tls, remedy_for_web_socket,
 };
-use fogfun_host::connections::{broker_probe, probe};
+use fogfun_host::connections::{broker_probe, probe, tls};
 use fogfun_host::drivers::DRIVERS;
 use fogfun_host::node::start;
 use fogfun_host::sensors;
@@ -78,6 +79,7 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure>
         findings.extend(running.is_none().then(|| removed_egresses(specification, &status)).flatten());
         findings.extend(for_flink(specification, &status));
         findings.extend(ports(specification, running.is_some()));
+        findings.extend(certificates(specification));
         findings.extend(examine_brokers(specification, &status));
     }
     Ok(findings)
@@ -167,6 +169,21 @@ fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
     let for_clients = config.map_or(0, files_needed);
     findings.push(judge::descriptors(examine::descriptors_max(), connections, for_clients, lack, &platform));
     findings
+}
+
+fn certificates(specification: &Specification) -> Vec<Finding> {
+    let now_ms = clock::wall_ms();
+    let finding = |certificate: CertificateStatus| match certificate.warning(now_ms) {
+        Some(text) if certificate.ends_ms < now_ms => {
+            Finding::fail("certificate", text, CertificateStatus::ADVICE)
+        }
+        Some(text) => Finding::warn("certificate", text, CertificateStatus::ADVICE),
+        None => {
+            let left = duration(certificate.ends_ms - now_ms);
+            Finding::ok("certificate", format!("{} is valid for {left}", certificate.file))
+        }
+    };
+    tls::expiry::read(&specification.certificate_files()).into_iter().map(finding).collect()
 }
 
 /// Logs in for each MQTT session, and lets the other connectors and their drivers try their peers.

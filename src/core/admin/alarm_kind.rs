@@ -128,6 +128,7 @@ catalogue! {
         RecordForbidden = "record-forbidden",
         UsersUnread = "users-unread",
         AccessUnread = "access-unread",
+        CertificateExpires = "certificate-expires",
         CertificateUnread = "certificate-unread",
         SessionLost = "session-lost",
         SessionExpiryLowered = "session-expiry-lowered",

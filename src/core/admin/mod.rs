@@ -5,6 +5,7 @@
 //! to their type name.
 
 pub use alarm_kind::{AlarmKeyword, AlarmKind};
+pub use certificates::CertificateStatus;
 pub use counter::Counter;
 pub use dead_letter_kind::DeadLetterKind;
 pub use event_text::{EventText, Fingerprint};
@@ -40,6 +41,7 @@ mod alarm_kind;
 pub mod backups;
 pub mod busy;
 mod catalogue;
+mod certificates;
 mod counter;
 mod dead_letter_kind;
 mod event_text;

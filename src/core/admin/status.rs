@@ -14,7 +14,8 @@ use super::backups::BackupStatus;
 use super::reasons::{Exclusion, LinkFailure};
 use super::{
     ClockState, ConnectorStatus, DeadLetterSummary, FaultKind, FunctionStatus, ListenerStatus,
-    MigrationStatus, NodeStatus, Platform, ProgramState, UnusedStates, WorkerStatus, lenient,
+    MigrationStatus, NodeStatus, Platform, ProgramState, QueueStatus, RefusalStatus, UnusedStates,
+    WorkerStatus, lenient,
 };
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -117,6 +118,24 @@ impl Status {
         self.workers.iter().flat_map(|worker| &worker.dead_letter_piles)
     }
 
+    /// Returns each queue once. It is as old, and as far behind, as at its worst worker.
+    pub fn queues(&self) -> Vec<QueueStatus> {
+        let mut merged = BTreeMap::<_, QueueStatus>::new();
+        for queue in self.workers.iter().flat_map(|worker| &worker.queues) {
+            let empty = || QueueStatus { length: 0, ..queue.clone() };
+            let sum = merged.entry((queue.kind, &queue.name)).or_insert_with(empty);
+            sum.length += queue.length;
+            sum.age_ms = sum.age_ms.max(queue.age_ms);
+            sum.is_behind |= queue.is_behind;
+        }
+        merged.into_values().collect()
+    }
+
+    pub fn refusals(&self) -> impl Iterator<Item = &RefusalStatus> {
+        let of_workers = self.workers.iter().flat_map(|worker| &worker.refusals);
+        of_workers.chain(&self.node.http.served.refusals)
+    }
+
     /// Records that the ingresses and the listener have accepted since the start.
     pub fn records_in(&self) -> u64 {
         let served = &self.node.http.served;
@@ -187,6 +206,8 @@ pub struct HostStatus {
     /// `None` with `--compute leader`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compute: Option<ComputeStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<super::CertificateStatus>,
     /// `None` on a standby, where all following fields are empty too.
     pub control: Option<NodeStatus>,
     pub runtime_ms: u64,
@@ -391,7 +412,7 @@ pub struct HttpServerStatus {
     pub last_refusal_age_ms: u64,
     /// Has each port that has had a request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub refusals: Vec<super::RefusalStatus>,
+    pub refusals: Vec<RefusalStatus>,
     /// Records whose client had disconnected before the commit.
     pub answers_unheard: u64,
     /// Replies for which no client was waiting.

@@ -59,8 +59,11 @@ pub enum ConnectorInput {
     },
     /// The current content of the password file, for the next connection.
     Password(Secret),
-    /// Follows `Disconnected` if its cause was the TLS handshake.
-    TlsFailed,
+    /// Precedes `Disconnected` if its cause was the TLS handshake.
+    TlsFailed {
+        connection: ConnectionNumber,
+        cause: String,
+    },
     /// Answers [`PeerApi::leave`](super::PeerApi::leave): the former sessions have been ended.
     Left,
     /// Answers [`FunctionApi::list_ids`](super::FunctionApi::list_ids).

@@ -15,6 +15,12 @@ pub struct TlsFiles {
     pub key_password: Option<Secret>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CertificateUse {
+    Presented,
+    Trusted,
+}
+
 /// Text that `Debug` does not show.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub String);

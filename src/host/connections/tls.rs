@@ -15,10 +15,11 @@ use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
-use rustls::{CertificateError, ClientConfig, ClientConnection, RootCertStore};
+use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, RootCertStore};
 
 use self::verifier::{Verifier, is_of_authority};
 
+pub mod expiry;
 mod verifier;
 
 /// Returns ring's cryptography.
@@ -66,6 +67,23 @@ pub fn cause(error: &io::Error) -> String {
         _ => return error.to_string(),
     };
     format!("invalid peer certificate: {why}")
+}
+
+/// Under TLS 1.3 a server refuses the client's certificate only after the handshake. This turns such an error
+/// into one of the handshake, and returns any other as it is.
+pub(crate) fn with_late_refusal(error: io::Error) -> io::Error {
+    let Some(rustls::Error::AlertReceived(alert)) = of_rustls(&error) else { return error };
+    let why = match alert {
+        AlertDescription::CertificateExpired => "the node's certificate has expired",
+        AlertDescription::CertificateRevoked => "the node's certificate is revoked",
+        AlertDescription::CertificateRequired => "it needs a client certificate",
+        AlertDescription::UnknownCA => "it does not trust the authority of the node's certificate",
+        AlertDescription::BadCertificate
+        | AlertDescription::CertificateUnknown
+        | AlertDescription::UnsupportedCertificate => "it does not accept the node's certificate",
+        _ => return error,
+    };
+    io::Error::new(error.kind(), TlsError::Handshake(format!("the server refuses, because {why}")))
 }
 
 /// The error of rustls for which a stream has failed, if any.

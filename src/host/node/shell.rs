@@ -56,6 +56,7 @@ use crate::connections::network::{Network, peer_of_session};
 use crate::connections::reactor::Reactor;
 use crate::connections::session_cleanup::SessionCleanup;
 use crate::connections::timeout::KeptTimer;
+use crate::connections::tls::expiry::CertificateWatch;
 use crate::drivers::DRIVERS;
 use crate::event::{Event, Paths};
 use crate::node::wall_clock::WallClockReader;
@@ -87,6 +88,7 @@ pub struct ShellConfig {
     pub journal: Journal,
     /// The constant fields of `status`: version, identity, and the result of recovery.
     pub about: HostStatus,
+    pub certificates: CertificateWatch,
     pub supervisor: Supervisor,
     /// Whether the node runs inside another program, which handles the signals.
     pub is_embedded: bool,

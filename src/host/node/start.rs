@@ -56,6 +56,7 @@ use crate::clock_file;
 use crate::cluster::{copy, outside};
 use crate::compute::{self, Compute, Report};
 use crate::connections::listener::Ports;
+use crate::connections::tls::expiry::CertificateWatch;
 use crate::dev::is_under_dev;
 use crate::event::{Event, Paths};
 use crate::notes::NotesFile;
@@ -357,6 +358,7 @@ impl Services {
             journal,
             data: is_served.then_some(data),
             about: about(recovered, &board),
+            certificates: CertificateWatch::start(application.certificate_files()),
             supervisor,
             is_embedded: embedded.is_some(),
             reload,

@@ -4,7 +4,9 @@
 //! the specification. The other kinds of ingress and egress belong to a protocol of `protocols.rs`.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use fogfun_core::admin::Rename;
@@ -13,12 +15,13 @@ use fogfun_core::connector::{BrokerAddress, ConnectorConfig, ConnectorRole};
 use fogfun_core::remote::config::{EndpointConfig, Served};
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
+use fogfun_core::value::credentials::CertificateUse;
 use fogfun_core::wiring::WhenFull;
 use fogfun_http::replicas::ReplicaSettings;
 use fogfun_mqtt::config::{MetricsConfig, Role, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
-use super::declared::Declared;
+use super::declared::{Declared, FileUse, NamedFile};
 use super::error::{LoadError, Report, Source, Span};
 use super::protocols::PROTOCOLS;
 use super::yaml::Yaml;
@@ -209,6 +212,22 @@ impl Specification {
         all.extend(self.at_listener.iter().cloned().map(Declared::erase));
         all.extend(self.listener.clone().map(Declared::erase));
         all
+    }
+
+    /// The files of certificates that the module names, each with whether the node trusts or presents them.
+    pub fn certificate_files(&self) -> BTreeMap<PathBuf, CertificateUse> {
+        let connectors = self.declared();
+        let of_connectors = connectors.iter().flat_map(|connector| &connector.files);
+        let of_endpoints = self.endpoints.iter().flat_map(|endpoint| &endpoint.files);
+        let of_metrics = self.metrics.iter().flat_map(|metrics| &metrics.files);
+        let with_use = |file: &NamedFile| match file.used_as {
+            FileUse::Ca => Some((file.path.clone(), CertificateUse::Trusted)),
+            FileUse::ClientCertificate | FileUse::ServerCertificate => {
+                Some((file.path.clone(), CertificateUse::Presented))
+            }
+            _ => None,
+        };
+        of_connectors.chain(of_endpoints).chain(of_metrics).filter_map(with_use).collect()
     }
 
     /// The ingresses and egresses whose settings have this type, each with its index.

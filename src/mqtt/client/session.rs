@@ -250,7 +250,14 @@ impl Session {
                     self.lose_connection(now);
                 }
             }
-            ConnectorInput::TlsFailed => self.wire.last_error_kind = ErrorKind::TlsHandshake,
+            ConnectorInput::TlsFailed { connection, cause } => {
+                if self.connection() == Some(connection) {
+                    self.wire.error(AlarmKind::Disconnected, cause);
+                    self.wire.last_error_kind = ErrorKind::TlsHandshake;
+                    self.tenure.on_explained();
+                    self.lose_connection(now);
+                }
+            }
             ConnectorInput::Committed { epoch } => self.on_committed(now, epoch),
             ConnectorInput::Synced { record } => self.on_synced(now, record),
             ConnectorInput::Notice(Notice::Hold(hold)) => {

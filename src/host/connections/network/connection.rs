@@ -233,10 +233,11 @@ pub(super) async fn drive(
     if cause.kind() == ErrorKind::TimedOut {
         post(ConnectorInput::TimedOut { connection: number });
     }
-    post(ConnectorInput::Disconnected { connection: number, cause: cause.to_string() });
+    let cause = tls::with_late_refusal(cause);
     if matches!(cause.get_ref().and_then(|inner| inner.downcast_ref()), Some(tls::TlsError::Handshake(_))) {
-        post(ConnectorInput::TlsFailed);
+        post(ConnectorInput::TlsFailed { connection: number, cause: cause.to_string() });
     }
+    post(ConnectorInput::Disconnected { connection: number, cause: cause.to_string() });
 }
 
 /// The password file is read again for every connection.

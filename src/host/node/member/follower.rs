@@ -29,6 +29,7 @@ use crate::cluster::member::Order;
 use crate::compute::Compute;
 use crate::connections::listener::relay::Relay;
 use crate::connections::timeout::timeout;
+use crate::connections::tls::expiry::CertificateWatch;
 use crate::event::{Event, Paths};
 use crate::http::ingress::relay::HttpRelay;
 use crate::node::recover;
@@ -51,6 +52,7 @@ pub(super) struct Follower {
     journal: Journal,
     compute: Option<Compute>,
     about: HostStatus,
+    certificates: CertificateWatch,
     application: Arc<Application>,
     programs: Rc<Programs>,
     relay: Arc<Relay>,
@@ -69,6 +71,7 @@ impl Follower {
             snapshots,
             compute: services.compute.clone(),
             about,
+            certificates: CertificateWatch::start(board.application.certificate_files()),
             application: Arc::clone(&board.application),
             programs: Rc::clone(&board.programs),
             relay: Arc::clone(&board.relay),
@@ -152,6 +155,7 @@ impl Follower {
             return self.orders.push(Order::Boards { question, answer: admin::replier(answer) });
         }
         let mut node = common_status(&self.about, &self.snapshots, self.compute.as_ref());
+        node.certificates = self.certificates.status();
         node.programs = self.programs.status();
         node.replicas = self.programs.replica_status();
         let [passed, not_passed] =

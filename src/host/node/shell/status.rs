@@ -148,6 +148,7 @@ impl Shell {
             replicas: self.programs.replica_status(),
             journal: self.config.journal.status(),
             events: self.alarms.counts().iter().map(|(&kind, &count)| (kind.to_string(), count)).collect(),
+            certificates: self.config.certificates.status(),
             ..common_status(&self.config.about, &self.config.snapshots, self.config.compute.as_ref())
         };
         if let Some(usage) = &self.usage {
