@@ -14,12 +14,12 @@ use super::workload::{Case, CaseError, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0x8338_d12c_87e5_41b0),
+    (Workload::Counting, 1, 0xb50c_cc00_b9ee_eef3),
     (Workload::Counting, 2, 0x36ea_0585_998c_a28a),
     (Workload::Counting, 3, 0xfb44_f12e_899d_08ca),
-    (Workload::Trees, 1, 0xf8c4_0873_0e1e_7a13),
-    (Workload::Trees, 2, 0x24da_7a5d_d10d_92b4),
-    (Workload::Trees, 3, 0x1f84_a08c_24bf_6686),
+    (Workload::Trees, 1, 0xa486_cde3_2dc8_e1dc),
+    (Workload::Trees, 2, 0x2d7c_05ef_1fbf_2746),
+    (Workload::Trees, 3, 0xf46b_6bff_5422_bcd9),
 ];
 
 /// Repeats the runs.

@@ -111,8 +111,8 @@ fn several_boards_are_one_whatever_fails() {
 fn helpers_on_all_boards_count_once_whatever_fails() {
     holds_with(Mode::All, 3, Workload::Counting, seeds(30));
     holds_with(Mode::All, 3, Workload::Trees, seeds(20));
-    holds_with(Mode::All, 5, Workload::Counting, seeds(6));
-    holds_with(Mode::Auto, 3, Workload::Trees, seeds(10));
+    holds_with(Mode::All, 5, Workload::Counting, seeds(10));
+    holds_with(Mode::Auto, 3, Workload::Trees, seeds(20));
 }
 
 #[test]

@@ -12,8 +12,8 @@
 //!
 //! Invariants:
 //! - Waiting ids never keep each other from running. If they fill the account all the same, as after a start
-//!   with less memory, the worker *overdraws* it: their bytes above `Share::WaitingIds` stop counting against
-//!   the effects of invocations.
+//!   with less memory, the worker *overdraws* it: as many of their bytes stop counting against the effects
+//!   of invocations as leave these a tenth of the account.
 //! - A function's messages and other workers do not wait for a worker that has nothing left to finish.
 
 use fogfun_core::admin::Counter;
@@ -35,12 +35,16 @@ pub(super) struct Admission {
     turn: Option<InstanceIndex>,
     /// The messages that were consumed, and for which no timer has passed yet.
     consumed: u32,
-    is_overdrawn: bool,
+    /// The evictions in a row that have left no room to run any address.
+    vain_evictions: u32,
+    /// The bytes of waiting ids that do not count. They only shrink, until the worker is stuck again.
+    overdraft_bytes: usize,
 }
 
 impl Admission {
     pub(super) fn on_applied(&mut self, index: InstanceIndex, messages: u32) {
         self.turn.take_if(|turn| *turn == index);
+        self.vain_evictions = 0;
         self.consumed = self.consumed.saturating_add(messages).min(CONSUMED_MAX);
     }
 }
@@ -48,11 +52,10 @@ impl Admission {
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Returns whether one more due timer or retried dead letter may be delivered.
     pub(super) fn admit_stored_message(&mut self) -> bool {
-        // Unsent messages will wake ids on other workers.
-        let bytes = self.instances.held().waiting_bytes + self.channels.memory_bytes();
         // Ids that wait for a broken function leave some room for the timers of other functions.
-        let share = if self.is_finishing_work() { Share::WaitingIds } else { Share::WaitingIdsMax };
-        if bytes < self.account.share(share) {
+        let is_draining = self.is_finishing_work() || self.channels.unsent_count() > 0;
+        let share = if is_draining { Share::WaitingIds } else { Share::WaitingIdsMax };
+        if self.woken_bytes() < self.account.share(share) {
             return true;
         }
         // A steady overload with records must not hold up all timers.
@@ -68,16 +71,26 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.has_most_waiting_ids() && self.is_finishing_work()
     }
 
+    /// Whether the next fold frees much, by evicting the instances that have no message.
+    pub(super) fn has_many_finished_ids(&self) -> bool {
+        let held = self.instances.held();
+        let needed_bytes = held.waiting_bytes + held.envelope_bytes + held.state_bytes;
+        self.instances.memory_bytes().saturating_sub(needed_bytes) > self.account.share(Share::WaitingIds)
+    }
+
     /// Whether an invocation that consumes `envelopes` messages must wait, because it adds waiting ids.
     #[inline]
     pub(super) fn wakes_too_many(&self, index: InstanceIndex, envelopes: u32, effects: &Effects) -> bool {
-        if effects.messages.is_empty() || !self.has_most_waiting_ids() || self.admission.turn == Some(index) {
+        if effects.messages.is_empty() || self.admission.turn == Some(index) {
+            return false;
+        }
+        if self.woken_bytes() < self.account.share(Share::WaitingIdsMax) {
             return false;
         }
         let Some(sender) = self.instances.peek(index) else { return false };
         let is_finished = sender.mailbox.count() <= u64::from(envelopes);
         let wakes = |target: &Address| {
-            if *target == sender.address { is_finished } else { self.is_idle_here(target) }
+            if *target == sender.address { is_finished } else { self.may_be_idle(target) }
         };
         let woken = effects.messages.iter().filter(|message| wakes(&message.target)).count();
         woken > usize::from(is_finished)
@@ -90,11 +103,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.admission.senders.push(index);
     }
 
-    /// Gives the next sender its turn if there is room, and ends an overdraft that is no longer needed.
+    /// Gives the next sender its turn if there is room, and shrinks the overdraft as ids finish.
     #[inline]
     pub(super) fn balance_waiting_ids(&mut self) {
-        if self.admission.is_overdrawn && self.excess_of_waiting_ids() == 0 {
-            self.admission.is_overdrawn = false;
+        if self.admission.overdraft_bytes > 0 {
+            self.admission.overdraft_bytes = self.admission.overdraft_bytes.min(self.excess_of_waiting_ids());
         }
         if !self.admission.senders.is_empty() && self.has_room_for_sender() {
             self.admission.turn = self.admission.senders.pop();
@@ -104,19 +117,34 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Overdraws the account if an eviction has left no room to run any address.
+    /// Overdraws the account if evictions leave no room to run any address.
     pub(super) fn overdraw_if_stuck(&mut self) {
         let lacks_room = self.instances.awaited_bytes().is_some_and(|bytes| !self.fits(bytes));
-        self.admission.is_overdrawn |= lacks_room && !self.is_finishing_work();
+        if !lacks_room || self.is_finishing_work() {
+            return;
+        }
+        self.admission.vain_evictions += 1;
+        // What the last calls have changed can be evicted only after its commit and the next fold.
+        let is_final = !self.epochs.can_fold() && self.epochs.uncommitted().is_none();
+        if is_final || self.admission.vain_evictions >= VAIN_EVICTIONS_MAX {
+            let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
+            let wanted =
+                (self.memory_used() + awaited_bytes).saturating_sub(self.account.stage(Stage::CloseIntake));
+            self.admission.overdraft_bytes = wanted.min(self.excess_of_waiting_ids());
+        }
     }
 
     /// The bytes in use that do not count against the effects of invocations.
     #[inline]
     pub(super) fn overdraft_bytes(&self) -> usize {
-        if self.admission.is_overdrawn { self.excess_of_waiting_ids() } else { 0 }
+        self.admission.overdraft_bytes
     }
 
     fn has_room_for_sender(&self) -> bool {
+        // The ids that the last turn wakes on other workers are part of its branch.
+        if self.channels.unsent_count() > 0 {
+            return false;
+        }
         if self.is_finishing_work() {
             return !self.has_most_waiting_ids() && !self.is_turn_under_way();
         }
@@ -131,13 +159,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         sender.is_some_and(|it| matches!(it.status(), Status::Queued | Status::Held | Status::Calling))
     }
 
-    /// Whether the address is one of this worker's functions, and has no message.
-    fn is_idle_here(&self, address: &Address) -> bool {
+    /// Whether the address is a function that has no message, or one of another worker.
+    fn may_be_idle(&self, address: &Address) -> bool {
         let function_type = address.function_type();
-        self.storage.owns(address.key_group())
-            && *function_type != SESSION_TYPE
+        *function_type != SESSION_TYPE
             && *function_type != REPLY_TYPE
             && !self.instances.has_messages(address)
+    }
+
+    /// The bytes of the waiting ids, and of the unsent messages that will wake ids on other workers.
+    fn woken_bytes(&self) -> usize {
+        self.instances.held().waiting_bytes + self.channels.memory_bytes()
     }
 
     fn is_finishing_work(&self) -> bool {
@@ -158,3 +190,5 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 const CONSUMED_PER_TIMER: u32 = 2;
 /// A busy past lets no more than eight timers pass at once (chosen).
 const CONSUMED_MAX: u32 = 8 * CONSUMED_PER_TIMER;
+/// Other writes may keep an epoch open for ever (chosen: two folds cover any call that has run before).
+const VAIN_EVICTIONS_MAX: u32 = 3;

@@ -62,7 +62,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// must be able to spill meanwhile. A full epoch withholds credit until the next cut.
     ///
     /// Unsent messages cannot be spilled, so two workers that are full of them still grant each other credit.
-    /// If outboxes fill the account instead, the other workers wait until the outboxes shrink.
+    /// If outboxes or finished ids fill the account instead, the other workers wait until those shrink.
     pub(super) fn has_room(&self) -> bool {
         let has_unsent = self.channels.unsent_count() > 0;
         let is_full_of_outbox = || {
@@ -70,7 +70,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if self.connectors.has_backlog() { self.storage.overlay().memory_bytes() } else { 0 };
             self.connectors.bytes().outbox + backlogs > self.account.share(Share::Messages)
         };
-        let fits = !self.is_above(Stage::WithholdCredit) || has_unsent && !is_full_of_outbox();
+        let can_shrink = || is_full_of_outbox() || self.has_many_finished_ids();
+        let fits = !self.is_above(Stage::WithholdCredit) || has_unsent && !can_shrink();
         fits && !self.is_full_of_messages() && !self.is_full_of_ids() && self.account.may_grant_credit()
     }
 

@@ -23,6 +23,8 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     let mut plan = case.plan(case.seed ^ 0xb005);
     plan.workers = 1..=*plan.workers.end().min(&2);
     plan.limits.memory_bytes = MEMORY_BYTES_LITTLE;
+    // As on a board, the credit of a channel is small beside the account.
+    plan.limits.channel_bytes = 1024;
     plan.limits.attempts_max = u32::MAX;
     plan.fit_memory();
     let (children, levels) = SHAPES[below(&mut random, SHAPES.len() as u64)];

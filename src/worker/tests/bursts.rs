@@ -80,6 +80,7 @@ fn timers_that_are_due_together_fire_as_their_ids_finish_and_leave_the_intake_op
         bench.send(&address("test/a", &id.to_string()), "timers");
         bench.live();
     }
+    bench.fold();
     bench.pass_time(DELAY);
     let percent = finish(&mut bench);
     assert_eq!(invocations(&mut bench), 20 + 2_000);
