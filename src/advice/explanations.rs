@@ -333,11 +333,11 @@ explain! {
         RecordForbidden =>
             "The [access list](listener.md#access-lists) forbids a client's record or will, which is \
              dropped.";
-        UsersUnread,
-        AccessUnread,
         CertificateExpires =>
             "A certificate that the node presents or trusts [ends soon](tls.md#before-a-certificate-ends), or \
              has ended.";
+        UsersUnread,
+        AccessUnread,
         CertificateUnread =>
             "A changed file is unusable. The previous one still applies, but the next start would fail.";
     }

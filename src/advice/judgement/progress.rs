@@ -89,7 +89,8 @@ fn of_results(connector: &ConnectorStatus, clock: &Clock) -> Option<Need> {
     if has_need_of_its_own(connector, clock) {
         return None;
     }
-    let text = format!("No result leaves {}, although {} wait", connector.name, connector.outbox_entries);
+    let verb = if connector.outbox_entries == 1 { "waits" } else { "wait" };
+    let text = format!("No result leaves {}, although {} {verb}", connector.name, connector.outbox_entries);
     let text = match &connector.last_error {
         Some(error) => because(format!("{text}; its last error"), error),
         None => text,

@@ -46,7 +46,8 @@ pub(super) fn recent_failures<'a>(
 const OF_FAILED: &str = "The askers have gone on without an answer, and `fogfun why` shows each. Fix the service or \
     the function. This notice ends after an hour, or with a service's next answer.";
 const OF_CROWDED: &str = "The server has answered others, so it may serve one request after the other. Lower the egress's \
-    `requestsMax` (`requests_max` in Python), for example to 1. Then only the excess fails, and is not sent.";
+    `requestsMax` (`requests_max` in Python), for example to 1. Then only the excess fails, and is not sent. \
+    If more fail with that, remove it again: some of the targets are dead.";
 const OF_OVERLOAD: &str = "They have not left, and their askers know that. Ask less often, or with a longer timeout. \
     If the service can take more from different ids, raise the egress's `requestsMax` or `rate`. This notice ends \
     after an hour.";

@@ -45,7 +45,7 @@ fn of_late(queue: &QueueStatus) -> Need {
         ),
         QueueKind::Results | QueueKind::Questions => (
             AlarmKind::ResultsLate,
-            "The receiver or the egress's `rate` is too slow. Raise `rate`, or send less. At an HTTP server, the requests of one id leave one after the other, and `requestsMax` limits those of all ids.",
+            "Send less, or make the receiver faster. If the egress has a `rate`, raise it. For an HTTP server, raise `requestsMax` too; but the requests of one id always leave one after the other.",
         ),
         QueueKind::Subscriber => (
             AlarmKind::ResultsLate,
@@ -67,7 +67,11 @@ fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> N
     let text =
         format!("At {place}, {} of the last {} messages were refused", grouped(*refused), grouped(*all));
     let text = followed_by(format!("{text}; the last one"), &short_with_remedy(reason));
-    let advice = "Correct the sender, or the settings of the receiver. If an HTTP server's status is an ordinary answer to a question, list it under the egress's `refused`. This notice ends when most messages pass again, or 15 minutes after the last refusal.";
+    let advice = if name == LISTENER_NAME {
+        "Correct the client, or allow its topic in the access list. This notice ends when most of the last messages pass."
+    } else {
+        "Correct the sender, or the settings of the receiver. If an HTTP server's status is an ordinary answer to a question, list it under the egress's `refused`. This notice ends when most of the last messages pass, or 15 minutes after the last refusal."
+    };
     Need::new(AlarmKind::MostlyRefused, text, advice)
 }
 

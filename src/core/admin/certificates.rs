@@ -15,7 +15,7 @@ pub struct CertificateStatus {
 }
 
 impl CertificateStatus {
-    pub const ADVICE: &str = "Renew the certificate and replace the file, on every board. No connection can be made with an expired one.";
+    pub const ADVICE: &str = "Renew the certificate and replace the file, on every board. No connection can be made with an expired one. If the file has several, remove an old one that nothing uses.";
 
     /// Returns a warning from 14 days before the end, or in the last fifth of a shorter life.
     pub fn warning(&self, wall_ms: u64) -> Option<String> {

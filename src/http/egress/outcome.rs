@@ -251,7 +251,11 @@ pub(super) fn is_login(location: &str) -> bool {
     let mut values = query.split(['&', '=']);
     let joined = location.replace(['-', '_'], "");
     let mut words = location.split(|letter: char| !letter.is_ascii_alphabetic());
+    let names_return = |(name, value): (&str, &str)| {
+        value.contains('/') && RETURN_PARTS.iter().any(|part| name.contains(part))
+    };
     values.any(|value| value.starts_with('/') || value.contains("://"))
+        || query.split('&').filter_map(|parameter| parameter.split_once('=')).any(names_return)
         || LOGIN_PARTS.iter().any(|part| joined.contains(part))
         || words.any(|word| LOGIN_WORDS.contains(&word))
 }
@@ -282,6 +286,7 @@ const NO_DELIVERY: &str = "That does not fit `delivered`";
 const LOGIN: &str = "That looks like a login page";
 const LOGIN_PARTS: [&str; 8] =
     ["authenticat", "authoriz", "login", "logon", "oauth", "session/new", "sessions/new", "signin"];
+const RETURN_PARTS: [&str; 4] = ["continue", "next", "redirect", "return"];
 /// These count only as whole words, because they are parts of many others.
 const LOGIN_WORDS: [&str; 4] = ["auth", "oidc", "saml", "sso"];
 /// The longest pause that a server can ask for. Chosen: one wrong answer must not stop an egress for days.
@@ -329,6 +334,7 @@ mod tests {
             "https://sso.b/",
             "/anmelden?ziel=%2Fhook",
             "/?next=/a",
+            "/index.php?return=admin/hook",
             "/portal?rd=https%3A%2F%2Fb%2Fhook",
         ] {
             assert_eq!(causes(to), [Cause::Denied; 2], "{to}");

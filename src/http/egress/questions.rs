@@ -32,6 +32,8 @@ pub(super) struct Questions {
     last_answer: Option<Instant>,
     /// Until when a timeout is put down to too many requests at once.
     crowded_until: Instant,
+    /// The asker of the last question that has timed out. One id alone may ask a target that is dead.
+    last_crowded: Option<Address>,
 }
 
 struct Progress {
@@ -69,6 +71,7 @@ impl Questions {
             answers: Vec::new(),
             last_answer: None,
             crowded_until: Instant::MIN,
+            last_crowded: None,
         }
     }
 
@@ -167,7 +170,10 @@ impl Questions {
             }
             End::TooLate => QuestionEnd::Overload,
             _ if answer.failure.is_none() => QuestionEnd::Ordinary,
-            _ if progress.is_crowded => QuestionEnd::Crowded,
+            _ if progress.is_crowded => match self.last_crowded.replace(asker.clone()) {
+                Some(last) if last != asker => QuestionEnd::Crowded,
+                _ => QuestionEnd::Unanswered,
+            },
             _ => QuestionEnd::Unanswered,
         };
         self.answers.push((asker, answer, meaning));

@@ -255,7 +255,9 @@ impl Part {
 pub(super) fn names_secret(parameter: &str) -> bool {
     let name = parameter.to_ascii_lowercase();
     name == "p"
-        || ["auth", "code", "key", "pass", "pw", "secret", "sig", "token"].iter().any(|it| name.contains(it))
+        || ["appid", "auth", "code", "key", "pass", "pw", "secret", "sig", "token"]
+            .iter()
+            .any(|it| name.contains(it))
 }
 
 fn is_placeholder(name: &str) -> bool {

@@ -51,8 +51,8 @@ pub(super) struct Connection {
     reading: Reading,
     /// Whether the socket is closed. What it has brought is still handled.
     is_ended: bool,
-    silence_max: Option<Duration>,
-    heard_at: Instant,
+    pub(super) silence_max: Option<Duration>,
+    pub(super) heard_at: Instant,
     /// The end of the last chance of a client that seems silent. The shell reads its socket meanwhile.
     doubted_until: Option<Instant>,
     /// Since when the socket is not read because PUBLISHes wait.

@@ -57,7 +57,9 @@ pub(super) fn of(server: &Server, common: &Common) -> ListenerStatus {
 pub(super) fn of_subscribers(now: Instant, server: &Server) -> Vec<QueueStatus> {
     let of_session = |session: &Session| {
         let connection = session.connection.as_deref().filter(|connection| connection.is_open())?;
-        connection.lateness.status(now, &session.id, &session.queue)
+        // Without a keep-alive, silence never ends the connection.
+        let alive_at = if connection.silence_max.is_some() { connection.heard_at } else { now };
+        connection.lateness.status(now, &session.id, &session.queue, alive_at)
     };
     let mut queues: Vec<_> = server.sessions.iter().filter_map(of_session).collect();
     queues.sort_by_key(|queue| Reverse((queue.is_behind, queue.age_ms)));

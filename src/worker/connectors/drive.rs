@@ -190,8 +190,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
         let Some(index) = self.connectors.find(egress) else {
             return Err(format!(
-                "no egress `{egress}` runs, and no message waits for such a function: start the node, and use the \
-                 name in its alarm"
+                "no egress `{egress}` runs, and no message waits for such a function: the node must run, and the \
+                 name must be that in its alarm"
             ));
         };
         self.check_may_answer(index)?;
@@ -470,6 +470,20 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Some(index) => self.pass_to_ingress(now, index, Via::Retry { time_ms }, &envelope),
             None => _ = self.deliver_to_connector(now, target, envelope, None),
         }
+    }
+
+    /// Gives an operator's record to this worker's ingresses that take its topic. Returns their number.
+    pub(crate) fn send_test_record(&mut self, now: Instant, topic: &str, payload: &[u8]) -> u64 {
+        let mut headers = Headers::new();
+        headers.push("topic", topic.as_bytes());
+        let value = TypedValue::new(UNDECODED_TYPENAME, payload);
+        let record = Envelope { caller: None, value, headers: Some(headers.into()) };
+        let mut ingresses = self.connectors.open.clone();
+        ingresses.retain(|&index| self.connectors.slots[index].config.pattern_of(topic).is_some());
+        for &index in &ingresses {
+            self.pass_to_ingress(now, index, Via::Peer, &record);
+        }
+        ingresses.len() as u64
     }
 
     /// Deletes the stored copy of a late message that has not entered a backlog.

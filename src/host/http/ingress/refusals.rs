@@ -37,8 +37,9 @@ impl Refusals {
         let asked = shortened(&format!("{} {path}", request.method()));
         let status = refusal.status.as_u16();
         let text = format!("`{asked}` got {status}: {}", shortened(&refusal.text));
-        // A health check or a browser brings no record, and asks for a path that names no function.
-        let is_probe = request.method().is_safe() && !path.trim_matches('/').contains('/');
+        // A health check or a browser brings no record, and asks for a path that names no id.
+        let levels_max = if request.uri().query().is_some() { 1 } else { 2 };
+        let is_probe = request.method().is_safe() && path.trim_matches('/').split('/').count() <= levels_max;
         if !is_probe {
             outcomes.count(self.now(), 1);
             outcomes.refuse(self.now(), 1, &text);
@@ -97,6 +98,7 @@ mod tests {
             ("POST", "/", Some(&refusal)),
             ("GET", "/a/g/1", Some(&refusal)),
             ("GET", "/health", Some(&refusal)),
+            ("GET", "/api/health", Some(&refusal)),
         ] {
             let request = Request::builder().method(method).uri(path).body(()).unwrap();
             refusals.note_request(&port, &request, refusal);

@@ -13,7 +13,9 @@ REQUEST = "fogfun.types/http-request"
 
 _PLACEHOLDER = re.compile(r"(?<!\$)\{([A-Za-z_][A-Za-z0-9_]*)\}")
 _IN_QUERY = re.compile(r"[?&]([^?&=]+)=[^?&{]*\{(\w+)\}")
-_SECRET_NAME = re.compile(r"token|secret|passw|signature|key$|^(auth|code|pass|pw|pwd|sig)$", re.IGNORECASE)
+_SECRET_NAME = re.compile(
+    r"token|secret|passw|signature|key$|^(appid|auth|authcode|code|p|pass|pw|pwd|sig)$", re.IGNORECASE
+)
 _FILLED_BY_NODE = {"id", "value", "idempotencyKey"}
 _CODECS = OutsideCodecs({})
 

@@ -72,9 +72,9 @@ fn a_slow_id_is_late_although_the_results_of_others_overtake_its_own() {
 
 #[test]
 fn questions_that_time_out_while_others_are_answered_get_the_advice_to_send_fewer() {
-    for (answered, is_advised) in [(1, true), (0, false)] {
+    for (answered, is_advised) in [(1, true), (0, false), (2, false)] {
         let mut rig = Rig::asking(1, limits(), ASKED);
-        let requests = rig.commit(&[("a", "hasty"), ("b", "hasty")]);
+        let requests = rig.commit(&[("a", "hasty"), ("b", "hasty"), ("c", "hasty")]);
         rig.wait(1_000);
         requests[..answered].iter().for_each(|request| drop(rig.reply(request, 200, "7")));
         rig.wait(3_000);

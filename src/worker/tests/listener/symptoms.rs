@@ -31,6 +31,16 @@ pub(in crate::tests) fn absent_subscriber() -> Queue {
     })
 }
 
+#[test]
+fn a_client_that_vanishes_is_not_behind_while_its_keep_alive_runs_out() {
+    let mut rig = Rig::new();
+    rig.subscriber(Hello { keep_alive: 300, ..clean("phone") }, "news", 1);
+    rig.publish("news", "text", 0);
+    rig.wait(100_000);
+    let queues = status_of(&mut rig.bench).queues();
+    assert!(queues.iter().any(|queue| queue.age_ms >= 100_000 && !queue.is_behind), "{queues:?}");
+}
+
 pub(in crate::tests) fn forbidden_topic() -> Gate {
     let mut rig = guarded();
     let client = rig.connect(login("lamp"));
