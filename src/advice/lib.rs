@@ -17,6 +17,7 @@ pub mod problems;
 pub mod processes;
 pub mod referral;
 pub mod sites;
+pub mod table;
 pub mod value;
 
 #[cfg(test)]

@@ -462,13 +462,19 @@ pub(super) struct Sites {
     pub(super) json: bool,
 }
 
-/// List schedules and delayed messages in the order in which they are due. Schedules need a running node.
+/// List schedules and delayed messages in the order in which they are due, or cancel a timer. Schedules need
+/// a running node.
 #[derive(FromArgs)]
-#[argh(subcommand, name = "timers", example = "{command_name} example/fridge --id kitchen")]
+#[argh(
+    subcommand,
+    name = "timers",
+    example = "{command_name} example/fridge kitchen\n{command_name} cancel home/door front still_open"
+)]
 pub(super) struct Timers {
-    /// only messages to this function type (namespace/name)
+    /// only messages to this function type (namespace/name) and id; or `cancel TYPE ID`, followed by the
+    /// timer's method or token if the id has several
     #[argh(positional)]
-    pub(super) function_type: Option<String>,
+    pub(super) address: Vec<String>,
     /// only messages to this id
     #[argh(option)]
     pub(super) id: Option<String>,

@@ -137,6 +137,11 @@ fn refusal(question: &AdminRequest, text: String) -> Failure {
             .to_owned()
             .into();
     }
+    if text.starts_with("invalid request: unknown variant") {
+        return "the running node is of an earlier version, which cannot do this: update and restart it"
+            .to_owned()
+            .into();
+    }
     Failure(Exit::Failed, text)
 }
 

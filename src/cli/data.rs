@@ -92,7 +92,10 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
         Command::Why(why) => (&mut why.data, if why.erase { Use::Destroys } else { Use::Keeps }),
         Command::Replay(replay) if replay.file.is_some() || replay.on.is_some() => return None,
         Command::Replay(replay) => (&mut replay.data, Use::Keeps),
-        Command::Timers(timers) => (&mut timers.data, Use::Keeps),
+        Command::Timers(timers) => {
+            let cancels = timers.address.first().is_some_and(|word| word == super::addresses::CANCEL);
+            (&mut timers.data, if cancels { Use::Destroys } else { Use::Keeps })
+        }
         Command::Passwd(passwd) if passwd.file.is_some() => return None,
         Command::Passwd(passwd) => (&mut passwd.data, Use::Keeps),
         Command::Doctor(doctor) => {
@@ -103,9 +106,11 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
             StateCommand::Get(get) => (&mut get.data, Use::Keeps),
             StateCommand::Set(set) => (&mut set.data, Use::Destroys),
             StateCommand::Delete(delete) => {
-                let only_counts = delete.all_ids && !delete.yes;
+                let only_counts = (delete.all_ids || delete.names.len() == 1) && !delete.yes;
                 (&mut delete.data, if only_counts { Use::Keeps } else { Use::Destroys })
             }
+            StateCommand::Export(export) => (&mut export.data, Use::Keeps),
+            StateCommand::Import(import) => (&mut import.data, Use::Destroys),
             StateCommand::Rename(rename) => (&mut rename.data, Use::Destroys),
         },
         Command::Dlq(dlq) => match &mut dlq.command {

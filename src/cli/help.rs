@@ -13,7 +13,7 @@ pub(super) fn parse(name: &str, words: &[&str]) -> Result<Program, EarlyExit> {
         ["--help" | "-h" | "help"] => return Err(EarlyExit { output: overview(name), status: Ok(()) }),
         _ => {}
     }
-    let error = match Program::from_args(&[name], &with_dash_as_file(words)) {
+    let error = match Program::from_args(&[name], &with_negative_value(with_dash_as_file(words))) {
         Err(EarlyExit { output, status: Err(()) }) => output,
         parsed => return parsed,
     };
@@ -32,16 +32,30 @@ pub(super) fn parse(name: &str, words: &[&str]) -> Result<Program, EarlyExit> {
     Err(output.into())
 }
 
-/// Moves the `-` of a `snapshot` command behind a `--`, because the parser takes it for an option elsewhere.
+/// Moves the `-` of `snapshot` or `state import` behind a `--`, because the parser takes it for an option
+/// elsewhere.
 fn with_dash_as_file<'w>(words: &[&'w str]) -> Vec<&'w str> {
     let mut words = words.to_vec();
     let before_dash = words.windows(2).position(|pair| pair[0] != "--data" && pair[1] == STANDARD_STREAM);
     if let Some(before_dash) = before_dash
-        && words.starts_with(&["snapshot"])
+        && (words.starts_with(&["snapshot"]) || words.starts_with(&["state", "import"]))
         && !words.contains(&"--")
     {
         words.remove(before_dash + 1);
         words.extend(["--", STANDARD_STREAM]);
+    }
+    words
+}
+
+/// Moves a negative value of `state set` behind a `--`, because the parser takes it for an option.
+fn with_negative_value(mut words: Vec<&str>) -> Vec<&str> {
+    let is_negative = |word: &&str| word.strip_prefix('-').is_some_and(|rest| rest.parse::<f64>().is_ok());
+    if let Some(at) = words.iter().position(is_negative)
+        && words.starts_with(&["state", "set"])
+        && !words.contains(&"--")
+    {
+        let value = words.remove(at);
+        words.extend(["--", value]);
     }
     words
 }

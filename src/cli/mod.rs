@@ -8,6 +8,7 @@
     )
 )]
 
+mod addresses;
 mod arguments;
 mod ask;
 mod board;
@@ -40,6 +41,7 @@ mod migrate;
 mod module_file;
 #[cfg(feature = "tools")]
 mod new;
+mod objects;
 mod passwd;
 mod repair;
 #[cfg(feature = "tools")]
@@ -54,6 +56,7 @@ mod span;
 mod state;
 mod stateless;
 mod status;
+mod table;
 mod temporary;
 mod terminal;
 mod timers;
@@ -140,6 +143,7 @@ fn main(module: Module, arguments: &[String]) -> Exit {
         print(concat!("fogfun ", env!("CARGO_PKG_VERSION"), env!("FOGFUN_VERSION_SUFFIX")));
         return Exit::Done;
     }
+    let rest = &addresses::with_address_split(rest)[..];
     #[cfg(feature = "tools")]
     if let Some((board, words)) = deploy::on::split(rest) {
         return ended(deploy::run_on(board, &words));

@@ -1,11 +1,12 @@
-//! The command `state list|get|set|delete|rename`.
+//! The command `state list|get|set|delete|rename|export|import`.
 
+use fogfun_core::admin::objects::{Class, Field};
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use serde_json::json;
 
-use super::arguments::{StateCommand, StateDelete, StateSet};
-use super::{Exit, Failure, ask, decode, migrate, print};
+use super::arguments::{StateCommand, StateDelete, StateList, StateSet};
+use super::{Exit, Failure, addresses, ask, decode, migrate, objects, print, print_error, table};
 
 /// The most entries that `get` shows for one address.
 const ENTRIES_OF_ADDRESS_MAX: u32 = 10_000;
@@ -16,62 +17,117 @@ const BUILTIN_NAMES: [&str; 6] = ["bool", "int", "long", "float", "double", "str
 
 pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
     match command {
-        StateCommand::List(list) => {
-            let states = StateFilter {
-                function_type: list.function_type,
-                id: list.id,
-                id_prefix: list.prefix,
-                text: list.find,
-            };
-            let mut after = list.after;
-            let mut lacks = ask::Lacks::default();
-            loop {
-                let question =
-                    AdminRequest::StateList { states: states.clone(), after, entries_max: list.max };
-                match ask::part(&list.data, &question, &mut lacks)? {
-                    // The search used up its budget without a match.
-                    AdminReply::State { entries, next: Some(next) } if entries.is_empty() => {
-                        after = Some(next)
-                    }
-                    found => return ask::whole(&lacks, show(found, list.json, false)?),
-                }
-            }
-        }
+        StateCommand::List(list) => self::list(list),
         StateCommand::Get(get) => {
+            let function_type = get.function_type.clone();
             let question = match get.name {
-                Some(name) => AdminRequest::StateGet { function_type: get.function_type, id: get.id, name },
+                Some(name) => AdminRequest::StateGet { function_type, id: get.id, name },
                 None => AdminRequest::StateList {
-                    states: StateFilter::of(get.function_type, get.id),
+                    states: StateFilter::of(function_type, get.id),
                     after: None,
                     entries_max: ENTRIES_OF_ADDRESS_MAX,
                 },
             };
-            ask::shown(&get.data, &question, |reply| show(reply, get.json, true))
+            ask::shown(&get.data, &question, |reply| {
+                if matches!(&reply, AdminReply::State { entries, .. } if entries.is_empty()) {
+                    addresses::warn_of_unknown_type(&get.data, &get.function_type);
+                }
+                show(reply, get.json, true)
+            })
         }
         StateCommand::Set(set) => self::set(set),
         StateCommand::Delete(delete) if delete.all_ids => migrate::delete_for_all_ids(delete),
         StateCommand::Delete(delete) => self::delete(delete),
         StateCommand::Rename(rename) => migrate::rename(rename),
+        StateCommand::Export(export) => table::export(&export),
+        StateCommand::Import(import) => table::import(&import),
     }
 }
 
+/// The node reads only so much for one request, so this may need many.
+fn list(list: StateList) -> Result<Exit, Failure> {
+    let StateList { function_type, id, prefix, find, mut after, max, data, json } = list;
+    let states = StateFilter { function_type, id, id_prefix: prefix, text: find };
+    let mut lacks = ask::Lacks::default();
+    let mut found = Vec::new();
+    loop {
+        let entries_max = max.saturating_sub(u32::try_from(found.len()).unwrap_or(u32::MAX));
+        let question = AdminRequest::StateList { states: states.clone(), after, entries_max };
+        let AdminReply::State { entries, next } = ask::part(&data, &question, &mut lacks)? else {
+            return Err(ask::unexpected());
+        };
+        found.extend(entries);
+        after = next;
+        if after.is_none() || found.len() >= max.max(1) as usize {
+            break;
+        }
+    }
+    if let Some(function_type) = states.function_type.as_ref().filter(|_| found.is_empty()) {
+        addresses::warn_of_unknown_type(&data, function_type);
+    }
+    let has_more = after.is_some();
+    let exit = show(AdminReply::State { entries: found, next: after }, json, false)?;
+    if has_more {
+        print_error(
+            "The list ends at --max. Raise that, or get all objects of a type with `fogfun state export`.",
+        );
+    }
+    ask::whole(&lacks, exit)
+}
+
 fn delete(delete: StateDelete) -> Result<Exit, Failure> {
-    let StateDelete { function_type, names, data, .. } = delete;
-    let Ok([id, name]) = <[String; 2]>::try_from(names) else {
-        return Err(Failure::usage("expected TYPE ID NAME for one id, or TYPE [NAME] --all-ids"));
+    let StateDelete { function_type, names, yes, data, .. } = delete;
+    match &names[..] {
+        [id] => objects::remove(&data, [&function_type, id], yes),
+        [id, name] => {
+            let (id, name) = (id.clone(), name.clone());
+            let request = AdminRequest::StateDelete { function_type: function_type.clone(), id, name };
+            ask::done(&data, &request, "deleted")
+                .inspect_err(|_| addresses::warn_of_unknown_type(&data, &function_type))
+        }
+        _ => Err(Failure::usage(
+            "expected TYPE ID for an object, TYPE ID NAME for one state, or TYPE [NAME] --all-ids",
+        )),
+    }
+}
+
+/// Lets the object set a field of its class. Any other state is edited directly.
+fn set(mut set: StateSet) -> Result<Exit, Failure> {
+    set.value_type = set.value_type.map(full_typename).transpose()?;
+    let class = addresses::class_of(&set.data, &set.function_type).unwrap_or_default();
+    let is_its_type = |field: &&Field| set.value_type.as_ref().is_none_or(|given| *given == field.typename);
+    let Some(field) = class.field(&set.name).filter(is_its_type) else { return set_directly(set, &class) };
+    objects::check_id(&set.data, [&set.function_type, &set.id], &class)?;
+    let Some(why) = objects::correct(&set.data, [&set.function_type, &set.id], field, &set.value)? else {
+        return Ok(Exit::Done);
     };
-    ask::done(&data, &AdminRequest::StateDelete { function_type, id, name }, "deleted")
+    field.check_text(&set.value).map_err(Failure::usage)?;
+    let warning = field.unchecked(&set.id, &why);
+    let value_type = Some(field.typename.clone());
+    let exit = set_directly(StateSet { name: field.state.clone(), value_type, ..set }, &class)?;
+    print_error(&format!("warning: {warning}. Repeat this command later for that"));
+    Ok(exit)
 }
 
 /// Without `--type`, the value keeps its current type.
-fn set(set: StateSet) -> Result<Exit, Failure> {
+fn set_directly(set: StateSet, class: &Class) -> Result<Exit, Failure> {
     let StateSet { function_type, id, name, value, value_type, data } = set;
     let typename = match value_type {
-        Some(typename) => full_typename(typename)?,
+        Some(typename) => typename,
         None => {
             let place = (function_type.clone(), id.clone(), name.clone());
             let get = AdminRequest::StateGet { function_type: place.0, id: place.1, name: place.2 };
             let held = entries(ask::reply(&data, &get)?)?.into_iter().next();
+            if held.is_none() && !class.fields.is_empty() {
+                let fields = table::names_of(class);
+                return Err(Failure(
+                    Exit::NotFound,
+                    format!("{function_type} has no field `{name}`, but {fields}"),
+                ));
+            }
+            if held.is_none() {
+                addresses::warn_of_unknown_type(&data, &function_type);
+            }
             let text = format!(
                 "there is no `{name}` yet; to create it, give the type that its function reads: --type io.statefun.types/long"
             );

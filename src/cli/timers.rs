@@ -1,4 +1,4 @@
-//! The command `timers`: lists delayed messages and schedules, and when they are due.
+//! The command `timers`: lists delayed messages and schedules, and when they are due, or cancels one.
 
 use std::path::Path;
 
@@ -8,12 +8,24 @@ use fogfun_core::admin::{
 use fogfun_host::operator::admin::to_line;
 use fogfun_process::clock::wall_ms;
 
+use super::addresses::CANCEL;
 use super::arguments::Timers;
 use super::words::duration;
-use super::{Exit, Failure, ask, decode, print};
+use super::{Exit, Failure, addresses, ask, decode, print};
 
 pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
-    let Timers { function_type, id, after, max, data, json } = arguments;
+    let Timers { address, id, after, max, data, json } = arguments;
+    let mut words = address.iter().map(String::as_str).peekable();
+    let cancels = words.next_if_eq(&CANCEL).is_some();
+    let function_type = words.next().map(str::to_owned);
+    let id = id.or_else(|| words.next().map(str::to_owned));
+    match (cancels, &function_type, &id, &words.collect::<Vec<_>>()[..]) {
+        (true, Some(function_type), Some(id), which @ ([] | [_])) => {
+            return cancel(&data, [function_type, id], which.first().copied());
+        }
+        (false, _, _, []) => {}
+        _ => return Err(Failure::usage("expected [TYPE [ID]], or cancel TYPE ID [TIMER]")),
+    }
     // Only a running node has a module. Its schedules go with the first page.
     let status = if after.is_none() { ask::running(&data, &AdminRequest::Status)? } else { None };
     let status = status.map(|line| Status::decode(&line)).transpose()?.unwrap_or_default();
@@ -30,6 +42,10 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     let mut lacks = ask::Lacks::default();
     let Page { now_ms, timers, next } =
         read(&data, function_type.as_deref(), id.as_deref(), after, max, &mut lacks)?;
+    if let Some(function_type) = function_type.as_ref().filter(|_| timers.is_empty() && schedules.is_empty())
+    {
+        addresses::warn_of_unknown_type(&data, function_type);
+    }
     if json {
         let mut line = to_line(&AdminReply::Timers { now_ms, timers, next });
         if !schedules.is_empty() {
@@ -53,6 +69,54 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     }
     ask::whole(&lacks, Exit::Done)
 }
+
+/// Cancels the one timer for this address that `which` names.
+fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> Result<Exit, Failure> {
+    let mut lacks = ask::Lacks::default();
+    let Page { now_ms, timers, .. } = read(data, Some(function_type), Some(id), None, OF_ID_MAX, &mut lacks)?;
+    let named: Vec<_> =
+        timers.iter().filter(|timer| which.is_none_or(|which| is_named(timer, which))).collect();
+    let [timer] = named[..] else {
+        if timers.is_empty() {
+            addresses::warn_of_unknown_type(data, function_type);
+            return Err(Failure(
+                Exit::NotFound,
+                format!("not found: no timer is pending for {function_type}/{id}"),
+            ));
+        }
+        let row =
+            |timer: &TimerEntry| vec![name_of(timer), due(timer.due_ms, now_ms), decode::show(&timer.value)];
+        print(&ask::table(&["TIMER", "DUE", "MESSAGE"], &timers.iter().map(row).collect::<Vec<_>>()));
+        let exit = if named.is_empty() { Exit::NotFound } else { Exit::Usage };
+        return Err(Failure(exit, "name one of these timers behind the id".to_owned()));
+    };
+    let request = AdminRequest::timer_cancellation(&timer.caller, &timer.key).ok_or_else(ask::unexpected)?;
+    if ask::count(data, &request)? == 0 {
+        return Err(Failure(
+            Exit::NotFound,
+            "not found: the timer has fired or was replaced meanwhile".to_owned(),
+        ));
+    }
+    print(&format!("cancelled: {}, which was due {}", decode::show(&timer.value), due(timer.due_ms, now_ms)));
+    Ok(Exit::Done)
+}
+
+/// The token of a class's own timer is its type, a dot, and the method with its key.
+fn name_of(timer: &TimerEntry) -> String {
+    let Some(token) = &timer.token else { return timer.key.clone() };
+    token.strip_prefix(&format!("{}.", timer.function_type)).unwrap_or(token).to_owned()
+}
+
+fn is_named(timer: &TimerEntry, which: &str) -> bool {
+    let name = name_of(timer);
+    name == which
+        || name.split_once(':').is_some_and(|(method, _)| method == which)
+        || timer.token.as_deref() == Some(which)
+        || timer.key == which
+}
+
+/// The timers of one id among which `cancel` chooses.
+const OF_ID_MAX: u32 = 10_000;
 
 pub(super) struct Page {
     now_ms: u64,

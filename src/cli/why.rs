@@ -74,7 +74,8 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
         if is_empty && let Some(sentence) = when_active(&history.active, since_unix_ms) {
             print(&sentence);
         }
-        if is_empty && function_type.is_some() {
+        if is_empty && let Some(function_type) = &function_type {
+            super::addresses::warn_of_unknown_type(&data, function_type);
             print_recent_addresses(&data);
         }
         Ok(if is_empty { Exit::NotFound } else { Exit::Done })

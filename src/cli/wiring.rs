@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use fogfun_core::limits::MODULE_BYTES_MAX;
 use fogfun_disk::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
+use fogfun_host::operator::declarations::FILE_NAME as DECLARATIONS_NAME;
 use fogfun_host::programs::interpreter;
 use fogfun_host::programs::shim::SHIM_COMMAND;
 use fogfun_process::spawn_thread;
@@ -24,7 +25,6 @@ use serde::Deserialize;
 use serde_json::json;
 
 const KEPT_NAME: &str = "wiring";
-const DECLARATIONS_NAME: &str = "declarations";
 const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 /// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";

@@ -37,6 +37,8 @@ pub enum Feature {
     Parameters,
     /// The posts of a [shared session](crate::connector::shared).
     SharedSessions,
+    /// The built-in messages of [objects](crate::admin::objects).
+    Objects,
     /// A new feature goes before this variant.
     End,
 }

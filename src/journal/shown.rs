@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, FieldChange, SentEntry, questions, windows,
 };
@@ -77,6 +78,9 @@ impl Shown {
 
     fn add(&mut self, effect: &Effect, shown: &mut CallEntry) {
         match effect {
+            // A removal deletes each declared state, stored or not.
+            Effect::State { name, before: None, after: None, .. }
+                if shown.changes.iter().all(|it| it.name != *name) => {}
             Effect::State { name, subkey, before, after } if shown.changes.len() < SHOWN_MAX => {
                 let subkey =
                     subkey.as_ref().map(|subkey| BASE64_STANDARD.encode(&subkey[..])).unwrap_or_default();
@@ -94,6 +98,12 @@ impl Shown {
                         shown.changes.push(ChangeEntry { name: name.clone(), subkey, before, after, fields })
                     }
                 }
+            }
+            // The answer to an operator matters only if it is a refusal.
+            Effect::Output(sent) if sent.value.typename == OBJECT_ANSWER_TYPENAME => {
+                let error =
+                    serde_json::from_slice(sent.value.bytes()).ok().and_then(|it: ObjectAnswer| it.error);
+                shown.refused = error.map(|error| AdminValue::beginning(&error).to_owned());
             }
             Effect::Send(sent) if shown.sent.len() < SHOWN_MAX => shown.sent.push(SentEntry {
                 to: sent.target.to_string(),

@@ -1,7 +1,9 @@
 //! Converts admin replies to the JSON of the HTTP API: values as text, times as Unix milliseconds.
 
 use fogfun_advice::copies::{BoardCopy, computes, copies};
-use fogfun_advice::value::{key, shown, text_of};
+use fogfun_advice::table::default_of;
+use fogfun_advice::value::{key, shown};
+use fogfun_core::admin::objects::{Class, Field};
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind, IdCalls, IdEntry,
@@ -46,7 +48,7 @@ pub fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Resul
         AdminReply::Done { count } => Ok(json!({ "count": count })),
         AdminReply::Error { text } => Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
         AdminReply::Damaged { .. } => unreachable!("the caller has noted what a reply lacks"),
-        AdminReply::Migration { .. } | AdminReply::StoredStates { .. } => {
+        AdminReply::Migration { .. } | AdminReply::StoredStates { .. } | AdminReply::Objects { .. } => {
             unreachable!("the page does not ask")
         }
         AdminReply::Status(_) => unreachable!("a status is read as it is"),
@@ -82,6 +84,11 @@ pub fn id(
     })
 }
 
+pub fn class(class: &Class) -> Value {
+    let field = |field: &Field| json!({ "name": field.name, "state": field.state, "default": default_of(field).as_ref().map(shown) });
+    json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics })
+}
+
 /// `own` is this board's name.
 pub fn boards(status: &Status, own: &str) -> Value {
     let mut boards = copies(&status.node);
@@ -98,11 +105,6 @@ pub fn boards(status: &Status, own: &str) -> Value {
 /// A state's value, for the response to a change.
 pub fn held(entries: &[StateEntry]) -> Value {
     entries.first().map_or(Value::Null, |entry| shown(&entry.value))
-}
-
-/// A state's value as the page displays it.
-pub fn held_text(entries: &[StateEntry]) -> Option<String> {
-    entries.first().and_then(|entry| text_of(&entry.value))
 }
 
 /// Groups entries, which are in key order, into one item per state name.
@@ -235,6 +237,7 @@ fn from(caller: Option<&str>, topic: Option<&str>, is_timer: bool) -> Value {
 
 pub(super) fn timer(timer: &TimerEntry, clock: Clock) -> Value {
     json!({
+        "key": timer.key,
         "due_ms": clock.wall(timer.due_ms),
         "type": timer.function_type,
         "id": timer.id,

@@ -9,10 +9,12 @@ use fogfun_core::value::json::{JSON_TYPENAME, is_plain};
 use fogfun_core::value::text::without_bom;
 use fogfun_http::server::request::form::fields_of;
 use fogfun_http::server::request::{Refusal, percent_decoded};
+use fogfun_mqtt::topic::check_topic_name;
 use hyper::{Method, StatusCode, Uri};
 use serde_json::Value;
 
 use super::files::{self, PageFile};
+use super::sorted::SortedQuery;
 
 /// The default number of entries in a list.
 const ENTRIES: u32 = 50;
@@ -27,6 +29,8 @@ pub enum Route {
     Me,
     Boards,
     Sites,
+    Topics,
+    SortedIds(SortedQuery),
     /// State, timers and waiting messages of one id.
     Id {
         function_type: String,
@@ -40,6 +44,10 @@ pub enum Route {
         change: StateChange,
     },
     DeleteState(StatePlace),
+    RemoveObject {
+        function_type: String,
+        id: String,
+    },
 }
 
 /// One state of one id.
@@ -77,6 +85,7 @@ impl Route {
             ("GET", ["me"]) => Self::Me,
             ("GET", ["boards"]) => Self::Boards,
             ("GET", ["sites"]) => Self::Sites,
+            ("GET", ["topics"]) => Self::Topics,
             ("GET", ["watch"]) => Self::Watch(query.address("state")?),
             ("GET", ["ids"]) => {
                 let ids = StateFilter {
@@ -86,7 +95,14 @@ impl Route {
                     text: query.text("find"),
                 };
                 let (after, entries_max) = query.page()?;
-                Self::Question(AdminRequest::IdList { ids, after, entries_max })
+                match query.text("sort") {
+                    None => Self::Question(AdminRequest::IdList { ids, after, entries_max }),
+                    Some(sort) => {
+                        let state = (sort != "id").then_some(sort);
+                        let is_descending = query.number::<u32>("descending")? == Some(1);
+                        Self::SortedIds(SortedQuery { ids, after, entries_max, state, is_descending })
+                    }
+                }
             }
             ("GET", ["timers"]) => {
                 let (after, entries_max) = query.page()?;
@@ -107,6 +123,9 @@ impl Route {
             ("GET", ["state", namespace, name, id]) => {
                 Self::Id { function_type: format!("{namespace}/{name}"), id: (*id).to_owned() }
             }
+            ("DELETE", ["state", namespace, name, id]) => {
+                Self::RemoveObject { function_type: format!("{namespace}/{name}"), id: (*id).to_owned() }
+            }
             (_, ["state", namespace, name, id, state]) => {
                 let place = StatePlace {
                     function_type: format!("{namespace}/{name}"),
@@ -125,6 +144,8 @@ impl Route {
                 id: (*id).to_owned(),
                 value: message(body)?,
             }),
+            ("POST", ["records"]) => Self::Question(record(body)?),
+            ("POST", ["timers", "cancel"]) => Self::Question(timer_cancellation(body)?),
             ("GET", ["dead-letters"]) => Self::DeadLetters,
             ("GET", ["dead-letters", group]) => {
                 let letters =
@@ -176,6 +197,21 @@ fn message(body: &[u8]) -> Result<AdminValue, Refusal> {
         return Err(bad(format!("the message is not JSON: {error}")));
     }
     AdminValue::read(text, typename).map_err(|error| bad(error.to_string()))
+}
+
+fn record(body: &[u8]) -> Result<AdminRequest, Refusal> {
+    let body = object(body)?;
+    let (Some(topic), Some(payload)) = (body["topic"].as_str(), body["payload"].as_str()) else {
+        return Err(bad(r#"the body needs a record: {"topic": "home/hall", "payload": "21.5"}"#.to_owned()));
+    };
+    check_topic_name(topic).map_err(|error| bad(error.to_string()))?;
+    Ok(AdminRequest::RecordSend { topic: topic.to_owned(), payload: payload.to_owned() })
+}
+
+fn timer_cancellation(body: &[u8]) -> Result<AdminRequest, Refusal> {
+    let body = object(body)?;
+    let request = || AdminRequest::timer_cancellation(body["from"].as_str()?, body["key"].as_str()?);
+    request().ok_or_else(|| bad("the body needs the `from` and the `key` of a timer".to_owned()))
 }
 
 /// The body must name a dead letter or a group, so that a mistake never selects all.
@@ -336,6 +372,8 @@ mod tests {
             matches!(asked("GET", "/v1/state/a/b/c/d", ""), Ok(Route::Question(asked)) if asked.only_reads())
         );
         assert!(matches!(asked("PUT", "/v1/state/a/b/c/d", "{\"was\": \"1\"}"), Err(400)));
+        assert!(matches!(asked("POST", "/v1/timers/cancel", r#"{"from": "a/b", "key": "0f"}"#), Err(400)));
+        assert!(matches!(asked("POST", "/v1/records", r#"{"topic": "a/#", "payload": ""}"#), Err(400)));
         assert!(matches!(asked("PATCH", "/v1/state/a/b/c/d", ""), Err(405)));
     }
 }

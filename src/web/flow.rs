@@ -32,7 +32,7 @@ fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
     let mut boxes = Vec::<FlowBox>::new();
     for (_, config) in application.named(direction) {
         let flow = config.flow_name();
-        let own = config.detail();
+        let own = config.detail().map(|detail| detail.replace("{caller.id}", "{id}"));
         let key = format!("{prefix}:{flow}");
         if let Some(FlowBox { detail: Some(detail), .. }) = boxes.iter_mut().find(|other| other.key == key) {
             detail.extend(own.map(|own| format!(", {own}")));
@@ -77,6 +77,20 @@ pub fn first_message(application: &Application) -> Option<String> {
         let quoted = topic.replace('\'', r"'\''");
         Some(format!("mosquitto_pub -h {host}{port}{version} -q 1 -t '{quoted}' -m '{payload}'"))
     })
+}
+
+/// Returns the topics of all MQTT ingresses, each with an example and the function types that it goes to.
+pub fn topics(application: &Application) -> Value {
+    let mut topics = Vec::new();
+    for session in application.mqtt() {
+        let Role::Ingress { subscriptions } = &session.role else { continue };
+        for subscription in subscriptions {
+            let pattern = &subscription.pattern;
+            let types: Vec<_> = subscription.targets.iter().map(|target| target.as_str()).collect();
+            topics.push(json!({ "topic": pattern.text, "example": pattern.example(), "types": types }));
+        }
+    }
+    json!({ "topics": topics })
 }
 
 /// Message counts by source and destination.

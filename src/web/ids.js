@@ -1,9 +1,10 @@
-// The Ids view: a searchable list of all ids that have state, and the selected id beside it.
+// The Ids view: a searchable list of all ids or a table of one function's, and the selected id beside it.
 
 import { get } from "./api.js";
 import { h } from "./dom.js";
 import * as one from "./one.js";
 import { testMessage } from "./send.js";
+import * as table from "./table.js";
 import { pairs } from "./values.js";
 import { ago, many, now, number, quoted, saySentence, sentence, typeName, way } from "./words.js";
 
@@ -23,6 +24,8 @@ let list = null;
 /** Part of the search field's key. A new key empties the field, whose text otherwise survives redraws. */
 let cleared = 0;
 const question = () => `${kind} ${query}`;
+/** The function type of the table: the chosen one, or the only one. */
+const tableType = () => kind ?? (list?.types.length === 1 ? list.types[0] : null);
 
 export default {
     name: "Ids",
@@ -37,10 +40,11 @@ export default {
     async ask(page, signal) {
         if (page.id == null && kind !== page.type) [kind, after] = [page.type, null];
         const asked = question();
+        const sorted = table.sortingOf(tableType());
         await Promise.all([
             one.ask(page, signal),
-            get("ids", { type: kind, find: query, after, max: rows }, signal).then((answer) => {
-                list = { ...answer, ids: answer.ids.sort(inOrder), asked };
+            get("ids", { type: kind ?? sorted.type, find: query, after, max: rows, ...sorted.query }, signal).then((answer) => {
+                list = { ...answer, asked };
             }),
         ]);
     },
@@ -54,25 +58,21 @@ export default {
         page.id == null && testMessage(page),
         h("div.split" + (page.id == null ? "" : ".open"),
             h("div.list", list && !isEmpty() && found(page)),
-            page.id != null && one.show(page))),
+            page.id != null && one.show(page, list?.classes[page.type], kind))),
 };
 
 /** Whether the node has no ids at all. */
 const isEmpty = () => list?.asked === question() && !list.ids.length && !list.lacks && !query && !kind;
 
-const { compare } = new Intl.Collator("en", { numeric: true });
-/** The node lists ids by their hash. The page sorts them, "2" before "10", with an exact match first. */
-const inOrder = (a, b) => (b.id === query) - (a.id === query) || compare(a.id, b.id) || compare(a.type, b.type);
-
 function headline() {
     if (!list) return "Ids";
-    const { ids, next } = list;
+    const { ids, next, matches } = list;
     const what = kind ? `${typeName(kind)} id` : "id";
-    const count = next ? `More than ${number(ids.length)} ${what}s` : ids.length || query ? many(ids.length, what) : `No ${what}s yet`;
+    const count = next ? `More than ${number(matches)} ${what}s` : ids.length || query ? many(matches, what) : `No ${what}s yet`;
     if (list.asked !== question()) return "Searching …";
     if (query) return `${count} with “${query}”`;
     const lately = ids.filter(({ last_ms: last }) => last && now() - last < 60_000).length;
-    return !ids.length || next ? count : `${count}, ${lately === ids.length ? "all" : number(lately)} active in the last minute`;
+    return !ids.length || next || ids.length < matches ? count : `${count}, ${lately === ids.length ? "all" : number(lately)} active in the last minute`;
 }
 
 const search = (page) => h("div.find", { key: `find ${cleared}`, role: "search" },
@@ -90,34 +90,36 @@ const search = (page) => h("div.find", { key: `find ${cleared}`, role: "search" 
         [...new Set([...(list?.types ?? []), kind])].filter(Boolean).map((type) => h("option", { value: type }, typeName(type)))));
 
 function found(page) {
-    const { ids, next } = list;
+    const { ids, next, matches, classes } = list;
+    const type = page.id == null ? tableType() : null;
     const more = () => {
         rows = Math.min(ROWS_MAX, rows * 3);
         page.ask();
     };
     return [
-        h("ul.ids", ids.map((entry) => row(entry, page))),
+        type && ids.length > 0 ? table.show(type, classes[type], ids, page) : h("ul.ids", ids.map((entry) => row(entry, classes[entry.type], page))),
         !ids.length && next && [
             h("p.soft", "No match yet. Only some of the ids have been searched."),
             h("button.plain.small", { onclick: () => { after = next; page.ask(); } }, "Continue searching"),
         ],
         !ids.length && !next && h("p.soft", after ? "No match in the remaining ids." : "No id or state matches."),
-        ids.length > 0 && next && h("p.small.soft.end",
-            `Only ${many(ids.length, "id is", "ids are")} shown, and others may lie between them. `,
+        ids.length > 0 && (next || ids.length < matches) && h("p.small.soft.end",
+            `Only ${many(ids.length, "id is", "ids are")} shown. `,
+            next && `The page has sorted ${number(matches)}, and others may lie between them. `,
             rows < ROWS_MAX
                 ? h("button.plain", { onclick: more }, "Show more")
                 : "Search for a part of an id or a value to find the others."),
     ];
 }
 
-const row = ({ type, id, last_ms: last, trouble, states }, page) => h("li", { key: `${type}/${id}` },
+const row = ({ type, id, last_ms: last, trouble, states }, ofClass, page) => h("li", { key: `${type}/${id}` },
     h("a", { href: way("ids", type, id), "aria-current": page.id === id && page.type === type && "true" },
         h("span.id", h("strong", h("bdi", id)), " ", h("span.soft", typeName(type))),
-        h("span.pairs", states.map(summary)),
+        h("span.pairs", (ofClass ? table.fieldsOf(ofClass, states).filter(({ value }) => value) : states).map(summary)),
         h("span.when.small" + (trouble ? ".need" : ".soft"), trouble || (last ? ago(last) : ""))));
 
 /** Summarises a state: an object by its fields, a table by its number of entries. */
-const summary = ({ name, value, entries }) => {
-    if (entries != null) return h("span", h("i", name), many(entries, "entry", "entries"));
-    return value?.json && typeof value.json === "object" ? pairs(value, PARTS_MAX) : h("span", h("i", name), pairs(value));
+const summary = ({ name, label = name, value, entries }) => {
+    if (entries != null) return h("span", h("i", label), many(entries, "entry", "entries"));
+    return value?.json && typeof value.json === "object" ? pairs(value, PARTS_MAX) : h("span", h("i", label), pairs(value));
 };

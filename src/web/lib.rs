@@ -18,6 +18,7 @@ pub mod asked;
 pub mod files;
 pub mod flow;
 pub mod now;
+pub mod sorted;
 
 /// The current time in milliseconds, as runtime time and as Unix time.
 #[derive(Clone, Copy, Debug)]

@@ -1,14 +1,18 @@
-// The details of one id: its editable state, its timers and its waiting messages.
+// The details of one id: its editable state, its timers, its waiting messages and its last calls.
 
 import { change, get, pathOf } from "./api.js";
+import * as calls from "./calls.js";
 import { h } from "./dom.js";
 import { testMessage } from "./send.js";
+import { fieldsOf } from "./table.js";
 import { inFull, inWords, pairs } from "./values.js";
 import { ago, clock, many, number, saySentence, senderOf, sentence, typeName, until, way } from "./words.js";
 
 /** Entries of a table that are shown before the user expands it. */
 const ENTRIES_MAX = 20;
 const PARTS_MAX = 40;
+/** A class notes in such a state what it has published. */
+const PUBLISHED = "_published_";
 
 /** The board's last answer, with the id's path. */
 let known = null;
@@ -18,6 +22,8 @@ const unfolded = new Set();
 let editing = null;
 /** The result of the last edit: `{ path, said, before, undo }`. Calling `undo` reverts it. */
 let outcome = null;
+/** The path of the id whose removal waits for the user's confirmation. */
+let removing = null;
 
 const find = (selector) => document.querySelector(selector);
 
@@ -25,45 +31,88 @@ export async function ask(page, signal) {
     if (page.id == null) return;
     const path = `state/${pathOf(page.type, page.id)}`;
     known = { ...await get(path, null, signal), path };
+    page.draw();
+    await calls.ask(page, known.last_ms, signal);
 }
 
-export function show(page) {
+/** `ofClass` describes the class of the id's function type, if it has one. `listed` is the list's type. */
+export function show(page, ofClass, listed) {
     const title = h("div.head",
-        h("h2", h("bdi", page.id), " ", h("span.soft", typeName(page.type))), h("a.small", { href: "#ids" }, "All ids"));
+        h("h2", h("bdi", page.id), " ", h("span.soft", typeName(page.type))), h("a.small", { href: way("ids", listed) }, "All ids"));
     if (known?.path !== `state/${pathOf(page.type, page.id)}`) return h("div.one", { key: "asked" }, title);
     const { states, timers, waiting, last_ms: last, trouble, waiting_count: count } = known;
+    const fields = ofClass && states.length ? fieldsOf(ofClass, states) : [];
+    const others = states.filter(({ name }) => !fields.some((field) => field.name === name) && !(ofClass && name.startsWith(PUBLISHED)));
     return h("div.one", { key: known.path }, title,
         h("p.soft", trouble && h("span.need", saySentence(sentence(trouble)), " "), last && `Last message ${ago(last)}. `,
             h("a", { href: way("why", page.type, page.id) }, "Why did it do that?")),
         testMessage(page),
+        outcome?.path === known.path && h("p.said", { role: "status" }, outcome.said),
         h("h3", "State"),
-        states.length ? states.map((state) => stateRow(state, page)) : h("p.state", "None"),
+        states.length ? [...fields, ...others].map((state) => stateRow(state, page)) : h("p.state", "None"),
         h("h3", "Timers"),
         known.lacks && h("p.need", saySentence(sentence(known.lacks))),
-        timers.length ? timers.map(timerRow) : h("p.state", "None"),
+        timers.length ? timers.map((timer) => timerRow(timer, page)) : h("p.state", "None"),
         h("h3", "Waiting messages"),
         waiting.length ? waiting.map(waitingRow) : h("p.state", "None"),
-        waiting.length < count && h("p.state.soft", `and ${many(count - waiting.length, "more", "more")}`));
+        waiting.length < count && h("p.state.soft", `and ${many(count - waiting.length, "more", "more")}`),
+        calls.show(page),
+        page.mayChange && states.length + timers.length > 0 && removal(ofClass, page));
 }
 
-const timerRow = ({ due_ms: due, value }) =>
-    h("div.state.timer", h("span", clock(due)), h("span", inWords(value)), h("span.soft", until(due)));
+function timerRow({ due_ms: due, value, from, key }, page) {
+    const cancel = () => act(page, async () => {
+        const { count } = await change("POST", "timers/cancel", { from, key });
+        return count ? `Cancelled: ${inWords(value)}.` : "The timer has fired or was replaced meanwhile.";
+    });
+    return h("div.state.timer", { key }, h("span", clock(due)), h("span", inWords(value), " ", h("small.soft", until(due))),
+        page.mayChange && h("button.plain.small", { "aria-label": `Cancel ${inWords(value)}`, onclick: cancel }, "Cancel"));
+}
+
+function removal(ofClass, page) {
+    const { path, id } = known;
+    const confirm = (asked) => () => {
+        removing = asked;
+        page.draw();
+        find(".removal button:last-child")?.focus();
+    };
+    if (removing !== path) return h("p.removal", { key: "remove" }, h("button.small", { onclick: confirm(path) }, "Remove…"));
+    const remove = () => act(page, async () => {
+        removing = null;
+        const { warning } = await change("DELETE", path);
+        return warning ? `Removed, but ${warning}.` : "Removed. A new record begins a new object.";
+    });
+    const topics = (ofClass?.topics ?? []).map((topic) => topic.split("{id}").join(id));
+    return h("div.removal", { key: "confirm" },
+        h("p", "Remove ", h("bdi", id), " permanently, with its state and its own timers?",
+            topics.length > 0 && ` This also clears ${topics.join(", ")}.`),
+        h("div.row", h("button.main.drop", { onclick: remove }, "Remove"), h("button", { onclick: confirm(null) }, "Keep")));
+}
+
+/** Makes a change to the whole id, and shows the sentence that `action` returns, or its error. */
+async function act(page, action) {
+    const { path } = known;
+    outcome = { path, said: await action().catch(told) };
+    await page.ask();
+    find(".one .said")?.scrollIntoView({ block: "nearest" });
+}
+
 const waitingRow = ({ from, value }) => h("p.state", h("code", inFull(value)), " ", h("small.soft", senderOf(from)));
 
 function stateRow(state, page) {
-    const { name, value, expires_ms: expires, entries } = state;
+    const { name, label = name, value, expires_ms: expires, entries } = state;
     const path = `${known.path}/${encodeURIComponent(name)}`;
-    if (editing?.path === path) return editor(name, page);
+    if (editing?.path === path) return editor(label, page);
     const note = outcome?.path === path && h("small", { role: "status" }, outcome.said, " ",
         outcome.undo && [h("code", short(outcome.before)), " ", h("button.plain", { onclick: outcome.undo }, "Undo")]);
     return h("div.state", { key: path },
-        h("span.soft", name),
+        h("span.soft", label),
         h("div.pairs",
             entries ? tableOf(state, path, page) : pairs(value, PARTS_MAX),
             expires && h("small.soft", `expires ${until(expires)}, at ${clock(expires)}`),
             note),
         !entries && page.mayChange && h("button.plain.small",
-            { "aria-label": `Edit ${name}`, "data-path": path, onclick: () => edit(path, page) }, "Edit"));
+            { "aria-label": `Edit ${label}`, "data-path": path, onclick: () => edit(path, state, page) }, "Edit"));
 }
 
 function tableOf({ entries, is_all: isAll }, path, page) {
@@ -82,10 +131,11 @@ function tableOf({ entries, is_all: isAll }, path, page) {
 }
 
 /** Opens the editor. Fetches the value again, because the shown one may be shortened or outdated. */
-async function edit(path, page) {
+async function edit(path, state, page) {
     try {
-        const { value } = await get(path);
-        if (value.text == null) outcome = { path, said: "This value cannot be edited here, because it is binary data of an unknown type." };
+        const { value } = state.isDefault ? state : await get(path);
+        if (value == null) editing = { path, was: null, wrong: "" };
+        else if (value.text == null) outcome = { path, said: "This value cannot be edited here, because it is binary data of an unknown type." };
         else editing = { path, was: value.text, wrong: "" };
     } catch (error) {
         outcome = { path, said: told(error) };
@@ -111,10 +161,10 @@ function editor(name, page) {
     };
     return h("div.state", { key: `${path} edited` },
         h("span.soft", name),
-        h("span.small.soft", "current value: ", h("code", short(was))),
+        h("span.small.soft", "current value: ", h("code", short(was ?? "nothing"))),
         h("form", { onsubmit: submit },
             h("textarea", {
-                rows: was.length < 60 ? 2 : 6, value: was, spellcheck: "false",
+                rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false",
                 "aria-label": `New value of ${name}`, "aria-describedby": "wrong",
             }),
             h("p.small.need", { id: "wrong", role: "alert" }, wrong),
@@ -124,9 +174,10 @@ function editor(name, page) {
 
 async function save(path, text, was, page) {
     try {
-        await change("PUT", path, { text, was });
-        const undo = () => save(path, was, text, page);
-        outcome = { path, said: "Changed. Before:", before: was, undo };
+        const { now, warning } = await change("PUT", path, { text, was });
+        const undo = was != null && (() => save(path, was, now?.text, page));
+        const said = warning ? `Changed, but ${warning}.` : "Changed.";
+        outcome = { path, said: undo ? `${said} Before:` : said, before: was, undo };
         editing = null;
         await page.ask();
     } catch (error) {

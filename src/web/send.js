@@ -1,4 +1,4 @@
-// The form that sends a test message to a function.
+// The form that sends a test message to a topic, or straight to a function.
 
 import { change, get, pathOf } from "./api.js";
 import { h } from "./dom.js";
@@ -11,12 +11,21 @@ const FORMATS = new Map([
     ["io.statefun.types/string", "Text"],
     [JSON_TYPE, "JSON"],
 ]);
+/** The other built-in types, which are offered if a function has received them. */
+const TYPES = new Map([
+    ["io.statefun.types/long", "Whole number"],
+    ["io.statefun.types/int", "Whole number of 32 bits"],
+    ["io.statefun.types/float", "Number of 32 bits"],
+    ["io.statefun.types/bool", "True or false"],
+    ["fogfun.types/bytes", "Bytes"],
+]);
 /** The node shows an operation's result as a sentence, which cannot be sent. */
 const OPERATION_RESULT = "fogfun.types/operation-result";
 
 /**
  * The open form, or null. `place` is the route at which it was opened, `calls` are recent calls that serve as
- * examples, and `outcome` is `{ type, id }` after a message was sent or `{ error }` after a failure.
+ * examples, `topics` are those of the ingresses, and `outcome` is `{ type, id }` after a message was sent or
+ * `{ error }` after a failure.
  */
 let form = null;
 
@@ -42,7 +51,8 @@ export function testMessage(page) {
         document.querySelector(".send button")?.focus();
     };
     return h("form.send", { key: "send", "aria-label": "Test message", onsubmit: submit },
-        h("div.fields", page.id == null && addressFields(page), typeField()),
+        h("div.fields", form.topics.length > 0 && destinationField(page),
+            form.isRecord ? topicField() : [page.id == null && addressFields(page), typeField()]),
         h("textarea", {
             key: `example ${form.type}`,
             rows: 2,
@@ -57,6 +67,26 @@ export function testMessage(page) {
             h("small.soft", "The message is real: it changes state, and results go out.")),
         h("p.small", { role: "status" }, outcomeOf(form.outcome)));
 }
+
+function destinationField(page) {
+    const choose = (event) => {
+        form.isRecord = event.target.value === "topic";
+        page.draw();
+    };
+    return h("label", { key: "destination" }, "Send to",
+        h("select", { "aria-label": "Send to", value: form.isRecord ? "topic" : "function", onchange: choose },
+            h("option", { value: "topic" }, "A topic"), h("option", { value: "function" }, "A function")));
+}
+
+const topicField = () => h("label.topic", { key: "topic" }, "Topic",
+    h("input", {
+        value: form.topic,
+        required: true,
+        autocomplete: "off",
+        spellcheck: "false",
+        "aria-label": "Topic",
+        oninput: (event) => { form.topic = event.target.value; },
+    }));
 
 function addressFields(page) {
     const choose = (event) => {
@@ -89,7 +119,7 @@ function typeField() {
     const choose = (event) => { form.valueType = event.target.value; };
     return h("label", "Type",
         h("select", { "aria-label": "Type of the message", value: form.valueType, onchange: choose },
-            types.map((type) => h("option", { value: type }, FORMATS.get(type) ?? type))));
+            types.map((type) => h("option", { value: type }, FORMATS.get(type) ?? TYPES.get(type) ?? type))));
 }
 
 function outcomeOf(outcome) {
@@ -106,8 +136,9 @@ async function open(page) {
     const place = placeOf(page);
     // The form also works without examples.
     const { calls } = await get("why").catch(() => ({ calls: [] }));
+    const { topics } = await get("topics").catch(() => ({ topics: [] }));
     const type = page.type ?? calls.find(({ from }) => from.topic != null)?.type ?? functionsOf(page)[0] ?? "";
-    form = { place, type, calls: calls.filter(canBeSent), isSending: false, outcome: null };
+    form = { place, type, topics, isRecord: topics.length > 0, calls: calls.filter(canBeSent), isSending: false, outcome: null };
     takeExample(page);
     page.draw();
     document.querySelector(".send textarea")?.focus();
@@ -120,6 +151,10 @@ function takeExample(page) {
     const example = records.find(({ id }) => id === page.id) ?? records[0] ?? examples[0];
     form.id = page.id ?? example?.id ?? "";
     form.text = example?.message.text ?? "";
+    const declared = form.topics.find(({ types }) => types.includes(form.type)) ?? form.topics[0];
+    const isOwn = example?.from.topic != null && example.id === form.id;
+    const filled = declared?.topic.split("{id}").join(form.id || "{id}");
+    form.topic = isOwn ? example.from.topic : /[{+#]/.test(filled) ? declared.example : filled;
     form.valueType = example?.message.type ?? JSON_TYPE;
 }
 
@@ -130,8 +165,14 @@ async function send(page) {
     sent.outcome = null;
     page.draw();
     try {
-        await change("POST", `messages/${pathOf(type, id)}`, { text, type: valueType });
-        sent.outcome = { type, id };
+        if (sent.isRecord) {
+            const { count } = await change("POST", "records", { topic: sent.topic, payload: text });
+            const topics = sent.topics.map(({ topic }) => topic).join(", ");
+            sent.outcome = count ? {} : { error: `No ingress takes this topic. The topics are ${topics}.` };
+        } else {
+            await change("POST", `messages/${pathOf(type, id)}`, { text, type: valueType });
+            sent.outcome = { type, id };
+        }
         page.ask();
     } catch (error) {
         const isRefused = error.status < 500;

@@ -39,6 +39,13 @@ mod show;
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn handle_admin(&mut self, now: Instant, request: u64, question: AdminRequest) {
+        let is_refused = self.connectors.phase().refusal(&question).is_some();
+        if let AdminRequest::Objects { function_type, asks } = &question
+            && !is_refused
+            && let Ok(function_type) = TypeName::parse(function_type)
+        {
+            return self.ask_objects(now, request, &function_type, asks);
+        }
         let reply = self.answer_despite_damage(now, question);
         let is_of_the_moment = match &reply {
             AdminReply::Status(_) | AdminReply::StoredStates { .. } => true,
@@ -90,6 +97,24 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
                 self.change_state(now, [&function_type, &id, &name], Change::Clear)?;
                 Ok(AdminReply::Done { count: 1 })
+            }
+            AdminRequest::Objects { function_type, .. } => {
+                Err(format!("`{function_type}` is not a function type"))
+            }
+            AdminRequest::ObjectDelete { function_type, id } => {
+                Ok(AdminReply::Done { count: self.delete_object(now, &parse_address(&function_type, &id)?)? })
+            }
+            AdminRequest::TimerCancel { function_type, id, key } => {
+                let sender = parse_address(&function_type, &id)?;
+                Ok(AdminReply::Done { count: self.cancel_timer(now, &sender, &key)?.into() })
+            }
+            AdminRequest::Binds { function_type } => {
+                let is_bound = self.config.index.0 == 0 && self.config.application.binds(&function_type);
+                Ok(AdminReply::Done { count: is_bound.into() })
+            }
+            AdminRequest::RecordSend { topic, payload } => {
+                self.check_takes_messages()?;
+                Ok(AdminReply::Done { count: self.send_test_record(now, &topic, payload.as_bytes()) })
             }
             AdminRequest::Migrate { migration } => {
                 self.with_migrator(now, |migrator, parts| migrator.begin(parts, migration))?;
@@ -248,7 +273,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         )
     }
 
-    fn change_state(&mut self, now: Instant, state: [&str; 3], change: Change) -> Result<(), String> {
+    pub(super) fn change_state(
+        &mut self,
+        now: Instant,
+        state: [&str; 3],
+        change: Change,
+    ) -> Result<(), String> {
         let [function_type, id, name] = state;
         let address = parse_address(function_type, id)?;
         if name.is_empty() || name.len() > STATE_NAME_BYTES_MAX {
@@ -386,9 +416,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.storage.owns(target.key_group()) {
             return Err(format!("{target} lives on another worker"));
         }
-        if self.intake_status().is_some() || self.lifecycle.is_stopping() {
-            return Err("the node accepts no messages at the moment: see `fogfun status`".to_owned());
-        }
+        self.check_takes_messages()?;
         let value = set::decode_value(value)?;
         let argument = TypedValue::new(value.typename, value.value);
         // A function in a program may ask any message without a caller for its record.
@@ -406,6 +434,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.epochs.add_dirty(credit_of(&message) as usize);
         self.deliver(now, message.target.key_group(), message);
         Ok(AdminReply::Done { count: 1 })
+    }
+
+    fn check_takes_messages(&self) -> Result<(), String> {
+        if self.intake_status().is_some() || self.lifecycle.is_stopping() {
+            return Err("the node accepts no messages at the moment: see `fogfun status`".to_owned());
+        }
+        Ok(())
     }
 
     /// Drops messages until the epoch is full, and at least one. Damaged mailboxes are skipped.

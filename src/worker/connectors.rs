@@ -59,6 +59,7 @@ pub(super) use moving::{relayed_timer, stand_in};
 use orphans::Orphan;
 use outflow::{Counts, Outflow};
 use questions::Failures;
+pub(super) use questions::OLDER_BOARD;
 pub(super) use refused::TopicHash;
 pub(super) use stored::StoredConnectors;
 
@@ -338,6 +339,10 @@ impl Connectors {
 
     fn read_again_at(&mut self, at: Instant) {
         self.next_read = Some(self.next_read.map_or(at, |other| other.min(at)));
+    }
+
+    pub(super) fn features(&self) -> Features {
+        self.features
     }
 
     /// A connector may have waited for one of these features.

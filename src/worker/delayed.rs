@@ -342,6 +342,25 @@ impl Timers {
         cost
     }
 
+    /// Returns all messages of one sender. It reads those of the sender's whole key group.
+    pub(crate) fn sent_by<B: BaseRead>(
+        &self,
+        base: &B,
+        sender: &Address,
+    ) -> Result<Vec<(TimerKey, Delayed)>, BaseError> {
+        let in_memory = self.waiting.iter().filter(|(_, it)| it.envelope.caller.as_ref() == Some(sender));
+        let mut found: Vec<_> = in_memory.map(|(timer, delayed)| (timer.clone(), delayed.clone())).collect();
+        let mut heads =
+            self.heads.iter().filter(|head| head.group() == sender.key_group()).cloned().collect();
+        walk(base, &mut heads, &mut |timer, value| {
+            if timer.sender().as_ref() == Some(sender) && self.is_in_base_alone(timer) {
+                found.extend(Delayed::read(value).map(|delayed| (timer.clone(), delayed)));
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+
     /// Whether a message found in the base is still pending and not in memory.
     fn is_in_base_alone(&self, timer: &TimerKey) -> bool {
         *timer > self.fired && !self.waiting.contains_key(timer) && !self.cancelled.contains_key(timer)

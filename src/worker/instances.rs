@@ -24,6 +24,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
 use foldhash::fast::FixedState;
 use pause::{Detours, Pause};
+pub(crate) use timers::is_forget;
 
 use super::mailbox::{Mailbox, Waiting};
 use super::states::States;

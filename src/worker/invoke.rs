@@ -199,6 +199,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         effects: &mut Effects,
     ) -> Result<(), Unapplied> {
         let unread = std::mem::take(&mut self.journal.next_call().unread);
+        let own_timers = self
+            .prepare_removal(now, index, effects)
+            .map_err(|text| Unapplied::Failed(FunctionError::new(text)))?;
         let cancellations = self
             .instances
             .prepare_cancellations(index, &effects.delayed, self.storage.base())
@@ -237,6 +240,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             catch_up.on_call(self.instances.at(index), envelopes as usize, &mut self.channels);
         }
         self.apply_state(index, deletes, effects);
+        self.cancel_found(now, &own_timers);
         if !cancellations.is_empty() {
             self.epochs.mark_dirty(now);
             self.instances.cancel_timers(cancellations);
@@ -447,7 +451,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.context(now, at).0.record_dead_letter(reason);
         self.consume_first(now, at);
-        if let Some(waiting) = self.instances.at(at).mailbox.pop() {
+        if let Some(waiting) = self.instances.at(at).mailbox.pop()
+            && !self.fail_built_in(now, address.id(), waiting.arrival, reason)
+        {
             let letter = self.connectors.moving().letter_of(&address, waiting.envelope);
             self.reply_with_failure(now, &letter);
             self.dead_letter(now, &address, letter, Reason::new(DeadLetterKind::Failed, reason), attempts);

@@ -61,6 +61,7 @@ mod logged;
 mod mailbox;
 mod memory;
 mod migration;
+mod objects;
 mod offload;
 mod operations;
 mod outputs;
@@ -71,6 +72,7 @@ mod recording;
 mod recovery;
 mod remembered;
 mod remote;
+mod removal;
 pub mod replay;
 mod states;
 mod storage;
@@ -90,6 +92,7 @@ use downtime::Downtime;
 use embassy_time::Instant;
 use epochs::Epochs;
 use expiry::Expiry;
+use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
 use fogfun_core::admin::{Counter, Rename};
 use fogfun_core::compute::Mode;
 use fogfun_core::connector::REPLY_TYPE;
@@ -114,6 +117,7 @@ use lateness::Lateness;
 use lifecycle::Lifecycle;
 use memory::Account;
 use migration::Migrator;
+use objects::OpenRequests;
 use offload::Offload;
 use operations::{Operation, OperationKey, Operations};
 use outputs::Outputs;
@@ -239,6 +243,7 @@ pub struct Worker<B, N> {
     connectors: Connectors,
     timers: Timers,
     operations: Operations,
+    open_requests: OpenRequests,
     dead_letters: DeadLetters,
     remote: Remote,
     /// The addresses that have made a quick call in the working epoch, until its reply is applied.
@@ -303,6 +308,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             connectors: Connectors::new(&config.application.connectors()),
             timers: Timers::default(),
             operations: Operations::default(),
+            open_requests: OpenRequests::default(),
             dead_letters: DeadLetters::new(&config),
             remote: Remote::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),
@@ -466,6 +472,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.instances.poll_timeout(),
             self.connectors.poll_timeout(),
             self.remote.poll_timeout(),
+            self.open_requests.poll_timeout(),
             self.account.poll_timeout(self.epochs.can_fold()),
             self.expiry.poll_timeout(),
             self.poll_migration_timeout(),
@@ -479,6 +486,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.watch_for_freeze(now);
         self.fire_timers(now);
         self.instances.retry(now, |_| true);
+        self.withdraw_late_requests(now);
         if self.poll_downtime_timeout().is_some_and(|due| due <= now) {
             self.subtract_downtime(now);
             self.journal.outdate_baselines();
@@ -544,6 +552,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn forward_locally(&mut self, now: Instant, group: KeyGroup, message: Message) {
         let (target, envelope) = split(message);
         if *target.function_type() == REPLY_TYPE {
+            if envelope.value.typename == OBJECT_ANSWER_TYPENAME {
+                return self.take_object_answer(now, target.id(), envelope.value.bytes());
+            }
             self.epochs.mark_result(now);
             self.outputs.count(Counter::RepliesOverHttp);
             let reply = ShellRequest::Replied { waiter: target.id().into(), value: envelope.value };

@@ -113,6 +113,11 @@ impl Mailbox {
         !self.timers.is_empty()
     }
 
+    /// The marks of the timers that are not cancelled.
+    pub(crate) fn timer_marks(&self) -> impl Iterator<Item = TimerMark> {
+        self.timers.marks().filter(|mark| *mark != TimerMark::Cancelled)
+    }
+
     /// The arrival numbers of the timers that have one of these marks.
     pub(crate) fn find_timers(&self, marks: &BTreeSet<TimerMark>) -> impl Iterator<Item = u64> {
         self.timers.find(marks)

@@ -582,6 +582,11 @@ impl Remote {
         self.calls.get(index).filter(|batch| batch.probe.is_none())?.error.clone()
     }
 
+    /// How many leading messages the address's current call carries.
+    pub(super) fn envelopes_in_call(&self, index: InstanceIndex) -> usize {
+        self.calls.get(index).map_or(0, |batch| batch.envelopes as usize)
+    }
+
     /// Makes an address repeat its current call instead of applying the reply.
     pub(super) fn outdate(&mut self, index: InstanceIndex) {
         if let Some(batch) = self.calls.get_mut(index) {

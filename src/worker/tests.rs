@@ -21,6 +21,7 @@ mod linked;
 mod listener;
 mod memory;
 mod migration;
+mod objects;
 mod offload;
 mod operations;
 mod own_timers;

@@ -158,22 +158,22 @@ fn a_method_that_is_not_served_is_only_a_warning_in_a_node() {
     );
 }
 
-struct Home {
-    out: Subscriber,
-    broker: Mosquitto,
+pub(super) struct Home {
+    pub(super) out: Subscriber,
+    pub(super) broker: Mosquitto,
     /// A `PATH` whose `python3` has StateFun's SDK.
     path: String,
 }
 
 impl Home {
-    fn new(results: &str) -> Option<Self> {
+    pub(super) fn new(results: &str) -> Option<Self> {
         let path = format!("{}:{}", python()?.parent()?.display(), std::env::var("PATH").unwrap());
         let broker = Mosquitto::start(Tuning::Tuned)?;
         let out = Subscriber::start(broker.port, Version::Mqtt5, "out", results, Qos::ExactlyOnce);
         Some(Self { out, broker, path })
     }
 
-    fn prepare(&self, node: &mut Node) {
+    pub(super) fn prepare(&self, node: &mut Node) {
         let path = format!("PATH={}", self.path);
         let broker = format!("BROKER=127.0.0.1:{}", self.broker.port);
         let module = concat!("PYTHONPATH=", env!("CARGO_MANIFEST_DIR"), "/src/python");
@@ -206,12 +206,12 @@ impl Home {
     }
 }
 
-fn replace_by_app(node: &Node, code: &str) {
+pub(super) fn replace_by_app(node: &Node, code: &str) {
     fs::remove_file(node.module_path()).unwrap();
     node.write_file("app.py", code);
 }
 
-fn wait_subscribed(node: &Node) {
+pub(super) fn wait_subscribed(node: &Node) {
     wait_until("the ingress is subscribed", PATIENCE, || {
         let status = Status::from(node.status().0);
         status.connectors().next().is_some()

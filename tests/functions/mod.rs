@@ -11,6 +11,7 @@ mod examples;
 mod flink;
 mod frames;
 mod hangs;
+mod objects;
 mod processes;
 mod programs;
 mod python;

@@ -201,14 +201,18 @@ class Board {
     }
 
     list(query, max) {
-        const [type, text, after] = [query.get("type"), (query.get("find") ?? "").toLowerCase(), query.get("after")];
+        const [type, text] = [query.get("type"), (query.get("find") ?? "").toLowerCase()];
         const all = [...this.ids.values()].filter((one) => (!type || one.type === type)
             && (!text || one.id.toLowerCase().includes(text) || [...one.states.values()].some((value) => value.text?.toLowerCase().includes(text))));
-        const begin = after ? Number(after) : 0;
+        const { compare } = new Intl.Collator("en", { numeric: true });
+        const isExact = ({ id }) => id === query.get("find");
+        all.sort((a, b) => isExact(b) - isExact(a) || compare(a.id, b.id) || compare(a.type, b.type));
         return {
-            ids: all.slice(begin, begin + max).map((one) => ({ type: one.type, id: one.id, last_ms: this.lastOf(one), trouble: this.troubleOf(one),
+            ids: all.slice(0, max).map((one) => ({ type: one.type, id: one.id, last_ms: this.lastOf(one), trouble: this.troubleOf(one),
                 states: [...one.states].map(([name, value]) => (value.table ? { name, value: value.table[0].value, entries: 1000 } : { name, value })) })),
-            next: begin + max < all.length ? String(begin + max) : null,
+            next: null,
+            matches: all.length,
+            classes: {},
             types: [...new Set([...this.ids.values()].map((one) => one.type))],
         };
     }

@@ -284,7 +284,7 @@ promise("10,000 ids and 10,000 entries stay a short page", { day: "crowded" }, a
         assert.ok(elements < ELEMENTS_MAX, `${elements} elements`);
     };
     await open("#ids");
-    await sees(page, "More than 50 ids");
+    await sees(page, "10,014 ids");
     for (let i = 0; i < 3; i += 1) await page.getByRole("button", { name: "Show more" }).click();
     await sees(page, "Only 500 ids are shown");
     await isShort();

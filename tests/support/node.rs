@@ -194,6 +194,11 @@ impl Node {
         self.signal(Signal::TERM);
     }
 
+    /// Sends SIGKILL and does not wait, for a test that shares the node with a thread.
+    pub fn kill_unreaped(&self) {
+        self.signal(Signal::KILL);
+    }
+
     /// Suspends the node with SIGSTOP.
     pub fn freeze(&self) {
         self.signal(Signal::STOP);

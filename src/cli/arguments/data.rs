@@ -24,6 +24,8 @@ pub(crate) enum StateCommand {
     Set(StateSet),
     Delete(StateDelete),
     Rename(StateRename),
+    Export(StateExport),
+    Import(StateImport),
 }
 
 /// List states in key order.
@@ -77,7 +79,7 @@ pub(crate) struct StateGet {
     pub(crate) json: bool,
 }
 
-/// Set one persisted value.
+/// Set one state. The object of a class checks the value against its field's type, and publishes it.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "set", example = "{command_name} example/fridge kitchen alarms 42")]
 pub(crate) struct StateSet {
@@ -101,24 +103,26 @@ pub(crate) struct StateSet {
     pub(crate) data: PathBuf,
 }
 
-/// Delete a state of one id. With --all-ids, delete one state or all states of a function type.
+/// Remove an object with its states, timers and retained topics, or delete one of its states. With --all-ids,
+/// delete one state or all states of a function type.
 #[derive(FromArgs)]
 #[argh(
     subcommand,
     name = "delete",
-    example = "{command_name} example/fridge kitchen statistics\n{command_name} example/fridge statistics --all-ids --yes\n{command_name} example/fridge --all-ids --yes"
+    example = "{command_name} example/fridge kitchen --yes\n{command_name} example/fridge kitchen statistics\n{command_name} example/fridge statistics --all-ids --yes\n{command_name} example/fridge --all-ids --yes"
 )]
 pub(crate) struct StateDelete {
     /// function type, namespace/name
     #[argh(positional)]
     pub(crate) function_type: String,
-    /// the id and the name of the state; with --all-ids only the name, or nothing for all states
+    /// the id, and optionally the name of a state; with --all-ids only the name, or nothing for all states
     #[argh(positional)]
     pub(crate) names: Vec<String>,
     /// for all ids of the function type
     #[argh(switch)]
     pub(crate) all_ids: bool,
-    /// delete for all ids; without this switch --all-ids only counts them
+    /// remove the object, or delete for all ids; without this switch the command only shows what that would
+    /// do
     #[argh(switch)]
     pub(crate) yes: bool,
     /// the data directory (default: data)
@@ -143,6 +147,42 @@ pub(crate) struct StateRename {
     /// overwrite the states that exist under the new name already
     #[argh(switch)]
     pub(crate) replace: bool,
+    /// the data directory (default: data)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+}
+
+/// Print the objects of a function type as a table in CSV, with a row for each id and a column for each
+/// field.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "export", example = "{command_name} home/meter > meters.csv")]
+pub(crate) struct StateExport {
+    /// function type, namespace/name
+    #[argh(positional)]
+    pub(crate) function_type: String,
+    /// the data directory (default: data, else the service's)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+    /// print JSON Lines
+    #[argh(switch)]
+    pub(crate) json: bool,
+}
+
+/// Set fields of a class's objects from a table. Every row is checked before any is changed.
+#[derive(FromArgs)]
+#[argh(
+    subcommand,
+    name = "import",
+    example = "{command_name} home/meter tariffs.csv",
+    note = "The node must run."
+)]
+pub(crate) struct StateImport {
+    /// function type, namespace/name
+    #[argh(positional)]
+    pub(crate) function_type: String,
+    /// a file of CSV or JSON Lines with a column `id`, or - for standard input
+    #[argh(positional)]
+    pub(crate) file: String,
     /// the data directory (default: data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,

@@ -13,7 +13,7 @@ use super::console::Console;
 use super::facts::{Facts, Role};
 use super::settings::Mode;
 use super::ssh::{Errors, Input, Ssh, SshError, is_named};
-use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand};
+use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand, StateCommand};
 use crate::cli::data::{OF_SERVICE, uses_data};
 use crate::cli::{Exit, Failure, help, print, print_error, why};
 
@@ -37,6 +37,10 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
         ));
     }
     let words = if asks_node { with_data_of_service(words) } else { words.to_vec() };
+    let words = match imported_file(&command) {
+        Some(file) => with_file_as_input(words, file)?,
+        None => words,
+    };
     let (session, board) = Session::open(board)?;
     let run = |board: &Facts| session.run(board, &words, input_of(&command));
     match target {
@@ -128,8 +132,28 @@ impl Target {
     }
 }
 
+fn imported_file(command: &Command) -> Option<&str> {
+    let Command::State(state) = command else { return None };
+    let StateCommand::Import(import) = &state.command else { return None };
+    Some(&import.file)
+}
+
+/// The file is on this machine, so the board reads it from its standard input.
+fn with_file_as_input<'w>(mut words: Vec<&'w str>, file: &str) -> Result<Vec<&'w str>, Failure> {
+    if file != STANDARD_STREAM {
+        std::fs::File::open(file).map_err(|error| format!("{file}: {error}"))?;
+    }
+    if let Some(word) = words.iter_mut().rfind(|word| **word == file) {
+        *word = STANDARD_STREAM;
+    }
+    Ok(words)
+}
+
 /// Other commands leave standard input alone, so that they can stand in a loop which reads it.
-fn input_of(command: &Command) -> Input<'static> {
+fn input_of(command: &Command) -> Input<'_> {
+    if let Some(file) = imported_file(command) {
+        return if file == STANDARD_STREAM { Input::Own } else { Input::File(file.as_ref()) };
+    }
     match command {
         Command::Passwd(_) => Input::Own,
         Command::Snapshot(snapshot) => match &snapshot.command {

@@ -1,6 +1,7 @@
 //! The answer of `why`, as lines of text.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, questions, windows,
 };
@@ -104,7 +105,10 @@ impl Screen {
             token.starts_with(windows::TOKEN_PREFIX) || token.starts_with(questions::TOKEN_PREFIX)
         };
         let cancelled = call.cancelled.iter().filter(|token| self.is_full || !is_internal(token));
-        lines.extend(cancelled.map(|token| self.line("timer cancelled", token)));
+        lines.extend(cancelled.map(|token| match token.as_str() {
+            FORGET_TOKEN => self.line("removed", "the object, with its own timers"),
+            _ => self.line("timer cancelled", token),
+        }));
         if call.left_out > 0 {
             lines.push(self.line("and", &format!("{} more", call.left_out)));
         }

@@ -55,6 +55,7 @@ mod lenient;
 mod listener;
 mod methods;
 mod migration;
+pub mod objects;
 mod platform;
 pub mod questions;
 mod queues;
@@ -114,6 +115,16 @@ pub enum AdminRequest {
     MigrationProgress,
     /// Counts a page of ids by function type, and for the functions of programs also by state name.
     StoredStates { after: Option<String> },
+    /// Sends built-in messages to objects of a class, and waits some seconds for their answers.
+    Objects { function_type: String, asks: Vec<objects::ObjectAsk> },
+    /// Deletes all states and own timers of an id, without asking its function.
+    ObjectDelete { function_type: String, id: String },
+    /// Cancels the timer with this key, which this function type and id have set.
+    TimerCancel { function_type: String, id: String, key: String },
+    /// Counts the bindings of a function type, so 0 or 1.
+    Binds { function_type: String },
+    /// Gives a record to each ingress that takes its topic, and counts these.
+    RecordSend { topic: String, payload: String },
     /// Lists dead letters in key order.
     DeadLetterList { letters: DeadLetterFilter, after: Option<String>, entries_max: u32 },
     /// Summarises all dead letters by cause.
@@ -176,7 +187,9 @@ impl AdminRequest {
             Self::Migrate { migration } => migration.action == Action::Count,
             Self::MigrationProgress | Self::StoredStates { .. } => true,
             Self::MessageCount { .. } => true,
-            Self::MessageSetAside { .. } => false,
+            Self::Binds { .. } => true,
+            Self::Objects { .. } | Self::ObjectDelete { .. } | Self::TimerCancel { .. } => false,
+            Self::MessageSetAside { .. } | Self::RecordSend { .. } => false,
             Self::MessageSend { .. } | Self::JournalFlush | Self::JournalErase => false,
             Self::Snapshot | Self::MessageDrop { .. } | Self::Trigger { .. } => false,
             Self::AcceptDegraded | Self::Recover | Self::AddBoards | Self::RemoveBoards { .. } => false,
@@ -251,6 +264,11 @@ pub enum AdminReply {
     DeadLetterGroups {
         #[serde(deserialize_with = "lenient::list")]
         groups: Vec<DeadLetterGroup>,
+    },
+    /// One answer for each object that was asked, in any order.
+    Objects {
+        #[serde(deserialize_with = "lenient::list")]
+        answers: Vec<objects::ObjectAnswer>,
     },
     /// The end of a migration is reported only when it is committed.
     Migration {

@@ -16,6 +16,13 @@ impl AdminRequest {
         self.id().map_or_else(|| placement.workers().collect(), |id| vec![placement.owner_of(id)])
     }
 
+    /// `sender` is a function type and an id in one text.
+    pub fn timer_cancellation(sender: &str, key: &str) -> Option<Self> {
+        let (end, _) = sender.match_indices('/').nth(1)?;
+        let (function_type, id) = (sender[..end].to_owned(), sender[end + 1..].to_owned());
+        Some(Self::TimerCancel { function_type, id, key: key.to_owned() })
+    }
+
     /// The key group that holds the whole answer, if the request names one id.
     pub fn key_group(&self) -> Option<KeyGroup> {
         self.id().map(KeyGroup::of)
@@ -26,6 +33,8 @@ impl AdminRequest {
             Self::StateGet { id, .. }
             | Self::StateSet { id, .. }
             | Self::StateDelete { id, .. }
+            | Self::ObjectDelete { id, .. }
+            | Self::TimerCancel { id, .. }
             | Self::MessageSend { id, .. }
             | Self::Trigger { ingress: id, .. }
             | Self::DeadLetterAdd { egress: id }
@@ -153,6 +162,10 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
                 }
             }
             AdminReply::DeadLetterGroups { groups }
+        }
+        (AdminReply::Objects { mut answers }, AdminReply::Objects { answers: more }) => {
+            answers.extend(more);
+            AdminReply::Objects { answers }
         }
         (AdminReply::Done { count }, AdminReply::Done { count: more }) => {
             AdminReply::Done { count: count + more }

@@ -73,10 +73,19 @@ impl Phase {
                 self.has_left().then_some(MOVED)
             }
             StateSet { .. } | StateDelete { .. } | MessageSend { .. } if self.has_left() => Some(MOVED),
+            Objects { .. } | ObjectDelete { .. } | TimerCancel { .. } | RecordSend { .. }
+                if self.has_left() =>
+            {
+                Some(MOVED)
+            }
             Migrate { .. } | StoredStates { .. } if self.has_left() => Some(MOVED),
             StateSet { .. }
             | StateDelete { .. }
             | Migrate { .. }
+            | Objects { .. }
+            | ObjectDelete { .. }
+            | TimerCancel { .. }
+            | RecordSend { .. }
             | DeadLetterRetry { .. }
             | MessageSend { .. } => self.closes_ingresses().then_some(MOVING),
             _ => None,

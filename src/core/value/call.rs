@@ -4,7 +4,21 @@ use serde_json::Value;
 
 /// Formats a call as `remind(3, loud=true)`.
 pub fn call_text(bytes: &[u8]) -> Option<String> {
-    text_of_call(&serde_json::from_slice(bytes).ok()?)
+    let call = serde_json::from_slice(bytes).ok()?;
+    text_of_built_in(&call).or_else(|| text_of_call(&call))
+}
+
+/// Describes an operator's message to an object. A check has the values of other objects, so it shows none.
+fn text_of_built_in(call: &Value) -> Option<String> {
+    let argument = |name: &str| call["kwargs"][name].as_str();
+    Some(match call["method"].as_str()?.strip_prefix("fogfun.")? {
+        "correct" => format!("set {} to {}", argument("state")?, argument("text")?),
+        "import" => "import a row".to_owned(),
+        "check" => "check the rows of a table".to_owned(),
+        "refresh" => "publish fields again".to_owned(),
+        "remove" => "remove the object".to_owned(),
+        _ => return None,
+    })
 }
 
 pub(crate) fn text_of_call(call: &Value) -> Option<String> {

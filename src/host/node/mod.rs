@@ -10,6 +10,7 @@ pub mod operations;
 pub mod pause;
 mod readiness;
 mod recover;
+mod refresh;
 pub mod shell;
 pub mod snapshot;
 pub mod snapshot_status;

@@ -42,6 +42,7 @@ use smol::channel::Sender;
 
 use self::wait::Work;
 use super::error::RunError;
+use super::refresh::Refresh;
 use super::threads::{StoreJob, StorePath, invoke_for_a_turn};
 use super::usage::Usage;
 use super::watchdog::Watchdog;
@@ -149,6 +150,7 @@ pub struct Shell {
     questions_asked: u64,
     /// `None` in an offline command, which knows no functions.
     usage: Option<Usage>,
+    refresh: Option<Refresh>,
     alarms: Alarms,
     /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
     attempts: Option<Vec<Attempt>>,
@@ -243,6 +245,7 @@ impl Shell {
             questions: HashMap::new(),
             questions_asked: 0,
             usage: None,
+            refresh: None,
             alarms: if is_takeover { Alarms::after_takeover() } else { Alarms::default() },
             attempts,
             started: std::time::Instant::now(),
@@ -293,6 +296,8 @@ impl Shell {
             let application = &self.config.application;
             let inbox = &self.paths.main;
             self.config.journal.start(self.config.boot);
+            let start_refresh = |data| Refresh::start(application, &executor, inbox, data);
+            self.refresh = self.config.data.clone().and_then(start_refresh);
             self.usage = Some(Usage::start(application, &executor, inbox, Rc::clone(&self.programs)));
             if let Some(port) = &mut self.config.metrics {
                 port.attach(inbox).map_err(RunError::Part)?;
@@ -639,6 +644,9 @@ impl Shell {
             SocketRequest::Read { is_wanted } => self.network.read(connector, is_wanted),
             SocketRequest::Close { connection } => self.network.close(connector, connection),
             SocketRequest::Reached { is_reached } => {
+                if let Some(refresh) = self.refresh.as_ref().filter(|_| is_reached) {
+                    refresh.on_connected(connector);
+                }
                 // A session in a damaged key group reports this too, and makes no attempt to connect.
                 if let Some(attempt) = self.attempts.as_mut().and_then(|all| all.get_mut(connector.0)) {
                     *attempt = if is_reached { Attempt::Reached } else { Attempt::Failed };

@@ -88,7 +88,10 @@ impl Usage {
     pub(super) fn on_request(&self, request: &AdminRequest) {
         let function_type = match request {
             AdminRequest::Migrate { migration } if !request.only_reads() => &migration.function_type,
-            AdminRequest::StateDelete { function_type, .. } if self.may_report(function_type) => {
+            AdminRequest::StateDelete { function_type, .. }
+            | AdminRequest::ObjectDelete { function_type, .. }
+                if self.may_report(function_type) =>
+            {
                 function_type
             }
             _ => return,

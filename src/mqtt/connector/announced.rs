@@ -15,6 +15,9 @@
 //! | in a [review](super::review) after the start | clears the retained record | its hash is [`WITHDRAWN`] |
 //! | in the next round | Home Assistant may have been away, as it is while the listener starts | nothing |
 //!
+//! The entities of an object that is forgotten are withdrawn twice too: at once, and in the next round. The
+//! review also announces an entity again whose keys have changed.
+//!
 //! Each withdrawal is in the epoch that changes the stored entry, so a crash loses or keeps both.
 
 use std::any::Any;
@@ -22,16 +25,18 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use embassy_time::Instant;
+use fogfun_core::admin::objects::FORGET_TYPENAME;
 use fogfun_core::connector::{ConnectorConfig, KeyApi, RENEWAL_MS};
 use fogfun_core::limits::Limit;
 use fogfun_core::state::key::{Key, address_of};
+use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use foldhash::fast::FixedState;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::review::Review;
 use super::round::Round;
-use crate::config::{EgressConfig, Role, SessionConfig};
+use crate::config::{EgressConfig, Entity, Role, SessionConfig};
 use crate::home_assistant::{announcement, announces, entity_id, withdrawal};
 use crate::publish::OutboxRecord;
 
@@ -75,7 +80,7 @@ impl Announcer {
         self.round.poll_timeout().into_iter().chain(self.review.poll_timeout()).min()
     }
 
-    /// The node's status has moved to the topic without `$`, so each topic's next record announces it again.
+    /// The node's status has moved to the topic without `$`, so each topic is announced again.
     pub(super) fn move_availability(&mut self) {
         let Role::Egress(egress) = &mut self.config.role else { return };
         for topic in egress.home_assistant.iter_mut().filter_map(|entity| entity.availability_topic.as_mut())
@@ -83,12 +88,47 @@ impl Announcer {
             if let Some(plain) = topic.strip_prefix('$') {
                 *topic = plain.to_owned();
                 self.known = HashSet::default();
+                self.review = Review::new(self.config.name.clone());
             }
         }
     }
 
-    /// Returns what must precede a record on `topic`, so that Home Assistant knows its entities.
-    pub(super) fn announce(
+    /// Returns what must precede the record of a value on `topic`.
+    pub(super) fn records_before(
+        &mut self,
+        now: Instant,
+        incarnation: u64,
+        value: &Envelope,
+        topic: &str,
+        worker: &mut dyn KeyApi,
+    ) -> Vec<OutboxRecord> {
+        if is_forget(value) {
+            self.withdraw(value.caller.as_ref(), topic, worker)
+        } else {
+            self.announce(now, incarnation, value.caller.as_ref(), topic, worker)
+        }
+    }
+
+    fn withdraw(
+        &mut self,
+        caller: Option<&Address>,
+        topic: &str,
+        worker: &mut dyn KeyApi,
+    ) -> Vec<OutboxRecord> {
+        self.known.clear();
+        let mut records = Vec::new();
+        let Role::Egress(egress) = &self.config.role else { return records };
+        for entity in &egress.home_assistant {
+            let Some(announced) = announcement(&self.config, entity, caller, topic) else { break };
+            let key = self.key(xxh3_64(entity_id(entity, topic).as_bytes()));
+            worker.remember(&key, &with_caller(&head_of(WITHDRAWN, &announced), caller));
+            records.push(withdrawal(&self.config, &announced.topic));
+        }
+        records
+    }
+
+    /// Returns the announcements that Home Assistant needs to know the entities of `topic`.
+    fn announce(
         &mut self,
         now: Instant,
         incarnation: u64,
@@ -103,10 +143,7 @@ impl Announcer {
         let Role::Egress(egress) = &self.config.role else { return records };
         for entity in &egress.home_assistant {
             let Some(record) = announcement(&self.config, entity, caller, topic) else { break };
-            // When a contest ends, the broker may still hold the other egress's announcement.
-            let seed = if entity.is_contested { !incarnation } else { incarnation };
-            let hash = xxh3_64_with_seed(&record.payload, seed).to_be_bytes();
-            let head = [&hash, record.topic.as_bytes(), &[SEPARATOR]].concat();
+            let head = head_of(hash_of(entity, &record, incarnation), &record);
             let key = self.key(xxh3_64(entity_id(entity, topic).as_bytes()));
             let before = worker.remember(&key, &with_caller(&head, caller));
             if before.starts_with(&head) {
@@ -125,6 +162,7 @@ impl Announcer {
     pub(super) fn announce_again(
         &mut self,
         now: Instant,
+        incarnation: u64,
         outbox_bytes: usize,
         worker: &mut dyn KeyApi,
     ) -> Vec<OutboxRecord> {
@@ -135,16 +173,26 @@ impl Announcer {
                     worker.remember(&self.key(topic), &[]);
                     records.push(withdrawal);
                 }
-                None => records.extend(self.announcement_of(topic, &stored)),
+                None => records.extend(self.announcement_of(topic, &stored).map(|(_, record)| record)),
             }
         }
         for (topic, stored) in self.review.poll_page(now, outbox_bytes, worker) {
-            if let Some((hash, texts)) = stored.split_first_chunk::<8>()
-                && *hash != WITHDRAWN
-                && let Some(withdrawal) = self.withdrawal_of(&stored)
+            let Some((hash, texts)) = stored.split_first_chunk::<8>() else { continue };
+            if *hash == WITHDRAWN {
+                continue;
+            }
+            let (new_hash, record) = match (self.withdrawal_of(&stored), self.announcement_of(topic, &stored))
             {
-                worker.remember(&self.key(topic), &[WITHDRAWN.as_slice(), texts].concat());
-                records.push(withdrawal);
+                (Some(withdrawal), _) => (WITHDRAWN, withdrawal),
+                // A round that is under way announces the present keys.
+                (None, Some((entity, record))) if self.round.poll_timeout().is_none() => {
+                    (hash_of(entity, &record, incarnation), record)
+                }
+                (None, _) => continue,
+            };
+            if new_hash != *hash {
+                worker.remember(&self.key(topic), &[new_hash.as_slice(), texts].concat());
+                records.push(record);
             }
         }
         records
@@ -154,12 +202,12 @@ impl Announcer {
         Key::Announced { id: self.config.name.as_str(), topic }
     }
 
-    /// Returns the withdrawal of a stored announcement if that is obsolete. Without a stored caller this is
-    /// unknown, and the announcement stays.
+    /// Returns the withdrawal of a stored announcement if that is obsolete or was withdrawn before. Without a
+    /// stored caller this is unknown, and the announcement stays.
     fn withdrawal_of(&self, stored: &[u8]) -> Option<OutboxRecord> {
         let (announced_at, caller) = topic_and_caller(stored)?;
         let is_current = self.egresses.iter().any(|egress| announces(egress, caller.as_ref(), announced_at));
-        (!is_current).then(|| withdrawal(&self.config, announced_at))
+        (!is_current || stored.starts_with(&WITHDRAWN)).then(|| withdrawal(&self.config, announced_at))
     }
 
     /// Caches a topic. Returns whether it was missing from the cache.
@@ -173,14 +221,32 @@ impl Announcer {
 
     /// Rebuilds a stored announcement. Returns `None` if the settings no longer have its entity, or if a
     /// version that stored no caller wrote it.
-    fn announcement_of(&self, key: u64, stored: &[u8]) -> Option<OutboxRecord> {
+    fn announcement_of(&self, key: u64, stored: &[u8]) -> Option<(&Entity, OutboxRecord)> {
         let Role::Egress(egress) = &self.config.role else { return None };
         let (announced_at, caller) = topic_and_caller(stored)?;
         let topic = egress.topic.as_ref()?.fill(caller.as_ref()).ok()?;
         let mut entities = egress.home_assistant.iter();
         let entity = entities.find(|entity| xxh3_64(entity_id(entity, &topic).as_bytes()) == key)?;
-        announcement(&self.config, entity, caller.as_ref(), &topic).filter(|it| it.topic == announced_at)
+        let record = announcement(&self.config, entity, caller.as_ref(), &topic)?;
+        (record.topic == announced_at).then_some((entity, record))
     }
+}
+
+/// Whether a value says that its sender is forgotten. Its record, which is empty, leaves only if it is
+/// retained.
+pub(super) fn is_forget(value: &Envelope) -> bool {
+    value.value.typename == FORGET_TYPENAME
+}
+
+fn hash_of(entity: &Entity, announcement: &OutboxRecord, incarnation: u64) -> [u8; 8] {
+    // When a contest ends, the broker may still hold the other egress's announcement.
+    let seed = if entity.is_contested { !incarnation } else { incarnation };
+    xxh3_64_with_seed(&announcement.payload, seed).to_be_bytes()
+}
+
+/// The beginning of a stored announcement.
+fn head_of(hash: [u8; 8], announcement: &OutboxRecord) -> Vec<u8> {
+    [&hash, announcement.topic.as_bytes(), &[SEPARATOR]].concat()
 }
 
 fn egress_with_entities(config: &SessionConfig) -> Option<&EgressConfig> {

@@ -20,7 +20,7 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
 
-use super::announced::Announcer;
+use super::announced::{Announcer, is_forget};
 use super::former::CurrentSessions;
 use super::post::Post;
 use super::records::{accept_again, accept_posted, take_posted};
@@ -152,7 +152,7 @@ impl Connector for ConnectorAtListener {
         if let Some(announcer) = &mut self.announcer {
             let outbox_bytes = if worker.posts().has_room() { 0 } else { usize::MAX };
             announcer
-                .announce_again(now, outbox_bytes, worker.keys())
+                .announce_again(now, INCARNATION, outbox_bytes, worker.keys())
                 .iter()
                 .for_each(|record| self.post(record, now, worker));
         }
@@ -177,8 +177,13 @@ impl Connector for ConnectorAtListener {
             return Err(SendError::Unfit("the listener takes no topic that begins with `$`".to_owned()));
         }
         if let Some(announcer) = &mut self.announcer {
-            let before = announcer.announce(now, INCARNATION, caller.as_ref(), &record.topic, worker.keys());
+            let before =
+                announcer.records_before(now, INCARNATION, value.envelope, &record.topic, worker.keys());
             before.iter().for_each(|record| self.post(record, now, worker));
+        }
+        if is_forget(value.envelope) && !record.retain {
+            self.unpublished += 1;
+            return Ok(());
         }
         self.post(&record, now, worker);
         match (worker.posts().uncommitted(), self.uncommitted.last_mut()) {

@@ -15,7 +15,7 @@ use fogfun_core::connector::{ConnectorConfig, MessageId, NOT_AN_EGRESS, Outgoing
 use fogfun_core::state::value::Envelope;
 use smol_str::SmolStr;
 
-use super::announced::Announcer;
+use super::announced::{Announcer, is_forget};
 use crate::config::{Qos, Role, SessionConfig};
 use crate::format::outbox_of;
 use crate::listener::record::Record;
@@ -67,10 +67,16 @@ impl Results {
         let mut before = Vec::new();
         if let Some(announcer) = &mut self.announcer {
             // A session that was never connected has no incarnation yet.
-            before =
-                announcer.announce(now, incarnation.max(1), caller.as_ref(), &record.topic, worker.keys());
+            before = announcer.records_before(
+                now,
+                incarnation.max(1),
+                value.envelope,
+                &record.topic,
+                worker.keys(),
+            );
         }
-        Ok(before.into_iter().chain(Some(record)))
+        let is_sent = record.retain || !is_forget(value.envelope);
+        Ok(before.into_iter().chain(is_sent.then_some(record)))
     }
 
     /// Returns the announcements that are due again. The session must reach its broker.
@@ -83,7 +89,7 @@ impl Results {
     ) -> Vec<OutboxRecord> {
         let Some(announcer) = &mut self.announcer else { return Vec::new() };
         announcer.round.on_incarnation(now, incarnation, worker.keys());
-        announcer.announce_again(now, outbox_bytes, worker.keys())
+        announcer.announce_again(now, incarnation.max(1), outbox_bytes, worker.keys())
     }
 
     /// Home Assistant has come online.

@@ -1,5 +1,5 @@
 //! The review: one pass over the stored announcements of an egress after each start, to find those that the
-//! settings no longer make.
+//! settings no longer make, or make with other keys.
 //!
 //! It has the pace of a [round](super::round). Its position is not stored, so a start with the same settings
 //! writes nothing, and after a crash the review begins again.

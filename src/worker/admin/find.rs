@@ -328,6 +328,18 @@ impl<'s, B: BaseRead> Search<'s, B> {
         is_whole.then_some(states)
     }
 
+    /// The names of an address's states that have an unexpired entry.
+    pub(crate) fn state_names(&self, address: &Address) -> Result<Vec<String>, String> {
+        let filter = StateFilter::of(address.function_type().to_string(), address.id().to_owned());
+        let mut names = Vec::new();
+        self.visit_states(&Wanted::of(filter), &[], EndsAfter::Entry, &mut |key, _| {
+            let Some(Key::State { name, subkey, .. }) = Key::decode(key) else { return Go::On };
+            names.push(name.to_owned());
+            if subkey.is_empty() { Go::On } else { Go::ToNextState }
+        })?;
+        Ok(names)
+    }
+
     /// Whether a state has an unexpired entry.
     pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, String> {
         let mut has_entries = false;

@@ -472,7 +472,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Issues an arrival number that the working epoch's frame will use.
-    pub(super) fn stored_arrival(&mut self, group: KeyGroup) -> u64 {
+    pub(crate) fn stored_arrival(&mut self, group: KeyGroup) -> u64 {
         self.epochs.store_counter(group);
         self.storage.next_arrival(group)
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use embassy_time::Instant;
+use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::function::effects::DelayedEffect;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::TimerMark;
@@ -15,6 +16,11 @@ use super::pause::with_type;
 use super::{Instance, InstanceIndex, Instances, Status};
 use crate::channels::split;
 use crate::mailbox::Waiting;
+
+/// Whether an effect removes its sender, with all its own timers.
+pub(crate) fn is_forget(effect: &DelayedEffect) -> bool {
+    matches!(effect, DelayedEffect::Cancel { token } if token == FORGET_TOKEN)
+}
 
 /// The timers in mailboxes that one invocation cancels.
 #[derive(Default)]
@@ -64,8 +70,12 @@ impl Instances {
             let is_sender = index == sender;
             let cancelling =
                 effects.iter().filter(|it| is_sender || matches!(it, DelayedEffect::Cancel { .. }));
-            let marks: BTreeSet<_> = cancelling.filter_map(DelayedEffect::token).map(TimerMark::of).collect();
+            let mut marks: BTreeSet<_> =
+                cancelling.filter_map(DelayedEffect::token).map(TimerMark::of).collect();
             let Instance { address, mailbox, status, called_envelopes, .. } = &*self.at(index);
+            if is_sender && effects.iter().any(is_forget) {
+                marks.extend(mailbox.timer_marks());
+            }
             // A timer begins its batch, so only the first message can be one whose call has begun.
             let is_in_call = is_sender || *status == Status::Calling || *called_envelopes > 0;
             let begun = if is_in_call { mailbox.first_arrival() } else { None };

@@ -43,6 +43,10 @@ impl OwnTimers {
         marks.filter(|(_, mark)| wanted.contains(mark)).map(|(arrival, _)| *arrival)
     }
 
+    pub(super) fn marks(&self) -> impl Iterator<Item = TimerMark> {
+        self.0.iter().flat_map(|marked| &marked.marks).map(|(_, mark)| *mark)
+    }
+
     /// Marks a message. A cancelled timer stays cancelled.
     pub(super) fn mark(&mut self, arrival: u64, mark: TimerMark) {
         let marked = self.0.get_or_insert_default();

@@ -1,5 +1,6 @@
 //! What a replay has found, and the comparison of results.
 
+use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::jiff::Timestamp;
@@ -121,7 +122,9 @@ fn results_of(call: &Call) -> Vec<(&Call, CallResult<'_>)> {
         results.push((call, Err(reason.as_str())));
     }
     for effect in call.effects() {
-        if let Effect::Output(output) = effect {
+        if let Effect::Output(output) = effect
+            && output.value.typename != OBJECT_ANSWER_TYPENAME
+        {
             results.push((call, Ok(output)));
         }
     }

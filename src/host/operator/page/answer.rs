@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use fogfun_advice::sites;
-use fogfun_advice::value::shown;
-use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, CallQuery, Lacks, StateFilter};
+use fogfun_core::admin::objects::Declarations;
+use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdEntry, Lacks, StateFilter};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::Refusal;
-use fogfun_web::asked::{ENTRIES_MAX, Route, StateChange, StatePlace};
+use fogfun_web::asked::{ENTRIES_MAX, Route, StatePlace};
 use fogfun_web::files::PageFile;
+use fogfun_web::sorted::{SortedIds, SortedQuery};
 use fogfun_web::{access, answers};
 use hyper::body::Incoming;
 use hyper::header::{
@@ -23,6 +24,7 @@ use hyper::{HeaderMap, Request, Response, StatusCode};
 use serde_json::{Value, json};
 use smol::stream::StreamExt;
 
+use super::objects::entries;
 use super::watch::Watcher;
 use super::{Shared, unexpected};
 use crate::http::server::ResponseBody;
@@ -31,6 +33,10 @@ use crate::http::server::ResponseBody;
 const BODY_BYTES_MAX: usize = 4 * VALUE_BYTES_DEFAULT;
 /// How long a search without a match continues. The response then names the key at which to resume.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// A sorted list reads ids until it has this many, or for this long. The page gives up after 10 s.
+const SORTED_IDS_MAX: usize = 20_000;
+const SORT_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Allows only the page's own scripts, styles and images, and forbids framing it.
 const SECURITY: [(&str, &str); 4] = [
@@ -82,6 +88,8 @@ async fn serve(
         Route::Boards => answers::boards(&shared.status().await?, &shared.board),
         Route::Sites => sites::to_json(&sites::of(&shared.status().await?).unwrap_or_default()),
         Route::Id { function_type, id } => shared.id(function_type, id).await?,
+        Route::Topics => shared.topics.clone(),
+        Route::SortedIds(query) => shared.sorted_ids(&query).await?,
         Route::DeadLetters => {
             let mut groups = shared.answered(AdminRequest::DeadLetterGroups).await?;
             let dropped: u64 = shared.status().await?.dead_letters().map(|group| group.dropped).sum();
@@ -90,7 +98,7 @@ async fn serve(
         }
         Route::Question(question) => shared.answered(question).await?,
         Route::SetState { place, change } => {
-            let (status, value) = set_state(shared, &place, change).await?;
+            let (status, value) = shared.set_state(&place, change).await?;
             return Ok(json_answer(status, &value));
         }
         Route::DeleteState(place) => {
@@ -99,6 +107,7 @@ async fn serve(
             shared.answered(AdminRequest::StateDelete { function_type, id, name }).await?;
             json!({ "was": answers::held(&before) })
         }
+        Route::RemoveObject { function_type, id } => shared.remove(function_type, id).await?,
     };
     Ok(json_answer(StatusCode::OK, &value))
 }
@@ -109,13 +118,8 @@ impl Shared {
     async fn answered(&self, mut question: AdminRequest) -> Result<Value, Refusal> {
         let mut lacks = Lacks::default();
         let exact = match &question {
-            AdminRequest::IdList { ids, after: None, entries_max } if ids.text.is_some() => {
-                let ids = StateFilter { id: ids.text.clone(), id_prefix: None, text: None, ..ids.clone() };
-                let exact = AdminRequest::IdList { ids, after: None, entries_max: *entries_max };
-                // The search below meets the same error, or says which key groups it leaves out.
-                self.ask(exact).await.ok()
-            }
-            _ => None,
+            AdminRequest::IdList { ids, after: None, entries_max } => self.exact_ids(ids, *entries_max).await,
+            _ => Vec::new(),
         };
         let until = Instant::now() + SEARCH_TIME_MAX;
         loop {
@@ -129,21 +133,74 @@ impl Shared {
                     *after = next.take();
                     continue;
                 }
-                if let Some(AdminReply::Ids { ids: exact, .. }) = exact {
-                    ids.retain(|found| exact.iter().all(|exact| exact.key != found.key));
-                    ids.splice(0..0, exact);
-                }
+                ids.retain(|found| exact.iter().all(|exact| exact.key != found.key));
+                ids.splice(0..0, exact);
             }
-            return Ok(with_lacks(self.to_json(&question, reply)?, &lacks));
+            let mut answer = answers::answer(&question, reply, self.time())?;
+            if matches!(question, AdminRequest::IdList { .. }) {
+                self.add_types(&mut answer, &self.declarations().await);
+            }
+            return Ok(with_lacks(answer, &lacks));
         }
     }
 
-    fn to_json(&self, question: &AdminRequest, reply: AdminReply) -> Result<Value, Refusal> {
-        let mut answer = answers::answer(question, reply, self.time())?;
-        if matches!(question, AdminRequest::IdList { .. }) {
-            answer["types"] = self.function_types.clone().into();
+    /// Returns the first rows of the sorted list of all ids that match, as far as the bounds let it read.
+    async fn sorted_ids(&self, query: &SortedQuery) -> Result<Value, Refusal> {
+        let declared = self.declarations().await;
+        let class = query.ids.function_type.as_ref().and_then(|it| declared.objects.get(it));
+        let mut sorted = SortedIds::new(query, class);
+        let exact = self.exact_ids(&query.ids, query.entries_max).await;
+        let mut matches = 0;
+        let mut lacks = Lacks::default();
+        let mut after = query.after.clone();
+        let until = Instant::now() + SORT_TIME_MAX;
+        let question =
+            |after| AdminRequest::IdList { ids: query.ids.clone(), after, entries_max: ENTRIES_MAX };
+        loop {
+            match self.ask_for_part(question(after), &mut lacks).await? {
+                AdminReply::Ids { mut ids, next } => {
+                    ids.retain(|entry| exists(entry, &declared));
+                    matches += ids.len();
+                    sorted.add(ids);
+                    after = next;
+                }
+                other => return answers::answer(&question(None), other, self.time()),
+            }
+            if after.is_none() || matches >= SORTED_IDS_MAX || Instant::now() >= until {
+                break;
+            }
         }
-        Ok(answer)
+        sorted.add(exact.into_iter().filter(|entry| exists(entry, &declared)).collect());
+        let ids = sorted.into_entries();
+        let matches = matches.max(ids.len());
+        let mut answer = answers::answer(&question(None), AdminReply::Ids { ids, next: after }, self.time())?;
+        answer["matches"] = matches.into();
+        self.add_types(&mut answer, &declared);
+        Ok(with_lacks(answer, &lacks))
+    }
+
+    /// Looks up the ids that equal the text of a search. The search itself reports any error.
+    async fn exact_ids(&self, ids: &StateFilter, entries_max: u32) -> Vec<IdEntry> {
+        if ids.text.is_none() {
+            return Vec::new();
+        }
+        let ids = StateFilter { id: ids.text.clone(), id_prefix: None, text: None, ..ids.clone() };
+        match self.ask(AdminRequest::IdList { ids, after: None, entries_max }).await {
+            Ok(AdminReply::Ids { ids, .. }) => ids,
+            _ => Vec::new(),
+        }
+    }
+
+    fn add_types(&self, answer: &mut Value, declared: &Declarations) {
+        let mut types: Vec<&str> = self.function_types.iter().map(String::as_str).collect();
+        for function_type in declared.objects.keys().chain(&declared.functions) {
+            if !types.contains(&function_type.as_str()) {
+                types.push(function_type);
+            }
+        }
+        answer["types"] = types.into();
+        answer["classes"] =
+            declared.objects.iter().map(|(name, class)| (name, answers::class(class))).collect();
     }
 
     /// Returns an id's first timers. The node scans a limited number per request, so this may take several.
@@ -188,6 +245,12 @@ impl Shared {
     }
 }
 
+/// The node also lists ids that are only in its memory, such as an object that was just removed.
+fn exists(entry: &IdEntry, declared: &Declarations) -> bool {
+    let has_fields = declared.objects.get(&entry.function_type).is_some_and(|class| !class.fields.is_empty());
+    !has_fields || !entry.states.is_empty() || entry.trouble.is_some()
+}
+
 fn with_lacks(mut answer: Value, lacks: &Lacks) -> Value {
     if let Some(text) = lacks.text().or_else(|| lacks.commit_warning()) {
         answer["lacks"] = text.into();
@@ -203,56 +266,6 @@ fn timers_of(function_type: &str, id: &str, after: Option<String>) -> AdminReque
 
 /// Requests per search for an id's timers. Timers that are due after some 100,000 others are not shown.
 const TIMER_QUESTIONS_MAX: usize = 50;
-
-/// Sets a state if it still has the value that the operator saw.
-async fn set_state(
-    shared: &Shared,
-    place: &StatePlace,
-    change: StateChange,
-) -> Result<(StatusCode, Value), Refusal> {
-    let bad = |text: String| Refusal::new(StatusCode::BAD_REQUEST, text);
-    let held = entries(shared.ask(place.get()).await?)?;
-    let is_as_seen = change.was.is_none() || change.was == answers::held_text(&held);
-    if !is_as_seen {
-        return Ok(conflict(&held));
-    }
-    let typename = change.typename.or_else(|| held.first().map(|entry| entry.value.typename.clone()));
-    let unknown =
-        || bad(format!("there is no `{}` yet: give the `type` that its function reads", place.name));
-    let value = AdminValue::read(&change.text, &typename.ok_or_else(unknown)?)
-        .map_err(|error| bad(error.to_string()))?;
-    let question = AdminRequest::StateSet {
-        function_type: place.function_type.clone(),
-        id: place.id.clone(),
-        name: place.name.clone(),
-        value: value.clone(),
-        // The value may change between the two requests.
-        expected: if change.was.is_some() { held.first().map(|entry| entry.value.clone()) } else { None },
-    };
-    match shared.ask(question).await? {
-        AdminReply::State { entries, .. } => {
-            Ok((StatusCode::OK, json!({ "was": answers::held(&entries), "now": shown(&value) })))
-        }
-        AdminReply::Error { text } => {
-            let now = entries(shared.ask(place.get()).await?)?;
-            if change.was.is_some() && now != held { Ok(conflict(&now)) } else { Err(bad(text)) }
-        }
-        _ => Err(unexpected()),
-    }
-}
-
-fn conflict(now: &[fogfun_core::admin::StateEntry]) -> (StatusCode, Value) {
-    let text = "the value has changed since you loaded it: check the new value and try again";
-    (StatusCode::CONFLICT, json!({ "error": text, "now": answers::held(now) }))
-}
-
-fn entries(reply: AdminReply) -> Result<Vec<fogfun_core::admin::StateEntry>, Refusal> {
-    match reply {
-        AdminReply::State { entries, .. } => Ok(entries),
-        AdminReply::Error { text } => Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
-        _ => Err(unexpected()),
-    }
-}
 
 fn watch(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Response<ResponseBody>, Refusal> {
     let events = smol::stream::unfold(Watcher::new(shared, state)?, Watcher::next);

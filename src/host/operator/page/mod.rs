@@ -13,6 +13,7 @@ mod answer;
 mod auth;
 mod id_counts;
 pub(crate) mod notice;
+mod objects;
 mod watch;
 
 use std::cell::RefCell;
@@ -29,7 +30,7 @@ use fogfun_module::Application;
 use fogfun_process::clock::{self, Clock};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::platform::platform;
-use fogfun_web::flow::{FlowBox, Flows, declared_flows, first_message, places};
+use fogfun_web::flow::{FlowBox, Flows, declared_flows, first_message, places, topics};
 use fogfun_web::now::{self, History, HostFacts, SAMPLE_MS};
 use hyper::StatusCode;
 use serde_json::Value;
@@ -74,6 +75,7 @@ struct Shared {
     id_counter: id_counts::IdCounter,
     function_types: Vec<String>,
     first_message: Option<String>,
+    topics: Value,
     history: RefCell<History>,
     /// Has a weak reference for each client that watches.
     watchers: Rc<()>,
@@ -107,6 +109,7 @@ pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>
         id_counter: id_counts::IdCounter::default(),
         function_types: application.function_types().map(ToString::to_string).collect(),
         first_message: first_message(application),
+        topics: topics(application),
         history: RefCell::default(),
         watchers: Rc::default(),
         server: Rc::clone(&server),

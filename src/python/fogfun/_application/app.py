@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Literal, Mapping, NamedTuple
 
 from statefun import StatefulFunctions
@@ -10,6 +11,7 @@ from statefun.storage import make_address_storage_spec
 from .._classes.declarations import Place
 from .._classes.members import Members
 from .._serving.batch import BoundClass, bound_functions
+from .built_in import forget
 from .dispatch import Dispatcher
 
 
@@ -71,4 +73,6 @@ def add_class(app: App, dispatcher: Dispatcher) -> None:
     specs: list[Any] = dispatcher.specs
     storage = make_address_storage_spec(specs)
     handle: Any = dispatcher.handle
-    bound_functions(app)[members.typename] = BoundClass(handle, storage, members.is_async)
+    bound = BoundClass(handle, storage, members.is_async)
+    bound.forget = partial(forget, members)
+    bound_functions(app)[members.typename] = bound

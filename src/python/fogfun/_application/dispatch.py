@@ -3,6 +3,7 @@
     message                                       method
     a record with the header `method`             that one
     a tick                                        the one that the schedule is named after
+    a call with the header `operator`             none: see `built_in`
     a call from a function or a timer             the one that its value names
     a question, an answer or a timeout            the asked one, or the continuation: see `_questions`
     a record from Kafka or an earlier module      each whose topic matches
@@ -34,9 +35,12 @@ from .._questions.open_questions import QUESTIONS
 from .._values.json import read_json
 from .._values.typed import CONTENT, TYPENAME
 from .._windows import Windows
+from .built_in import OPERATOR, BuiltInCall, exists
 
 # What `_route` returns for a message that `Answers` handles. No other message pays for that check.
 _OF_QUESTION = object()
+# What it returns for a built-in message, after which no default is stored or published.
+_BUILT_IN = object()
 # Each message would bind these methods anew.
 _new_object = object.__new__
 _set_running = RUNNING.set
@@ -84,6 +88,8 @@ class Dispatcher:
                 return result
             if result is _OF_QUESTION:
                 return self._answers.handle(context)
+            if result is _BUILT_IN:
+                return None
             if inspect.isawaitable(result):
                 return self._finish_later(instance, result)
         if self._needs_finish:
@@ -117,14 +123,23 @@ class Dispatcher:
             return _OF_QUESTION
         if name := find_header(headers, "method"):
             return _pass_record(self._named(name), instance, context)
+        if typename == CALL.typename and (ticket := find_header(headers, OPERATOR)):
+            BuiltInCall(self.members, instance, ticket).run()
+            return _BUILT_IN
         if due := tick(context.new_message()):
             method = self._named(due.schedule)
+            if self._is_for_all_ids(method) and not exists(context) and not find_header(headers, "directed"):
+                return Skipped("the object was removed while its tick was under way")
             return method.function(instance, **dict.fromkeys(method.tick_parameters, due))
         matching = self._matching(headers) or [(self._fallback(context), {})]
         if len(matching) > 1:
             return _pass_to_all(matching, instance)
         method, captures = matching[0]
         return _pass_record(method, instance, context, captures)
+
+    def _is_for_all_ids(self, method: Method) -> bool:
+        schedules = method.marked("schedule")
+        return bool(schedules) and not self.members.id and not any(mark.keys["id"] for mark in schedules)
 
     def _pass_call(self, instance: Any, encoded: bytes) -> Any:
         if method := self._by_bare_call.get(encoded):

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Callable, ClassVar, Iterable, TypeVar, ca
 
 from statefun import Context
 
-from .._calls.context import RUNNING, SERVED, TIMER_CHANGE
+from .._calls.context import FORGET, RUNNING, SERVED, TIMER_CHANGE, lost
 from .._calls.headers import is_from_function
 from .._calls.records import Record, now, record
 from .._classes.declarations import CLASS_PLACES, Place
@@ -112,6 +112,16 @@ class Function:
                 context.add_effect(TIMER_CHANGE, cancellation)
                 return
         cancel_timer(self.context, method, key)
+
+    def forget(self) -> None:
+        """Removes this object when the call ends: its fields, windows, own timers and open questions.
+
+        Its retained topics are cleared, and its entities leave Home Assistant. A new record begins anew.
+        """
+        context: Any = self.context
+        context.written[FORGET] = None
+        if context.has_ended:
+            raise lost("the removal of an object", context.address.typename)
 
     if TYPE_CHECKING:
 

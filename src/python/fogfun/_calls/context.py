@@ -33,6 +33,12 @@ RUNNING: ContextVar[Any] = ContextVar("fogfun.running")
 SERVED: dict[type, Any] = {}
 """The `Members` of each class in an application, also by the class of its proxies."""
 
+FORGET = "fogfun.forget"
+"""As a key of `written`, this has an object removed when its call ends. No state can have this name.
+
+It is also the token whose cancellation ends all own timers.
+"""
+
 # Descriptions for `add_effect`.
 RECORD = "a record for an egress"
 TIMER_CHANGE = "a change of a timer"
@@ -179,13 +185,15 @@ class CallContext(UserFacingContext):
         return undo
 
     def finish(self) -> None:
-        """Stores the changes in place."""
+        """Stores the changes in place, and removes an object that is to be forgotten."""
         if self._storage:
             for cell in self._storage._cells.values():
                 if type(cell) is JsonCell:
                     cell.finish()
             # The two refer to each other, and would wait for the garbage collector.
             self._storage = None
+        if FORGET in self.written:
+            self._function.forget(self)
 
 
 def sdk_address(parts: AddressParts) -> SdkAddress:

@@ -9,23 +9,27 @@ happens if such data is stored.
       windows      by state: whether they have `reduce`
       methods      by stored name: name, is_input, is_sent, timer_keys, parameters
     dataclasses    by name and key: name, type, is_required
+    objects        by type, what the commands and the page need: see src/core/admin/objects.rs
+    functions      the types that are not classes
 
 A type is the `Shape` of its codec, in which a dataclass is only named.
 """
 
 from __future__ import annotations
 
+import binascii
 import json
 from typing import Any, Iterator
 
 from .._application.app import App, classes_of, settings_of
 from .._classes.declarations import Place
-from .._classes.fields import EXPIRED, StoredField
+from .._classes.fields import StoredField
 from .._classes.members import Members
 from .._classes.methods import Method
 from .._codecs.codec import ANY, Shape
 from .._questions.continuations import may_continue
 from .._serving.batch import bound_functions
+from .._values.typed import CONTENT
 from .shapes import Comparison, Declared
 from .sources import stored_calls, timer_keys
 
@@ -36,9 +40,35 @@ def declarations(app: App) -> Declared:
     writer = _Writer(app)
     classes = {typename: writer.of_class(members) for typename, members in classes_of(app).items()}
     declared = {"version": _VERSION, "name": app.name, "classes": classes, "dataclasses": writer.dataclasses}
+    declared["objects"] = {typename: _for_operator(members) for typename, members in classes_of(app).items()}
+    declared["functions"] = [typename for typename in bound_functions(app) if typename not in classes]
     # The value of an `Enum` may be of any type.
     plain: Declared = json.loads(json.dumps(declared, default=repr))
     return plain
+
+
+def _for_operator(members: Members) -> Declared:
+    own = [output.to for output in members.own_outputs(members.id)]
+    kept = dict.fromkeys(output.to for output in members.outputs if output.is_kept())
+    return {
+        "id": members.id,
+        "fields": [_field_for_operator(field) for field in members.fields.values()],
+        "own_topics": own,
+        "other_topics": [topic for topic in kept if topic not in own],
+    }
+
+
+def _field_for_operator(field: StoredField) -> Declared:
+    shape = field.codec.shape
+    return {
+        "name": field.attribute,
+        "state": field.spec.name,
+        "typename": field.spec.type.typename,
+        "kind": shape[1][0] if shape[0] == "optional" else shape[0],
+        "default": binascii.b2a_base64(field.default[CONTENT], newline=False).decode() if field.default else None,
+        "topic": field.output.to if field.output else None,
+        "has_broker": bool(field.output and field.output.broker),
+    }
 
 
 def changes(before: Declared, app: App, renames: list[dict[str, str]]) -> list[str]:
@@ -59,7 +89,7 @@ class _Writer:
         methods = {
             method.name: self._of_method(attribute, method)
             for attribute, method in members.methods.items()
-            if attribute != EXPIRED
+            if attribute not in members.built_in
         }
         return {
             "name": members.cls.__name__,

@@ -12,6 +12,7 @@ _OWN_KEYS = {
     *("state_on", "state_off", "stat_on", "stat_off"),
     *("schema", "state_value_template", "stat_val_tpl", "command_template", "cmd_tpl"),
 }
+_NUMBER_MAX = 1_000_000
 
 
 def with_bool_payloads(entity: Mapping[str, Any], bool_topics: Collection[str]) -> Mapping[str, Any]:
@@ -28,3 +29,24 @@ def with_bool_payloads(entity: Mapping[str, Any], bool_topics: Collection[str]) 
     if discovery.get("command_topic") not in bool_topics:
         return entity
     return {**entity, "discovery": {**discovery, "payload_on": "true", "payload_off": "false"}}
+
+
+def control_of(entity: Mapping[str, Any], shape: tuple[Any, ...], command_topic: str) -> Mapping[str, Any]:
+    """Completes the entity of a settable field with what its type implies. The user's keys win."""
+    kind, *parts = shape[1] if shape[0] == "optional" else shape
+    discovery: dict[str, Any] = {"command_topic": command_topic}
+    if kind == "bool":
+        component = "switch"
+    elif kind in ("int", "float", "Decimal"):
+        component = "number"
+    elif kind in ("choice", "enum"):
+        component = "select"
+    else:
+        component = "text"
+    component = entity.get("component", component)
+    if component == "number":
+        # Home Assistant's own range is from 1 to 100, and it refuses any other value.
+        discovery.update(min=-_NUMBER_MAX, max=_NUMBER_MAX, step=1 if kind == "int" else 0.01)
+    elif component == "select" and kind in ("choice", "enum"):
+        discovery["options"] = [str(option[1] if kind == "enum" else option) for option in parts]
+    return {**entity, "component": component, "discovery": {**discovery, **entity.get("discovery", {})}}

@@ -41,6 +41,7 @@ class FieldOptions(NamedTuple):
     expires: timedelta | None = None
     output: Output[Any, Any] | None = None
     name: str | None = None
+    is_settable: bool = False
 
 
 def Field(
@@ -51,21 +52,26 @@ def Field(
     home_assistant: Entities | None = None,
     name: str | None = None,
     broker: str | None = None,
+    settable: bool = False,
 ) -> T:
     """Gives a field options: `celsius: float | None = Field(None, expires=300)`.
 
     The field returns to its default `expires` after its last assignment. Each change is published, retained,
     to the topic `publish`, which `home_assistant` makes an entity. `name` is the name of its state, and
-    `broker` that of a broker in module.yaml.
+    `broker` that of a broker in module.yaml. With `settable`, a record on that topic with `/set` behind it
+    assigns the field, and the entity is a control.
     """
     if home_assistant is not None and not publish:
         raise TypeError('an entity needs a topic: add `publish="…"` to the field')
     if broker and not publish:
         raise TypeError('a `broker` needs a topic: add `publish="…"` to the field')
+    if settable and not publish:
+        raise TypeError('`settable` needs a topic: add `publish="…"` to the field')
     output = None
     if publish:
         output = Output(publish, object, retain=True, home_assistant=home_assistant, broker=broker)
-    return cast(T, FieldOptions(default, None if expires is None else to_timedelta(expires), output, name))
+    duration = None if expires is None else to_timedelta(expires)
+    return cast(T, FieldOptions(default, duration, output, name, settable))
 
 
 class FieldTypes(NamedTuple):
@@ -109,6 +115,14 @@ class StoredField:
             name = f"_published_{self._state}".encode()[:_STATE_NAME_BYTES_MAX]
             self._published_default = name.decode(errors="ignore")
             self.specs.append(ValueSpec(self._published_default, kind))
+
+    @property
+    def attribute(self) -> str:
+        return self._attribute
+
+    @property
+    def default(self) -> ValueParts | None:
+        return self._default
 
     def __get__(self, instance: Any, owner: object = None) -> Any:
         if instance is None:
@@ -193,7 +207,7 @@ class StoredField:
         if before is None or packed[CONTENT] != before[CONTENT]:
             self._store(instance, self._state, packed)
 
-    def publish_change(self, instance: Any) -> None:
+    def publish_change(self, instance: Any, even_if_equal: bool = False) -> None:
         """An object's first call publishes the default, so that Home Assistant shows the entity."""
         before = _present(instance.context.states_before[self._state])
         stored = self.stored(instance)
@@ -206,7 +220,7 @@ class StoredField:
                 stored = self._default
                 self._store(instance, self._state, stored)
             has_changed = _content(stored) != _content(before)
-        if self._publish and has_changed:
+        if self._publish and (has_changed or even_if_equal):
             self._publish(instance, self.load(stored))
         if not self._expires or stored is before:
             return
@@ -215,6 +229,10 @@ class StoredField:
             self._set_timer(instance, self._expires)
         elif has_changed:
             instance.cancel(getattr(instance, EXPIRED), key=self._state)
+
+    def publish_again(self, instance: Any) -> None:
+        if self._publish:
+            self._publish(instance, self.load(self.stored(instance)))
 
     def _note_published(
         self, instance: Any, state: str, stored: ValueParts | None, before: ValueParts | None

@@ -11,12 +11,12 @@ from typing import Any, Hashable, Iterable
 
 from .._calls.context import SERVED
 from .._codecs.codec import Codec, Mismatch
-from .._codecs.hints import own_annotations
+from .._codecs.hints import evaluate, own_annotations
 from .declarations import CLASS_PLACES, Place
 from .fields import EXPIRED, FieldOptions, FieldTypes, StoredField
-from .inputs import WindowMethod, marks_of
+from .inputs import Mark, WindowMethod, marks_of
 from .methods import Method
-from .outputs import Egress, Output, bind
+from .outputs import Egress, Output, as_control, bind, broker_of, command_topic
 
 _CONSTANT = re.compile(r"(\w+\.)?(ClassVar|Final)\b")
 _RESERVED = {"id", "now", "record", "context", "of", "after", "at", "cancel"}
@@ -52,13 +52,24 @@ class Members:
             except (TypeError, ValueError) as error:
                 raise self.place_of(attribute).error(f"{cls.__name__}.{attribute}: {error}") from None
         self.is_async = not self.window_methods and all(it.is_async for it in self.methods.values())
-        # Each class has this method, because its timers may outlast the field that has set them.
-        self.methods[EXPIRED] = Method(cls.__name__, EXPIRED, getattr(root, EXPIRED), ())
+        # Each class has `EXPIRED`, because its timers may outlast the field that has set them.
+        self.built_in = {EXPIRED}
+        """The methods of `Function` that a message or a timer can call."""
+        if cls.forget is root.forget and all(it.name != "forget" for it in self.methods.values()):
+            self.built_in.add("forget")
+        for attribute in sorted(self.built_in):
+            self.methods[attribute] = Method(cls.__name__, attribute, getattr(root, attribute), ())
         self.by_function = {method.function: method for method in self.methods.values()}
         """The proxy adds its stand-ins."""
         states = [spec.name for field in self.fields.values() for spec in field.specs]
         self._check_unique("fields", states + [window.state for window in self.window_methods])
         self._check_unique("methods", (method.name for method in self.methods.values()))
+
+    def own_outputs(self, id: str | None) -> list[Egress]:
+        """Returns the outputs whose retained topic or entities belong to this id alone."""
+        of_fields = [field.output for field in self.fields.values()] if self.id and id == self.id else []
+        kept = {it.id: it for it in self.outputs if it.is_kept() and not it.has_keywords_in_topic()}
+        return [it for it in kept.values() if "{id}" in it.to or it in of_fields]
 
     def undeclared(self, name: str) -> AttributeError:
         if name in self.output_names:
@@ -71,7 +82,7 @@ class Members:
         )
 
     def no_method(self, name: str) -> AttributeError:
-        methods = [method for method in self.methods if method != EXPIRED]
+        methods = [method for method in self.methods if method not in self.built_in]
         return AttributeError(f"{self.cls.__name__} has no method `{name}`. Its methods are {methods}")
 
     def _add(self, attribute: str) -> None:
@@ -123,11 +134,24 @@ class Members:
             raise TypeError(f"{error}. For a constant, write `{attribute}: Final = …`") from None
         options = member if isinstance(member, FieldOptions) else FieldOptions(member)
         _check_default(options.default, types.stored)
+        if options.is_settable:
+            self._add_setter(attribute, evaluate(own_annotations(owner)[attribute], names), options)
+            options = options._replace(output=as_control(options.output, types.published.shape))
         field = StoredField(self._namespace, attribute, types, options)
         self.fields[attribute] = field
         setattr(self.cls, attribute, field)
         if field.output:
             self.outputs.append(field.output)
+
+    def _add_setter(self, attribute: str, annotation: Any, options: FieldOptions) -> None:
+        def setter(instance: Any, value: Any) -> None:
+            setattr(instance, attribute, value)
+
+        setter.__annotations__ = {"value": annotation}
+        name = f"_set_{attribute}"
+        keys = {"topic": command_topic(options.output), "id": None, "qos": None, "retained": "ignored"}
+        mark = Mark("topic", {**keys, "broker": broker_of(options.output)}, self.place_of(attribute))
+        self.methods[name] = Method(self.cls.__name__, name, setter, [mark])
 
     def _body(self, base: Any) -> Any:
         """Returns the attributes of a class as they were written, before descriptors replaced them."""

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequ
 from .._calls.context import RECORD
 from .._calls.effects import egress_head
 from .._calls.sending import send_egress
-from .._codecs.codec import ANY, Codec
+from .._codecs.codec import ANY, Codec, Shape
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import FORMATS, Packer, payload_format, unpack
 from .._values.plain import message_json, message_tree_json, without_nan
 from .._values.typed import LazyEgressMessage, Value
 from .declarations import Place, duration_text
-from .entities import with_bool_payloads
+from .entities import control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
 from .topics import placeholders
@@ -114,6 +114,26 @@ def bind(output: Output[Any, Any], namespace: str, attribute: str, codec: Codec 
     return egress
 
 
+def command_topic(output: Any) -> str:
+    """Returns the topic that sets a field with this output."""
+    return f"{output._egress.to}/set"
+
+
+def broker_of(output: Any) -> str | None:
+    egress: Egress = output._egress
+    return egress.broker
+
+
+def as_control(output: Any, shape: Shape) -> Output[Any, Any]:
+    """Returns the output of a settable field, whose entities send their commands to its `command_topic`."""
+    control: Output[Any, Any] = copy.copy(output)
+    egress = control._egress = copy.copy(output._egress)
+    if egress._entities is not None:
+        first, *others = [egress._entities] if isinstance(egress._entities, Mapping) else egress._entities
+        egress._entities = [control_of(first, shape, command_topic(output)), *others]
+    return control
+
+
 class Egress:
     """What an `Output` declares. It has an `id` and codecs only as the result of `bind`."""
 
@@ -128,6 +148,7 @@ class Egress:
     ) -> None:
         self.place = Place()
         self.to = to
+        self.broker: str | None = keys["broker"]
         self._type = type
         self._answer = answer
         self._name = name
@@ -230,6 +251,10 @@ class Egress:
                 f" {sorted(given)}. `None` leaves out a header, or a part of the query"
             )
         return self._parameters.request(plain, given)
+
+    def is_kept(self) -> bool:
+        """Whether the broker keeps something of each topic: its last value, or its entities."""
+        return not self._is_http and bool(self._keys["retain"] or self._entities is not None)
 
     def has_keywords_in_topic(self) -> bool:
         return bool(self._levels)

@@ -62,6 +62,7 @@ class BoundClass(StatefulFunction):
     """
 
     fun: Callable[..., Any]
+    forget: Callable[[CallContext], None]
 
 
 def bound_functions(functions: StatefulFunctions) -> dict[str, Any]:

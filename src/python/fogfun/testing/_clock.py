@@ -6,6 +6,8 @@ from typing import Any, Dict, Iterator, List, Tuple
 
 from statefun import Message
 
+from .._calls.context import FORGET
+
 Address = Tuple[str, str]
 """A function type and an id."""
 
@@ -64,6 +66,8 @@ class Clock:
 
     def _with(self, timers: List[Timer], sender: Address, sent: Any) -> List[Timer]:
         token = sent.cancellation_token
+        if sent.is_cancellation_request and token == FORGET:
+            return [it for it in timers if not sender == it.sender == (it.message.target_typename, it.message.target_id)]
         held = next((it for it in timers if token and (it.token, it.sender[1]) == (token, sender[1])), None)
         others = [timer for timer in timers if timer is not held]
         if sent.is_cancellation_request:

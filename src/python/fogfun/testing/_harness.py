@@ -270,7 +270,7 @@ class Harness:
         for schedule in self._module.schedules(name) if self._module else [None]:
             due = in_zone_of(schedule, time) if schedule else time.astimezone(time.tzinfo)
             addresses = [to] if to else self._reached_by(schedule)
-            extend(total, self._send_tick(name, time_text(due), missed, addresses))
+            extend(total, self._send_tick(name, time_text(due), missed, addresses, is_directed=bool(to)))
         if not self._is_catching_up:
             total.add_follow_ups(self._deliver_waiting(), self._unread)
         return total
@@ -366,9 +366,10 @@ class Harness:
             extend(total, self.deliver())
         return total
 
-    def _send_tick(self, name: str, time: str, missed: int, addresses: List[Address]) -> Effects:
+    def _send_tick(self, name: str, time: str, missed: int, addresses: List[Address], is_directed: bool = False) -> Effects:
+        """A directed tick also reaches an object that has no state."""
         total = Effects()
-        headers = encode_headers([("schedule", name)])
+        headers = encode_headers([("schedule", name), *([("directed", "true")] if is_directed else [])])
         for address in addresses:
             message = message_to(*address, {"schedule": name, "time": time, "missed": missed})
             extend(total, self._call(message, None, headers))

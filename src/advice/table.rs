@@ -1,0 +1,200 @@
+//! The objects of one function type as a table: a row for each id, and a column for each field.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::objects::{Class, Field};
+use fogfun_core::admin::{AdminRequest, AdminValue, StateEntry, StateFilter};
+use fogfun_core::value::Builtin;
+use serde_json::value::RawValue;
+
+use crate::value::{key, text_of};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cell {
+    /// The form in which an operator writes the value.
+    pub text: String,
+    /// Whether the text is JSON, and no plain text. Numbers and bools are JSON.
+    pub is_json: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Row {
+    pub id: String,
+    /// By the names of the states.
+    pub cells: BTreeMap<String, Cell>,
+}
+
+/// Reads the rows page by page. A row that fits into a page shows its object at one moment.
+pub struct RowReader<'a> {
+    function_type: &'a str,
+    class: Option<&'a Class>,
+    after: Option<String>,
+    is_done: bool,
+    /// The entries of the last id, which the next page may continue.
+    unfinished: Vec<StateEntry>,
+}
+
+impl<'a> RowReader<'a> {
+    /// With a class, the rows have its fields and their defaults. Without one, they have all states.
+    pub fn new(function_type: &'a str, class: Option<&'a Class>) -> Self {
+        Self { function_type, class, after: None, is_done: false, unfinished: Vec::new() }
+    }
+
+    /// Returns `None` after the last page.
+    pub fn next_request(&self) -> Option<AdminRequest> {
+        let states =
+            StateFilter { function_type: Some(self.function_type.to_owned()), ..StateFilter::default() };
+        let request =
+            AdminRequest::StateList { states, after: self.after.clone(), entries_max: PAGE_ENTRIES };
+        (!self.is_done).then_some(request)
+    }
+
+    /// Takes the reply to the last request, and returns the rows that are complete.
+    pub fn take(&mut self, mut entries: Vec<StateEntry>, next: Option<String>) -> Vec<Row> {
+        self.is_done = next.is_none();
+        self.after = next;
+        let last_id = entries.last().map(|entry| entry.id.clone());
+        let before_last = entries.iter().rposition(|entry| Some(&entry.id) != last_id.as_ref());
+        match before_last {
+            _ if self.is_done => {}
+            // The next page reads the last id again, from its beginning.
+            Some(position) => {
+                entries.truncate(position + 1);
+                self.after = Some(entries[position].key.clone());
+            }
+            None => {
+                self.unfinished.append(&mut entries);
+                let Some(last) = self.unfinished.last() else { return Vec::new() };
+                let complete = self.unfinished.partition_point(|entry| entry.id != last.id);
+                let entries: Vec<_> = self.unfinished.drain(..complete).collect();
+                return self.rows_of(&entries);
+            }
+        }
+        let mut all = std::mem::take(&mut self.unfinished);
+        all.append(&mut entries);
+        self.rows_of(&all)
+    }
+
+    fn rows_of(&self, entries: &[StateEntry]) -> Vec<Row> {
+        entries.chunk_by(|one, other| one.id == other.id).map(|of_id| self.row_of(of_id)).collect()
+    }
+
+    fn row_of(&self, entries: &[StateEntry]) -> Row {
+        let mut cells = BTreeMap::new();
+        for field in self.class.iter().flat_map(|class| &class.fields) {
+            cells.extend(default_of(field).map(|default| (field.state.clone(), cell_of(&default))));
+        }
+        for state in entries.chunk_by(|one, other| one.name == other.name) {
+            let name = &state[0].name;
+            if self.class.is_none_or(|class| class.fields.iter().any(|field| field.state == *name)) {
+                let cell =
+                    if state[0].subkey.is_empty() { cell_of(&state[0].value) } else { cell_of_table(state) };
+                cells.insert(name.clone(), cell);
+            }
+        }
+        Row { id: entries[0].id.clone(), cells }
+    }
+}
+
+pub fn default_of(field: &Field) -> Option<AdminValue> {
+    Some(AdminValue { typename: field.typename.clone(), bytes: field.default.clone()?, is_cut: false })
+}
+
+/// Binary data is written in hexadecimal digits.
+pub fn cell_of(value: &AdminValue) -> Cell {
+    let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
+    let Some(text) = text_of(value).filter(|_| value.typename != BYTES_TYPENAME) else {
+        return Cell { text: hex::encode(bytes), is_json: false };
+    };
+    let is_text = matches!(Builtin::decode(&value.typename, &bytes), Some(Ok(Builtin::Text(_))));
+    Cell { is_json: !is_text && serde_json::from_str::<&RawValue>(&text).is_ok(), text }
+}
+
+fn cell_of_table(entries: &[StateEntry]) -> Cell {
+    let pair = |entry: &StateEntry| {
+        let name = key(&entry.subkey)["text"].as_str().unwrap_or(&entry.subkey).to_owned();
+        format!("{}:{}", serde_json::Value::from(name), cell_of(&entry.value).to_json())
+    };
+    Cell { text: format!("{{{}}}", entries.iter().map(pair).collect::<Vec<_>>().join(",")), is_json: true }
+}
+
+impl Cell {
+    /// Returns JSON without a line break. A number keeps all its digits.
+    pub fn to_json(&self) -> String {
+        if self.is_json {
+            self.text.replace(['\n', '\r'], " ")
+        } else {
+            serde_json::Value::from(&*self.text).to_string()
+        }
+    }
+}
+
+/// Orders numbers by their value and before all texts. Within texts, `2` comes before `10`.
+pub fn compare(one: &str, other: &str) -> Ordering {
+    match (one.parse::<f64>(), other.parse::<f64>()) {
+        (Ok(one), Ok(other)) => one.total_cmp(&other),
+        (Ok(_), Err(_)) => Ordering::Less,
+        (Err(_), Ok(_)) => Ordering::Greater,
+        (Err(_), Err(_)) => parts_of(one).cmp(parts_of(other)),
+    }
+}
+
+/// Splits a text into runs of digits, which are ordered by their length first, and other runs.
+fn parts_of(text: &str) -> impl Iterator<Item = (usize, Vec<u8>)> {
+    let runs = text.as_bytes().chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit());
+    runs.map(|run| (if run[0].is_ascii_digit() { run.len() } else { usize::MAX }, run.to_ascii_lowercase()))
+}
+
+const BYTES_TYPENAME: &str = "fogfun.types/bytes";
+/// Chosen: a page then delays a record by about a millisecond on a PC.
+const PAGE_ENTRIES: u32 = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use fogfun_core::value::Value;
+
+    use super::*;
+
+    /// Reads ids with these numbers of states, from a node whose pages have `page` entries.
+    fn read(states: &[usize], page: usize) -> Vec<(String, usize)> {
+        let entry = |id: usize, state: usize| StateEntry {
+            key: format!("{id}{state}"),
+            function_type: "a/f".to_owned(),
+            id: id.to_string(),
+            name: state.to_string(),
+            subkey: String::new(),
+            value: AdminValue::new(i64::TYPENAME, &7_i64.encode()),
+            expires_in_ms: None,
+        };
+        let of_id = |(id, count): (usize, &usize)| (0..*count).map(move |state| entry(id, state));
+        let all: Vec<_> = states.iter().enumerate().flat_map(of_id).collect();
+        let mut reader = RowReader::new("a/f", None);
+        let mut rows = Vec::new();
+        while let Some(AdminRequest::StateList { after, .. }) = reader.next_request() {
+            let rest: Vec<_> =
+                all.iter().filter(|entry| Some(&entry.key) > after.as_ref()).cloned().collect();
+            let next = (rest.len() > page).then(|| rest[page - 1].key.clone());
+            rows.extend(reader.take(rest.into_iter().take(page).collect(), next));
+        }
+        rows.into_iter().map(|row| (row.id, row.cells.len())).collect()
+    }
+
+    #[test]
+    fn each_id_has_one_whole_row_wherever_the_pages_end() {
+        let states = [1, 3, 2, 7, 1, 1, 4];
+        let expected: Vec<_> =
+            states.iter().enumerate().map(|(id, count)| (id.to_string(), *count)).collect();
+        for page in 1..20 {
+            assert_eq!(read(&states, page), expected, "{page}");
+        }
+    }
+
+    #[test]
+    fn numbers_and_numbered_names_are_ordered_by_value() {
+        let mut texts = ["m10", "9.5", "M2", "-3", "hall", "10"];
+        texts.sort_by(|one, other| compare(one, other));
+        assert_eq!(texts, ["-3", "9.5", "10", "hall", "M2", "m10"]);
+    }
+}

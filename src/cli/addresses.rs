@@ -1,0 +1,78 @@
+//! How commands name an object, and what they say of a function type that the application lacks.
+
+use std::path::Path;
+
+use fogfun_core::admin::objects::Class;
+use fogfun_core::admin::{AdminReply, AdminRequest};
+use fogfun_host::operator::declarations;
+
+use super::{ask, print_error};
+
+/// The word behind `timers` that cancels one. No function type has this name, since it lacks a slash.
+pub(super) const CANCEL: &str = "cancel";
+
+/// Splits a `TYPE/ID`, as `status` prints it, into the words that the command takes. `why` reads both forms.
+pub(super) fn with_address_split<'w>(words: &[&'w str]) -> Vec<&'w str> {
+    let (first, id_option) = match words {
+        ["state", "get" | "set" | "delete", ..] | ["timers", CANCEL, ..] => (2, None),
+        ["state", "list", ..] | ["messages", "drop", ..] => (2, Some("--id")),
+        ["timers", ..] => (1, None),
+        _ => return words.to_vec(),
+    };
+    let takes_value =
+        |word: &str| word.starts_with("--") && !["--", "--json", "--yes", "--all-ids"].contains(&word);
+    let is_positional = |at: &usize| !words[*at].starts_with('-') && !takes_value(words[at - 1]);
+    let mut split = words.to_vec();
+    if let Some(at) = (first..words.len()).find(is_positional)
+        && let Some((end, _)) = words[at].match_indices('/').nth(1)
+    {
+        let (function_type, id) = (&words[at][..end], &words[at][end + 1..]);
+        split.splice(at..=at, [function_type].into_iter().chain(id_option).chain([id]));
+    }
+    split
+}
+
+pub(super) fn class_of(data: &Path, function_type: &str) -> Option<Class> {
+    declarations::read(data).objects.remove(function_type)
+}
+
+/// For a command that has found nothing: says so if the application has no such function type.
+pub(super) fn warn_of_unknown_type(data: &Path, function_type: &str) {
+    let declared = declarations::read(data);
+    let known: Vec<&str> = declared.objects.keys().chain(&declared.functions).map(String::as_str).collect();
+    if known.contains(&function_type) {
+        return;
+    }
+    // A Python application is bound to its whole namespace.
+    let is_of_application = !known.is_empty() && function_type.split('/').next() == Some(&declared.name);
+    let binds = AdminRequest::Binds { function_type: function_type.to_owned() };
+    let is_unbound = || {
+        let line = ask::running(data, &binds).ok().flatten().unwrap_or_default();
+        matches!(AdminReply::decode(line.as_bytes()), Ok(AdminReply::Done { count: 0 }))
+    };
+    if is_of_application || is_unbound() {
+        let others = if known.is_empty() { String::new() } else { format!("; it has {}", known.join(", ")) };
+        print_error(&format!("the application has no function type `{function_type}`{others}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_in_one_word_is_split_and_no_other_word_is() {
+        for (given, expected) in [
+            ("state get a/f/x/y n", "state get a/f x/y n"),
+            ("state set --data /var/lib/d a/f/x n b/c/d", "state set --data /var/lib/d a/f x n b/c/d"),
+            ("state set a/f b/c/d n 1", "state set a/f b/c/d n 1"),
+            ("state delete --yes a/f/x", "state delete --yes a/f x"),
+            ("messages drop a/f/x --yes", "messages drop a/f --id x --yes"),
+            ("timers cancel a/f/x off", "timers cancel a/f x off"),
+            ("timers a/f/x", "timers a/f x"),
+            ("state import a/f b/c/d.csv", "state import a/f b/c/d.csv"),
+        ] {
+            assert_eq!(with_address_split(&given.split(' ').collect::<Vec<_>>()).join(" "), expected);
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Corrects and removes an object as one thing.
+//!
+//! The object of a class does the work itself. If it does not answer, its message is withdrawn, and the
+//! command edits its states directly.
+
+use std::path::Path;
+
+use fogfun_advice::table::default_of;
+use fogfun_core::admin::objects::{Class, Field, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::questions::TOKEN_PREFIX;
+use fogfun_core::admin::wording::count;
+use fogfun_core::admin::{
+    AdminReply, AdminRequest, AdminValue, DeadLetterFilter, StateEntry, StateFilter, TimerEntry,
+};
+
+use super::addresses::{class_of, warn_of_unknown_type};
+use super::{Exit, Failure, ask, decode, print, print_error, timers};
+
+/// Returns the answers in any order.
+pub(super) fn ask_objects(
+    data: &Path,
+    function_type: &str,
+    asks: Vec<ObjectAsk>,
+) -> Result<Vec<ObjectAnswer>, Failure> {
+    match ask::reply(data, &AdminRequest::Objects { function_type: function_type.to_owned(), asks })? {
+        AdminReply::Objects { answers } => Ok(answers),
+        _ => Err(ask::unexpected()),
+    }
+}
+
+pub(super) fn ask_object(
+    data: &Path,
+    [function_type, id]: [&str; 2],
+    request: ObjectRequest,
+) -> Result<ObjectAnswer, Failure> {
+    let asks = vec![ObjectAsk { id: id.to_owned(), request }];
+    ask_objects(data, function_type, asks)?.pop().ok_or_else(ask::unexpected)
+}
+
+/// Refuses to create an object whose fields could not be published, or would replace those of another.
+pub(super) fn check_id(data: &Path, address: [&str; 2], class: &Class) -> Result<(), Failure> {
+    let [function_type, id] = address;
+    if !states_of(data, address)?.is_empty() {
+        return Ok(());
+    }
+    match &class.id {
+        Some(own) if own != id => {
+            Err(Failure(Exit::NotFound, format!("not found: the id of {function_type} is `{own}`")))
+        }
+        _ => class.check_id(id).map_err(Failure::usage),
+    }
+}
+
+fn states_of(data: &Path, [function_type, id]: [&str; 2]) -> Result<Vec<StateEntry>, Failure> {
+    let states = StateFilter::of(function_type.to_owned(), id.to_owned());
+    match ask::reply(data, &AdminRequest::StateList { states, after: None, entries_max: LISTED_MAX })? {
+        AdminReply::State { entries, .. } => Ok(entries),
+        _ => Err(ask::unexpected()),
+    }
+}
+
+/// Has the object set a field. Returns why it was not asked, if the caller must edit the state directly.
+pub(super) fn correct(
+    data: &Path,
+    address: [&str; 2],
+    field: &Field,
+    text: &str,
+) -> Result<Option<String>, Failure> {
+    let before = held(data, address, field)?;
+    let request =
+        ObjectRequest::Correct { state: field.state.clone(), text: text.to_owned(), expected: None };
+    let answer = ask_object(data, address, request)?;
+    if let Some(error) = answer.error {
+        return Err(Failure::usage(error));
+    }
+    if answer.unanswered.is_some() {
+        return Ok(answer.unanswered);
+    }
+    let shown = |value: Option<AdminValue>| value.as_ref().map_or_else(|| "none".to_owned(), decode::show);
+    let now = shown(held(data, address, field)?);
+    if answer.is_new {
+        print(&format!("set to {now}; {} is a new object", address.join("/")));
+    } else {
+        print(&format!("set to {now}; it was {}", shown(before.or_else(|| default_of(field)))));
+    }
+    if let Some(topic) = field.topic_of(address[1]) {
+        print(&format!("published to {topic}"));
+    }
+    Ok(None)
+}
+
+fn held(data: &Path, [function_type, id]: [&str; 2], field: &Field) -> Result<Option<AdminValue>, Failure> {
+    let (function_type, id) = (function_type.to_owned(), id.to_owned());
+    let get = AdminRequest::StateGet { function_type, id, name: field.state.clone() };
+    match ask::reply(data, &get)? {
+        AdminReply::State { entries, .. } => Ok(entries.into_iter().next().map(|entry| entry.value)),
+        _ => Err(ask::unexpected()),
+    }
+}
+
+/// Lists what a removal takes and what it leaves, and with `yes` carries it out.
+pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit, Failure> {
+    let [function_type, id] = address;
+    let class = class_of(data, function_type);
+    let preview = Preview::read(data, address, class.as_ref())?;
+    if preview.is_empty() {
+        warn_of_unknown_type(data, function_type);
+        let mut text = format!("not found: {function_type}/{id} has no state and no timer");
+        // A direct removal leaves the topics of a class.
+        if yes && !preview.topics.is_empty() {
+            let answer = ask_object(data, address, ObjectRequest::Remove {})?;
+            if answer.error.or(answer.unanswered).is_none() {
+                text += "; if it had topics left, they are cleared";
+            }
+        }
+        return Err(Failure(Exit::NotFound, text));
+    }
+    preview.print(address);
+    if !yes {
+        print("--yes to remove it for good");
+        return Ok(Exit::Done);
+    }
+    if let Some(class) = &class {
+        let answer = ask_object(data, address, ObjectRequest::Remove {})?;
+        if let Some(error) = answer.error {
+            return Err(error.into());
+        }
+        let Some(why) = answer.unanswered else {
+            print("removed");
+            return Ok(Exit::Done);
+        };
+        if let Some(warning) = class.uncleared(&why) {
+            print_error(&format!("warning: {warning}. Repeat this command later to clear them"));
+        }
+    }
+    ask::count(
+        data,
+        &AdminRequest::ObjectDelete { function_type: function_type.to_owned(), id: id.to_owned() },
+    )?;
+    print("removed its states and timers");
+    Ok(Exit::Done)
+}
+
+struct Preview {
+    states: Vec<String>,
+    timers: Vec<String>,
+    topics: Vec<String>,
+    staying: Vec<String>,
+}
+
+impl Preview {
+    fn read(data: &Path, [function_type, id]: [&str; 2], class: Option<&Class>) -> Result<Self, Failure> {
+        let mut lacks = ask::Lacks::default();
+        let entries = states_of(data, [function_type, id])?;
+        let name = |entry: &StateEntry| {
+            class.and_then(|it| it.field(&entry.name)).map_or(&entry.name, |it| &it.name).clone()
+        };
+        let mut states: Vec<_> = entries.iter().map(name).collect();
+        states.dedup();
+
+        let pending = timers::read(data, Some(function_type), Some(id), None, LISTED_MAX, &mut lacks)?.timers;
+        let is_own = |timer: &TimerEntry| timer.caller == format!("{function_type}/{id}");
+        let (own, of_others): (Vec<_>, Vec<_>) = pending.into_iter().partition(is_own);
+        let filled =
+            |topics: &[String]| topics.iter().map(|topic| topic.replace("{id}", id)).collect::<Vec<_>>();
+        let other_topics = class.map(|class| filled(&class.other_topics)).unwrap_or_default();
+
+        let mut staying: Vec<_> =
+            other_topics.iter().map(|topic| format!("the retained topic {topic}")).collect();
+        staying.extend(
+            of_others.iter().map(|timer| format!("a timer of {}, which calls it again", timer.caller)),
+        );
+        if own.iter().any(|timer| timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX))) {
+            staying.push("the requests of its open questions, which may still be sent".to_owned());
+        }
+        let (function_type, id) = (function_type.to_owned(), Some(id.to_owned()));
+        let letters = DeadLetterFilter {
+            function_type: Some(function_type.clone()),
+            id: id.clone(),
+            ..Default::default()
+        };
+        let counts = [
+            (AdminRequest::MessageCount { function_type, id }, "waiting message"),
+            (AdminRequest::DeadLetterCount { letters }, "dead letter"),
+        ];
+        for (question, what) in counts {
+            if let number @ 1.. = ask::count(data, &question)? {
+                staying.push(count(number, what));
+            }
+        }
+        Ok(Self {
+            states,
+            timers: own.iter().map(|timer| decode::show(&timer.value)).collect(),
+            topics: class.map(|class| filled(&class.own_topics)).unwrap_or_default(),
+            staying,
+        })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.states.is_empty() && self.timers.is_empty()
+    }
+
+    fn print(&self, address: [&str; 2]) {
+        print(&format!("{}:", address.join("/")));
+        let lines = [
+            ("states", &self.states),
+            ("timers", &self.timers),
+            ("topics", &self.topics),
+            ("stays", &self.staying),
+        ];
+        for (name, items) in lines.into_iter().filter(|(_, items)| !items.is_empty()) {
+            print(&format!("  {name:<8}{}", items.join(", ")));
+        }
+    }
+}
+
+/// The states and the timers that a preview lists. The removal takes all.
+const LISTED_MAX: u32 = 200;

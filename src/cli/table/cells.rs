@@ -1,0 +1,184 @@
+//! Converts between the text of a field and a cell of CSV, as spreadsheets write and read that.
+//!
+//! An apostrophe in front keeps a cell from being taken for a formula. It is no part of the value.
+
+use std::borrow::Cow;
+
+/// How a file writes decimals, as far as its separator shows that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Decimals {
+    Point,
+    Comma,
+    Unknown,
+}
+
+pub(super) fn guarded(text: &str) -> Cow<'_, str> {
+    if needs_guard(text) { format!("'{text}").into() } else { text.into() }
+}
+
+fn needs_guard(text: &str) -> bool {
+    let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
+    let is_formula =
+        text.trim_start_matches(' ').starts_with(['=', '+', '-', '@', '\t', '\r', '\n']) && !is_number;
+    is_formula || text.is_empty() || text.strip_prefix('\'').is_some_and(needs_guard)
+}
+
+fn unguarded(cell: &str) -> &str {
+    cell.strip_prefix('\'').filter(|rest| needs_guard(rest)).unwrap_or(cell)
+}
+
+/// An import trims an id, and refuses one that a spreadsheet has rounded, unless the id is guarded.
+pub(super) fn guarded_id(id: &str) -> Cow<'_, str> {
+    if id.starts_with('\'') || id != id.trim() || is_rounded(id) {
+        format!("'{id}").into()
+    } else {
+        guarded(id)
+    }
+}
+
+pub(super) fn id_of(cell: &str) -> Result<&str, String> {
+    match cell.strip_prefix('\'') {
+        Some(id) => Ok(id),
+        None if is_rounded(cell) => Err(format!(
+            "the spreadsheet has rounded the id to `{cell}`: format the column as text, and fill it again"
+        )),
+        None => Ok(cell.trim()),
+    }
+}
+
+fn is_rounded(id: &str) -> bool {
+    id.contains("E+") && id.replace(',', ".").parse::<f64>().is_ok()
+}
+
+/// Returns the text for a field of this kind, or `None` if the cell is empty.
+pub(super) fn text_of(cell: &str, kind: &str, decimals: Decimals) -> Result<Option<String>, String> {
+    let trimmed = cell.trim();
+    if cell.is_empty() || trimmed.is_empty() && kind != "str" {
+        return Ok(None);
+    }
+    Ok(Some(match kind {
+        "int" | "float" | "Decimal" | "timedelta" => number_of(unguarded(trimmed), decimals)?,
+        "date" | "datetime" => date_of(trimmed)?,
+        "bool" if TRUE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "true".to_owned(),
+        "bool" if FALSE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "false".to_owned(),
+        _ => unguarded(cell).to_owned(),
+    }))
+}
+
+/// Leaves a text that is no number to the field, which then names its type.
+fn number_of(cell: &str, decimals: Decimals) -> Result<String, String> {
+    let Some(last) = cell.rfind(['.', ',']) else {
+        return Ok(without_groups(cell).unwrap_or_else(|| cell.to_owned()));
+    };
+    let (whole, mark, fraction) = (&cell[..last], &cell[last..=last], &cell[last + 1..]);
+    if whole.contains(mark) {
+        return Ok(without_groups(cell).unwrap_or_else(|| cell.to_owned()));
+    }
+    let is_decimal_mark = decimals == if mark == "," { Decimals::Comma } else { Decimals::Point };
+    let may_be_grouped = !whole.contains(GROUP_MARKS) && without_groups(cell).is_some();
+    if may_be_grouped && !is_decimal_mark {
+        return Err(format!(
+            "`{cell}` is ambiguous, because its `{mark}` may separate thousands or decimals: write \
+             `{whole}{fraction}` or `{cell}0`"
+        ));
+    }
+    Ok(format!("{}.{fraction}", without_groups(whole).unwrap_or_else(|| whole.to_owned())))
+}
+
+/// Returns a whole number without the marks between its groups of three digits, if it is written so.
+fn without_groups(text: &str) -> Option<String> {
+    let groups: Vec<&str> = text.split(GROUP_MARKS).collect();
+    let (first, others) = groups.split_first()?;
+    let first = first.trim_start_matches(['-', '+']);
+    let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
+    let is_first_right = (1..=3).contains(&first.len()) && !first.starts_with('0') && is_digits(first);
+    (is_first_right && others.iter().all(|group| group.len() == 3 && is_digits(group)))
+        .then(|| groups.concat())
+}
+
+/// Returns a date, which a time may follow, in the form of ISO 8601.
+fn date_of(cell: &str) -> Result<String, String> {
+    let (date, time) = cell.split_once(' ').unwrap_or((cell, ""));
+    let parts: Vec<&str> = date.split(['.', '/', '-']).collect();
+    let (year, month, day) = match parts[..] {
+        _ if !parts.concat().bytes().all(|byte| byte.is_ascii_digit()) => return Ok(cell.to_owned()),
+        [year, month, day] if year.len() == 4 => (year, month, day),
+        [day, month, year] if year.len() == 4 && date.contains('.') => (year, month, day),
+        [_, _, _] => {
+            return Err(format!(
+                "`{cell}` is ambiguous, because countries order its parts differently: write it like 2026-12-31"
+            ));
+        }
+        _ => return Ok(cell.to_owned()),
+    };
+    let date = format!("{year}-{month:0>2}-{day:0>2}");
+    Ok(match time.split_once(':') {
+        Some((hour, rest)) => format!("{date}T{hour:0>2}:{rest}"),
+        None if time.is_empty() => date,
+        None => cell.to_owned(),
+    })
+}
+
+/// A spreadsheet saves a bool in its own language.
+const TRUE_WORDS: [&str; 5] = ["verdadero", "vero", "vrai", "waar", "wahr"];
+const FALSE_WORDS: [&str; 4] = ["falsch", "falso", "faux", "onwaar"];
+const GROUP_MARKS: [char; 7] = ['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}'];
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::Decimals::{Comma, Point, Unknown};
+    use super::*;
+
+    #[test]
+    fn numbers_and_dates_are_read_as_spreadsheets_write_them() {
+        for (cell, kind, decimals, expected) in [
+            ("12,50", "Decimal", Comma, "12.50"),
+            ("12,50", "Decimal", Point, "12.50"),
+            ("1,234", "float", Comma, "1.234"),
+            ("1.234", "float", Point, "1.234"),
+            ("0.125", "float", Comma, "0.125"),
+            ("-1.234,5", "float", Comma, "-1234.5"),
+            ("1,234.5", "float", Unknown, "1234.5"),
+            ("1.234.567", "int", Comma, "1234567"),
+            ("1\u{a0}234", "int", Comma, "1234"),
+            ("1,5E-07", "float", Comma, "1.5E-07"),
+            ("1.2.3", "float", Point, "1.2.3"),
+            ("1,234", "str", Point, "1,234"),
+            ("3.2.2026", "date", Comma, "2026-02-03"),
+            ("2026/2/3 7:05", "datetime", Point, "2026-02-03T07:05"),
+            ("2026-02-03T07:05:00+01:00", "datetime", Point, "2026-02-03T07:05:00+01:00"),
+            ("WAHR", "bool", Point, "true"),
+        ] {
+            assert_eq!(text_of(cell, kind, decimals), Ok(Some(expected.to_owned())), "{cell}");
+        }
+    }
+
+    #[test]
+    fn an_ambiguous_cell_is_refused() {
+        for (cell, kind, decimals) in [
+            ("1.234", "float", Comma),
+            ("1,234", "int", Point),
+            ("1,234", "float", Unknown),
+            ("01/02/2026", "date", Point),
+            ("01.02.26", "date", Comma),
+        ] {
+            assert!(text_of(cell, kind, decimals).unwrap_err().contains("is ambiguous, because"), "{cell}");
+        }
+        assert!(id_of("1,23E+15").unwrap_err().contains("rounded"));
+        assert_eq!(id_of(" 007 "), Ok("007"));
+    }
+
+    proptest! {
+        #[test]
+        fn every_text_comes_back_and_none_is_a_formula(text in "['=+@ a1E\t-]{0,5}") {
+            let cell = guarded(&text);
+            prop_assert!(!cell.starts_with(['=', '@', '\t']));
+            prop_assert!(!cell.starts_with(['+', '-']) || cell.parse::<f64>().is_ok());
+            prop_assert_eq!(text_of(&cell, "str", Point), Ok(Some(text.clone())));
+            let id = guarded_id(&text);
+            prop_assert_eq!(id_of(&id), Ok(&*text));
+        }
+    }
+}

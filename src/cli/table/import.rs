@@ -1,0 +1,247 @@
+//! Sets fields from a table, in two passes: the class checks every row, and then each object gets its own.
+//!
+//! A row sets values and adds nothing, so an import that was interrupted can be repeated.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::fs::File;
+use std::io::{self, Read};
+use std::time::{Duration, Instant};
+
+use fogfun_core::admin::objects::{Class, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::wording::{count, grouped};
+use fogfun_core::value::text::decode;
+use fogfun_core::value::{Address, TypeName};
+
+use super::ID;
+use super::export::visit_rows;
+use super::reader::{Row, at, rows};
+use crate::cli::arguments::{STANDARD_STREAM, StateImport};
+use crate::cli::{Exit, Failure, addresses, objects, print, print_error};
+
+pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
+    let StateImport { function_type, file, data } = arguments;
+    let text = read(file).map_err(|error| format!("{file}: {error}"))?;
+    let Some(class) = addresses::class_of(data, function_type) else {
+        addresses::warn_of_unknown_type(data, function_type);
+        let text = format!(
+            "only a class can check a table, and no class `{function_type}` has run in {} with this version",
+            data.display()
+        );
+        return Err(Failure(Exit::NotFound, text));
+    };
+    let import = Import { arguments, class, text };
+    let total = import
+        .check()
+        .map_err(|Failure(exit, text)| Failure(exit, format!("{text}\nNothing was changed.")))?;
+    let mut summary = Summary::default();
+    import.apply(total, &mut summary).map_err(|Failure(exit, text)| {
+        let done = grouped(summary.set);
+        Failure(
+            exit,
+            format!(
+                "{text}\nAt least {done} of {} are set. Repeat the command for the rest.",
+                count(total, "row")
+            ),
+        )
+    })?;
+    summary.print(&import.class);
+    Ok(Exit::Done)
+}
+
+fn read(file: &str) -> io::Result<String> {
+    let input: Box<dyn Read> =
+        if file == STANDARD_STREAM { Box::new(io::stdin()) } else { Box::new(File::open(file)?) };
+    let mut bytes = Vec::new();
+    input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("a table has at most {} MiB: split it", FILE_BYTES_MAX >> 20)));
+    }
+    if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
+        return Err(io::Error::other("this is a spreadsheet's own format: save it as CSV"));
+    }
+    decode(&bytes).ok_or_else(|| io::Error::other("the file is broken UTF-16: save it as UTF-8"))
+}
+
+struct Import<'a> {
+    arguments: &'a StateImport,
+    class: Class,
+    text: String,
+}
+
+#[derive(Default)]
+struct Summary {
+    set: u64,
+    new: u64,
+    /// The first of the new ids, among which a row of sums or units would show.
+    new_ids: Vec<String>,
+    /// For each state, the objects that were there before and now have another value.
+    changed: BTreeMap<String, u64>,
+}
+
+impl Summary {
+    fn add(&mut self, answer: &ObjectAnswer) {
+        self.set += 1;
+        if !answer.is_new {
+            answer.changed.iter().for_each(|state| *self.changed.entry(state.clone()).or_default() += 1);
+            return;
+        }
+        self.new += 1;
+        if self.new_ids.len() < NAMED_MAX {
+            self.new_ids.push(answer.id.clone());
+        }
+    }
+
+    fn print(&self, class: &Class) {
+        print(&format!("imported: {}", count(self.set, "row")));
+        if self.new > 0 {
+            let more = if self.new > NAMED_MAX as u64 { ", …" } else { "" };
+            print(&format!("new: {} ({}{more})", count(self.new, "object"), self.new_ids.join(", ")));
+        }
+        for field in &class.fields {
+            if let Some(objects) = self.changed.get(&field.state) {
+                print(&format!("changed: {} of {}", field.name, count(*objects, "object")));
+            }
+        }
+    }
+}
+
+impl Import<'_> {
+    /// Returns the number of rows that set something.
+    fn check(&self) -> Result<u64, Failure> {
+        let StateImport { function_type, data, .. } = self.arguments;
+        let name = TypeName::parse(function_type).map_err(|error| error.to_string())?;
+        let mut lines = HashMap::new();
+        let padded = self.ids_with_leading_zeros()?;
+        let mut progress = Progress::new("checked");
+        self.in_batches(CHECK_BYTES, |batch| {
+            for Row { line, id, .. } in batch {
+                Address::new(name.clone(), id)
+                    .map_err(|error| self.mistake(&at(*line, ID, &error.to_string())))?;
+                self.class.check_id(id).map_err(|error| self.mistake(&at(*line, ID, &error)))?;
+                if let Some(other) = padded.get(id) {
+                    let error = format!("`{id}` is new, but `{other}` exists: open that column as text, so that it keeps its zeros");
+                    return Err(self.mistake(&at(*line, ID, &error)));
+                }
+                if let Some(earlier) = lines.insert(id.clone(), *line) {
+                    return Err(self.mistake(&at(*line, ID, &format!("line {earlier} has `{id}` too"))));
+                }
+            }
+            let request = ObjectRequest::Check { rows: batch.iter().map(|row| row.values.clone()).collect() };
+            let answer = objects::ask_object(data, [function_type, &batch[0].id], request)?;
+            self.accept(&answer, batch.get(answer.row).unwrap_or(&batch[0]))?;
+            progress.show(lines.len() as u64, None);
+            Ok(())
+        })?;
+        Ok(lines.len() as u64)
+    }
+
+    /// Returns the stored ids with leading zeros by what a spreadsheet makes of them, unless that is an id
+    /// too.
+    fn ids_with_leading_zeros(&self) -> Result<HashMap<String, String>, Failure> {
+        let StateImport { function_type, data, .. } = self.arguments;
+        let mut numbers = HashSet::new();
+        visit_rows(data, function_type, None, |row| {
+            if row.id.bytes().all(|byte| byte.is_ascii_digit()) {
+                numbers.insert(row.id.clone());
+            }
+            Ok(())
+        })?;
+        let shortened = numbers.iter().map(|id| (id.trim_start_matches('0').to_owned(), id.clone()));
+        Ok(shortened.filter(|(short, _)| !numbers.contains(short)).collect())
+    }
+
+    fn apply(&self, total: u64, summary: &mut Summary) -> Result<(), Failure> {
+        let StateImport { function_type, data, .. } = self.arguments;
+        let mut progress = Progress::new("set");
+        self.in_batches(APPLY_BYTES, |batch| {
+            let ask = |row: &Row| ObjectAsk {
+                id: row.id.clone(),
+                request: ObjectRequest::Import { values: row.values.clone() },
+            };
+            let answers = objects::ask_objects(data, function_type, batch.iter().map(ask).collect())?;
+            let mut outcome = Ok(());
+            for answer in &answers {
+                let accepted =
+                    self.accept(answer, batch.iter().find(|row| row.id == answer.id).unwrap_or(&batch[0]));
+                if accepted.is_ok() {
+                    summary.add(answer);
+                }
+                outcome = outcome.and(accepted);
+            }
+            progress.show(summary.set, Some(total));
+            outcome
+        })
+    }
+
+    /// Passes on the rows that set something, in batches of about `bytes_max`.
+    fn in_batches(
+        &self,
+        bytes_max: usize,
+        mut take: impl FnMut(&[Row]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        for row in rows(&self.text, &self.class).map_err(|error| self.mistake(&error))? {
+            let row = row.map_err(|error| self.mistake(&error))?;
+            if row.values.is_empty() {
+                continue;
+            }
+            let row_bytes = ROW_BYTES + serde_json::to_vec(&row.values).map_or(0, |json| json.len());
+            if !batch.is_empty() && bytes + row_bytes > bytes_max {
+                take(&std::mem::take(&mut batch))?;
+                bytes = 0;
+            }
+            bytes += row_bytes;
+            batch.push(row);
+        }
+        if batch.is_empty() { Ok(()) } else { take(&batch) }
+    }
+
+    fn accept(&self, answer: &ObjectAnswer, row: &Row) -> Result<(), Failure> {
+        if let Some(why) = &answer.unanswered {
+            let function_type = &self.arguments.function_type;
+            return Err(format!("{function_type}/{}: {why}", answer.id).into());
+        }
+        let Some(error) = &answer.error else { return Ok(()) };
+        Err(match answer.state.as_ref().and_then(|state| self.class.field(state)) {
+            Some(field) => self.mistake(&at(row.line, &field.name, error)),
+            None => self.mistake(&format!("line {}: {error}", row.line)),
+        })
+    }
+
+    fn mistake(&self, text: &str) -> Failure {
+        let file = &self.arguments.file;
+        if file == STANDARD_STREAM { text.to_owned().into() } else { format!("{file}: {text}").into() }
+    }
+}
+
+/// Writes a line on standard error every few seconds.
+struct Progress {
+    verb: &'static str,
+    shown: Instant,
+}
+
+impl Progress {
+    fn new(verb: &'static str) -> Self {
+        Self { verb, shown: Instant::now() }
+    }
+
+    fn show(&mut self, rows: u64, total: Option<u64>) {
+        if self.shown.elapsed() >= PROGRESS_EVERY {
+            self.shown = Instant::now();
+            let of_total = total.map(|total| format!(" of {}", grouped(total))).unwrap_or_default();
+            print_error(&format!("{} {}{of_total} rows", self.verb, grouped(rows)));
+        }
+    }
+}
+
+/// Chosen: some 300,000 rows, whose ids fit into a small board's memory beside the node.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// A row counts with this beside its values, which bounds the rows of a batch.
+const ROW_BYTES: usize = 64;
+/// One message carries a whole check, so that must stay below the limit on a message.
+const CHECK_BYTES: usize = 24 * 1024;
+/// Chosen: up to 200 objects, which a small board calls within a second.
+const APPLY_BYTES: usize = 16 * 1024;
+const NAMED_MAX: usize = 5;
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);

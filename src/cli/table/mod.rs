@@ -1,0 +1,13 @@
+//! The commands `state export` and `state import`, for which the objects of a type are a table.
+
+mod cells;
+mod export;
+mod import;
+mod reader;
+
+pub(super) use export::export;
+pub(super) use import::import;
+pub(super) use reader::names_of;
+
+/// The column that names each row's object.
+const ID: &str = "id";

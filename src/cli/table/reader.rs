@@ -1,0 +1,211 @@
+//! Reads the rows of a table in CSV or JSON Lines. Each error names its line, and its column if it has one.
+
+use std::collections::BTreeMap;
+
+use csv::{ReaderBuilder, StringRecord};
+use fogfun_core::admin::objects::{Class, Field, FieldTexts};
+use fogfun_core::value::json::JSON_TYPENAME;
+use serde_json::value::RawValue;
+
+use super::ID;
+use super::cells::{Decimals, id_of, text_of};
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    pub(super) line: usize,
+    pub(super) id: String,
+    pub(super) values: FieldTexts,
+}
+
+pub(super) type Rows<'a> = Box<dyn Iterator<Item = Result<Row, String>> + 'a>;
+
+/// Leaves out empty rows.
+pub(super) fn rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
+    if !text.trim_start().starts_with('{') {
+        return csv_rows(text, class);
+    }
+    let lines = text.lines().zip(1..).filter(|(json, _)| !json.trim().is_empty());
+    Ok(Box::new(lines.map(|(json, line)| json_row(json, line, class))))
+}
+
+fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
+    let is_header = |record: &StringRecord| record.len() > 1 && record.iter().any(is_id);
+    let with_header = |(separator, decimals)| {
+        let mut records = records(text, separator);
+        let header = records.by_ref().take(TITLE_ROWS_MAX).find(|(_, record)| is_header(record))?;
+        Some((header, records, decimals))
+    };
+    let separators = [(b',', Decimals::Point), (b';', Decimals::Comma), (b'\t', Decimals::Unknown)];
+    let Some(((line, header), records, decimals)) = separators.into_iter().find_map(with_header) else {
+        return Err(format!("no row is a header: one needs a column `{ID}`, and one of {}", names_of(class)));
+    };
+    let columns = columns_of(&header, class).map_err(|error| format!("line {line}: {error}"))?;
+    let filled = records.filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
+    Ok(Box::new(filled.map(move |(line, record)| csv_row(line, &record, &columns, decimals))))
+}
+
+/// Returns each record with the line on which it begins.
+fn records(text: &str, separator: u8) -> impl Iterator<Item = (usize, StringRecord)> {
+    let reader = ReaderBuilder::new()
+        .delimiter(separator)
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(text.as_bytes());
+    let (mut line, mut counted) = (1, 0);
+    // A text in memory has neither I/O errors nor invalid UTF-8.
+    reader.into_records().flatten().map(move |record| {
+        // The reader's own position lies before the empty lines that it has skipped.
+        let at = record.position().and_then(|it| usize::try_from(it.byte()).ok()).unwrap_or(counted);
+        let begin = text.len() - text[at..].trim_start_matches(['\r', '\n']).len();
+        line += text[counted..begin].matches('\n').count();
+        counted = begin;
+        (line, record)
+    })
+}
+
+enum Column<'a> {
+    Id,
+    Field(&'a Field),
+    Unnamed,
+}
+
+fn columns_of<'a>(header: &StringRecord, class: &'a Class) -> Result<Vec<Column<'a>>, String> {
+    let mut columns = Vec::new();
+    let mut seen = Vec::new();
+    for name in header.iter().map(str::trim) {
+        let (column, state) = match name {
+            "" => {
+                columns.push(Column::Unnamed);
+                continue;
+            }
+            _ if is_id(name) => (Column::Id, None),
+            _ => field_of(name, class).map(|field| (Column::Field(field), Some(&field.state)))?,
+        };
+        if seen.contains(&state) {
+            return Err(format!("the column `{name}` is there twice"));
+        }
+        seen.push(state);
+        columns.push(column);
+    }
+    Ok(columns)
+}
+
+fn csv_row(
+    line: usize,
+    record: &StringRecord,
+    columns: &[Column<'_>],
+    decimals: Decimals,
+) -> Result<Row, String> {
+    let mut row = Row { line, id: String::new(), values: FieldTexts::new() };
+    for (position, cell) in record.iter().enumerate() {
+        match columns.get(position).unwrap_or(&Column::Unnamed) {
+            Column::Id => id_of(cell).map_err(|error| at(line, ID, &error))?.clone_into(&mut row.id),
+            Column::Field(field) => {
+                let text =
+                    text_of(cell, &field.kind, decimals).map_err(|error| at(line, &field.name, &error))?;
+                row.values.extend(text.map(|text| (field.state.clone(), Some(text))));
+            }
+            Column::Unnamed if cell.trim().is_empty() => {}
+            Column::Unnamed => {
+                return Err(format!(
+                    "line {line}: `{cell}` stands in column {}, which has no name. Put a cell that has the \
+                     separator in quotes",
+                    position + 1
+                ));
+            }
+        }
+    }
+    Ok(row)
+}
+
+fn json_row(json: &str, line: usize, class: &Class) -> Result<Row, String> {
+    let object: BTreeMap<String, &RawValue> = serde_json::from_str(json)
+        .map_err(|error| format!("line {line}: expected one JSON object: {error}"))?;
+    let mut row = Row { line, id: String::new(), values: FieldTexts::new() };
+    for (name, value) in object {
+        let unquoted = || serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned());
+        if is_id(&name) {
+            row.id = if value.get() == "null" { String::new() } else { unquoted() };
+            continue;
+        }
+        let field = field_of(&name, class).map_err(|error| format!("line {line}: {error}"))?;
+        let text = if field.typename == JSON_TYPENAME { value.get().to_owned() } else { unquoted() };
+        row.values.insert(field.state.clone(), (value.get() != "null").then_some(text));
+    }
+    Ok(row)
+}
+
+fn is_id(name: &str) -> bool {
+    name.trim().eq_ignore_ascii_case(ID)
+}
+
+/// Also takes another letter case, and a blank for an underscore.
+fn field_of<'a>(name: &str, class: &'a Class) -> Result<&'a Field, String> {
+    let plain = name.to_lowercase().replace(' ', "_");
+    let by_name = class.fields.iter().find(|field| field.name == name);
+    let alike = || class.fields.iter().find(|field| field.name.to_lowercase() == plain);
+    by_name.or_else(alike).or_else(|| class.field(name)).ok_or_else(|| {
+        format!("the column `{name}` is no field: remove it, or name it as one of {}", names_of(class))
+    })
+}
+
+pub(in crate::cli) fn names_of(class: &Class) -> String {
+    class.fields.iter().map(|field| format!("`{}`", field.name)).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn at(line: usize, column: &str, error: &str) -> String {
+    format!("line {line}, column `{column}`: {error}")
+}
+
+/// The rows that may stand above the header (chosen).
+const TITLE_ROWS_MAX: usize = 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Vec<String>, String> {
+        let field = |name: &str, kind: &str| Field {
+            name: name.into(),
+            state: name.into(),
+            kind: kind.into(),
+            ..Field::default()
+        };
+        let class = Class {
+            fields: vec![field("tariff", "Decimal"), field("street_name", "str")],
+            ..Class::default()
+        };
+        let shown = |row: Row| {
+            format!("{} {} {:?}", row.line, row.id, row.values.into_values().flatten().collect::<Vec<_>>())
+        };
+        rows(text, &class)?.map(|row| row.map(shown)).collect()
+    }
+
+    #[test]
+    fn a_table_is_read_as_a_spreadsheet_saves_it() {
+        let text =
+            "Tariffs, 2027;;\r\n\r\nID;Tariff;Street name;\r\n007;0,35;\"a;\nb\";\r\n;;;\r\n\r\n8;;x\r\n";
+        assert_eq!(read(text).unwrap(), [r#"4 007 ["a;\nb", "0.35"]"#, r#"8 8 ["x"]"#]);
+        assert_eq!(read("id\ttariff\n1\t0.5").unwrap(), [r#"2 1 ["0.5"]"#]);
+    }
+
+    #[test]
+    fn json_lines_keep_every_digit() {
+        let text = "\n{\"id\": 7, \"tariff\": 0.10000000000000000001, \"street_name\": null}\n";
+        assert_eq!(read(text).unwrap(), [r#"2 7 ["0.10000000000000000001"]"#]);
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_place() {
+        for (text, expected) in [
+            ("meter,tariff\n1,2", "no row is a header"),
+            ("id,tarif\n1,2", "line 1: the column `tarif` is no field"),
+            ("id,tariff,Tariff\n1,2,3", "line 1: the column `Tariff` is there twice"),
+            ("id,tariff\n1,0,35", "line 2: `35` stands in column 3"),
+            ("id;tariff\n1;2\n2;1.500", "line 3, column `tariff`: `1.500` is ambiguous"),
+        ] {
+            let error = read(text).unwrap_err();
+            assert!(error.starts_with(expected), "{error}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! What an operator can ask of an object, and what an application declares of its classes.
+//!
+//! docs/internals/protocols/objects.md is the protocol.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The texts for some fields, by the names of their states. `None` empties a field.
+pub type FieldTexts = BTreeMap<String, Option<String>>;
+
+/// A built-in message. Its JSON is that of a call, with a name that no method of a class can have.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[serde(tag = "method", content = "kwargs")]
+pub enum ObjectRequest {
+    /// Sets one field, and publishes it even if it is unchanged.
+    #[serde(rename = "fogfun.correct")]
+    Correct {
+        state: String,
+        text: String,
+        /// The stored bytes that the operator has seen, in base64.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expected: Option<String>,
+    },
+    /// Sets fields, and publishes those that change.
+    #[serde(rename = "fogfun.import")]
+    Import { values: FieldTexts },
+    /// Finds the first text that its field would not take. Any object of the class can answer this.
+    #[serde(rename = "fogfun.check")]
+    Check { rows: Vec<FieldTexts> },
+    /// Publishes fields again, if the object exists.
+    #[serde(rename = "fogfun.refresh")]
+    Refresh { states: Vec<String> },
+    #[serde(rename = "fogfun.remove")]
+    Remove {},
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct ObjectAsk {
+    pub id: String,
+    pub request: ObjectRequest,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct ObjectAnswer {
+    pub id: String,
+    /// The number of the message in its mailbox.
+    pub ticket: u64,
+    /// Why the object has not had the request. It never gets it later.
+    pub unanswered: Option<String>,
+    /// Why the object has refused the request, which then has changed nothing.
+    pub error: Option<String>,
+    /// The state that the error is about, and in a check its row.
+    pub state: Option<String>,
+    pub row: usize,
+    /// Whether the field does not hold what was `expected`.
+    pub is_conflict: bool,
+    /// Whether the object had no state before.
+    pub is_new: bool,
+    /// The states to which an import has given another value.
+    pub changed: Vec<String>,
+}
+
+/// The header that marks a built-in message. Its value is the ticket.
+pub const OPERATOR_HEADER: &str = "operator";
+/// The type of an [`ObjectAnswer`], which an object sends to `fogfun/http` and its own id.
+pub const OBJECT_ANSWER_TYPENAME: &str = "fogfun.types/object-answer";
+/// A function that cancels this token is forgotten: its own timers end, and so do the states that the same
+/// call does not write.
+pub const FORGET_TOKEN: &str = "fogfun.forget";
+/// A value of this type has an MQTT egress clear its sender's topic, and withdraw that topic's entities.
+pub const FORGET_TYPENAME: &str = "fogfun.types/forget";
+
+/// The part of an application's kept declarations that the commands and the page use.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default)]
+pub struct Declarations {
+    /// The namespace of the application.
+    pub name: String,
+    /// Describes each class for an operator. Earlier versions have not written this.
+    pub objects: BTreeMap<String, Class>,
+    /// The application's functions that are not classes.
+    pub functions: Vec<String>,
+}
+
+#[derive(Deserialize, Debug, Default, Clone)]
+#[serde(default)]
+pub struct Class {
+    /// The id that the class's topics and schedules have by default.
+    pub id: Option<String>,
+    pub fields: Vec<Field>,
+    /// The topics that a removal clears, and those that it cannot clear. `{id}` stands for the id.
+    pub own_topics: Vec<String>,
+    pub other_topics: Vec<String>,
+}
+
+#[derive(Deserialize, Debug, Default, Clone)]
+#[serde(default)]
+pub struct Field {
+    pub name: String,
+    pub state: String,
+    /// The type of the stored value.
+    pub typename: String,
+    /// The kind of the annotated type, such as `int`, `Decimal` or `date`.
+    pub kind: String,
+    /// The stored bytes of the default in base64; `None` if the default is no value.
+    pub default: Option<String>,
+    pub topic: Option<String>,
+    /// Whether that topic is at a named broker.
+    pub has_broker: bool,
+}
+
+impl Class {
+    /// Finds a field by the name of its state or of its attribute.
+    pub fn field(&self, name: &str) -> Option<&Field> {
+        let by_state = self.fields.iter().find(|field| field.state == name);
+        by_state.or_else(|| self.fields.iter().find(|field| field.name == name))
+    }
+
+    /// Refuses an id that cannot be a part of the fields' topics.
+    pub fn check_id(&self, id: &str) -> Result<(), String> {
+        let mut topics = self.fields.iter().filter_map(|field| field.topic.as_ref());
+        match topics.find(|topic| topic.contains("{id}")) {
+            _ if id.is_empty() => Err("the id is empty".to_owned()),
+            Some(topic) if id.contains(['+', '#']) => {
+                Err(format!("`{id}` has a wildcard, so it cannot fill {topic}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Says what a direct removal has left undone. `why` is the reason that the object was not asked.
+    pub fn uncleared(&self, why: &str) -> Option<String> {
+        (!self.own_topics.is_empty()).then(|| format!("the retained topics and entities stay, because {why}"))
+    }
+}
+
+impl Field {
+    pub fn topic_of(&self, id: &str) -> Option<String> {
+        Some(self.topic.as_ref()?.replace("{id}", id))
+    }
+
+    /// The check that a direct edit can make without the class. A `Decimal` is stored as any text.
+    pub fn check_text(&self, text: &str) -> Result<(), String> {
+        if self.kind == "Decimal" && text.parse::<f64>().is_err() {
+            return Err(format!("`{}` must be a `Decimal`, such as 12.50", self.name));
+        }
+        Ok(())
+    }
+
+    /// Says what a direct edit has left undone. `why` is the reason that the object was not asked.
+    pub fn unchecked(&self, id: &str, why: &str) -> String {
+        match self.topic_of(id) {
+            Some(topic) => format!("the value was neither checked nor published to {topic}, because {why}"),
+            None => format!("the value was not checked, because {why}"),
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Makes Home Assistant show what the fields hold, after the broker may have lost retained values.
+//!
+//! A field is published only when it changes. So after each connect, a task reads the retained values of the
+//! fields that are entities, through a connection of its own. It then asks each object whose value is missing
+//! or differs to publish that field again.
+//!
+//! Invariants:
+//! - A repeat can act as a command. So it never concerns an `Output`, a field at a named broker, or a topic
+//!   that the module subscribes to.
+//! - The object publishes what it holds when its turn comes, so a repeat overtakes no change. A wrong
+//!   comparison costs only a repeat.
+//! - The task takes at most a fifth of the time.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fogfun_advice::table::{Row, RowReader};
+use fogfun_core::admin::objects::{Class, Field, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest};
+use fogfun_core::connector::ConnectorConfig;
+use fogfun_core::connector::io::ConnectorIndex;
+use fogfun_module::{Application, Declared};
+use fogfun_mqtt::codec::{Connect, Filter, Packet, RetainHandling};
+use fogfun_mqtt::config::{EgressConfig, Qos, Role, SessionConfig};
+use fogfun_process::inbox::Inbox;
+use serde_json::Value;
+use smol::channel::{Receiver, Sender};
+use smol::{LocalExecutor, Task, Timer};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
+use crate::event::Event;
+use crate::operator::{admin, declarations};
+
+/// The shell's handle of the task, which ends with it.
+pub(super) struct Refresh {
+    application: Arc<Application>,
+    wake: Sender<()>,
+    _task: Task<()>,
+}
+
+struct Comparison {
+    application: Arc<Application>,
+    inbox: Arc<Inbox<Event>>,
+    data: PathBuf,
+}
+
+/// The hash of each retained value, by the hash of its topic.
+type Retained = HashMap<u64, u64>;
+
+impl Refresh {
+    /// Returns `None` if the application has no field to repeat.
+    pub(super) fn start(
+        application: &Arc<Application>,
+        executor: &LocalExecutor<'static>,
+        inbox: &Arc<Inbox<Event>>,
+        data: PathBuf,
+    ) -> Option<Self> {
+        if application.is_dry || !application.at_brokers.iter().any(|it| egress_of_entities(it).is_some()) {
+            return None;
+        }
+        let (wake, woken) = smol::channel::bounded(1);
+        let comparison = Comparison { application: Arc::clone(application), inbox: Arc::clone(inbox), data };
+        Some(Self {
+            application: Arc::clone(application),
+            wake,
+            _task: executor.spawn(comparison.repeat(woken)),
+        })
+    }
+
+    pub(super) fn on_connected(&self, connector: ConnectorIndex) {
+        if self.application.at_brokers.get(connector.0).and_then(egress_of_entities).is_some() {
+            let _is_woken_already = self.wake.try_send(());
+        }
+    }
+}
+
+/// A broker with `oneSession` may end the node's connection for a second one.
+fn egress_of_entities(session: &Declared<SessionConfig>) -> Option<&EgressConfig> {
+    let Role::Egress(egress) = &session.role else { return None };
+    let is_usual = session.broker_name().is_none() && session.shared.is_none();
+    (is_usual && egress.retain && !egress.home_assistant.is_empty()).then_some(egress)
+}
+
+impl Comparison {
+    async fn repeat(self, woken: Receiver<()>) {
+        while woken.recv().await.is_ok() {
+            for attempt in 1..=ATTEMPTS_MAX {
+                // The other sessions connect at about the same time, and send their waiting results.
+                Timer::after(SETTLE).await;
+                let _is_covered = woken.try_recv();
+                let Err(why) = self.run().await else { break };
+                if attempt == ATTEMPTS_MAX {
+                    log::warn!("cannot compare the fields with the broker's retained values: {why}");
+                }
+                Timer::after(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    async fn run(&self) -> Result<(), String> {
+        let mut outcome = Ok(());
+        for (function_type, class) in declarations::read_aside(self.data.clone()).await.objects {
+            let is_repeated = |field: &&Field| self.session_of(field).is_some();
+            let fields: Vec<_> = class.fields.iter().filter(is_repeated).collect();
+            let Some(session) = fields.first().and_then(|field| self.session_of(field)) else { continue };
+            let retained = read_retained(session, &fields).await.map_err(|error| error.to_string())?;
+            outcome = outcome.and(self.refresh(&function_type, &class, &fields, &retained).await);
+        }
+        outcome
+    }
+
+    fn session_of(&self, field: &Field) -> Option<&Declared<SessionConfig>> {
+        let template = field.topic_of("{caller.id}")?;
+        let has_topic = |egress: &EgressConfig| egress.topic.as_ref().is_some_and(|it| it.text == template);
+        let mut sessions = self.application.at_brokers.iter().filter(|_| !field.has_broker);
+        sessions.find(|session| egress_of_entities(session).is_some_and(has_topic))
+    }
+
+    async fn refresh(
+        &self,
+        function_type: &str,
+        class: &Class,
+        fields: &[&Field],
+        retained: &Retained,
+    ) -> Result<(), String> {
+        let mut outcome = Ok(());
+        let mut reader = RowReader::new(function_type, Some(class));
+        while let Some(request) = reader.next_request() {
+            let AdminReply::State { entries, next } = self.ask(request).await? else { break };
+            let rows = reader.take(entries, next);
+            let asks: Vec<_> = rows.iter().filter_map(|row| self.ask_of(row, fields, retained)).collect();
+            for asks in asks.chunks(ASKS_MAX) {
+                let request =
+                    AdminRequest::Objects { function_type: function_type.to_owned(), asks: asks.to_vec() };
+                if let AdminReply::Objects { answers } = self.ask(request).await?
+                    && let Some(why) = answers.into_iter().find_map(|answer| answer.unanswered)
+                {
+                    outcome = Err(why);
+                }
+            }
+        }
+        outcome
+    }
+
+    fn ask_of(&self, row: &Row, fields: &[&Field], retained: &Retained) -> Option<ObjectAsk> {
+        let is_outdated = |field: &&&Field| {
+            let topic = field.topic_of(&row.id).unwrap_or_default();
+            let held =
+                row.cells.get(&field.state).map(|cell| cell.text.as_bytes()).filter(|it| !it.is_empty());
+            retained.get(&xxh3_64(topic.as_bytes())).copied() != held.map(hash_of)
+                && !self.application.mqtt().any(|session| session.pattern_of(&topic).is_some())
+        };
+        let states: Vec<_> = fields.iter().filter(is_outdated).map(|field| field.state.clone()).collect();
+        (!states.is_empty())
+            .then(|| ObjectAsk { id: row.id.clone(), request: ObjectRequest::Refresh { states } })
+    }
+
+    /// Pauses after the reply, so that live work comes first.
+    async fn ask(&self, request: AdminRequest) -> Result<AdminReply, String> {
+        let begin = Instant::now();
+        let answer = admin::request(&self.inbox, request).await;
+        Timer::after(4 * begin.elapsed()).await;
+        match answer {
+            Some(AdminAnswer::Reply(AdminReply::Error { text })) => Err(text),
+            Some(AdminAnswer::Reply(AdminReply::Damaged { rest: Some(rest), .. })) => Ok(*rest),
+            Some(AdminAnswer::Reply(reply)) => Ok(reply),
+            _ => Err("the node does not commit".to_owned()),
+        }
+    }
+}
+
+/// MQTT does not say when the retained values end, so this reads until none has come for a moment.
+async fn read_retained(
+    session: &Declared<SessionConfig>,
+    fields: &[&Field],
+) -> Result<Retained, ClientError> {
+    let client_id = format!("{}-read", session.client_id_of(fastrand::u64(..)));
+    let (mut client, _) =
+        Dialer::of(session).connect(Connect::of_session(session, client_id).clean()).await?;
+    let filter = |field: &&Field| {
+        let levels = field.topic.as_deref().unwrap_or_default().split('/');
+        let levels: Vec<_> = levels.map(|level| if level.contains("{id}") { "+" } else { level }).collect();
+        Filter { filter: levels.join("/"), qos: Qos::AtMostOnce, retain_handling: RetainHandling::Always }
+    };
+    client.send(&[Packet::Subscribe { id: 1, filters: fields.iter().map(filter).collect() }]).await?;
+    let mut retained = Retained::new();
+    let mut quiet_at = Instant::now() + QUIET;
+    while retained.len() < TOPICS_MAX
+        && let Some(packet) = client.receive_until(quiet_at).await?
+    {
+        match packet {
+            Packet::Publish(publish) => {
+                if publish.retain {
+                    quiet_at = Instant::now() + QUIET;
+                }
+                if publish.payload.is_empty() {
+                    retained.remove(&xxh3_64(&publish.topic));
+                } else {
+                    retained.insert(xxh3_64(&publish.topic), hash_of(&publish.payload));
+                }
+            }
+            Packet::SubAck { reasons, .. } => {
+                if let Some(reason) = reasons.iter().find(|reason| **reason >= REFUSED) {
+                    return Err(ClientError::Reason(*reason));
+                }
+                quiet_at = Instant::now() + QUIET;
+            }
+            _ => {}
+        }
+    }
+    client.disconnect().await;
+    Ok(retained)
+}
+
+/// A stored value and its payload may spell the same number or JSON differently.
+fn hash_of(text: &[u8]) -> u64 {
+    match serde_json::from_slice::<Value>(text) {
+        Ok(Value::Number(number)) => number.as_f64().unwrap_or_default().to_bits(),
+        Ok(Value::String(text)) => xxh3_64(text.as_bytes()),
+        Ok(json) => xxh3_64(json.to_string().as_bytes()),
+        Err(_) => xxh3_64(text),
+    }
+}
+
+const SETTLE: Duration = Duration::from_secs(1);
+const QUIET: Duration = Duration::from_secs(1);
+/// Chosen: Python has started after these attempts, even on a small board.
+const ATTEMPTS_MAX: u32 = 4;
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const ASKS_MAX: usize = 50;
+/// These take about 9 MB. Further topics count as missing.
+const TOPICS_MAX: usize = 400_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_spelling_of_a_value_may_differ() {
+        for (held, payload) in
+            [("12.50", "12.5"), ("20", "20.0"), (r#"{"a": 1}"#, r#"{"a":1}"#), (r#""on""#, "on")]
+        {
+            assert_eq!(hash_of(held.as_bytes()), hash_of(payload.as_bytes()), "{held}");
+        }
+        for (held, payload) in [("true", "false"), ("20", "21"), ("eco", "Eco")] {
+            assert_ne!(hash_of(held.as_bytes()), hash_of(payload.as_bytes()), "{held}");
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! Reads the declarations of the application that last ran on a data directory. Its start keeps them there.
+
+use std::path::{Path, PathBuf};
+
+use fogfun_core::admin::objects::Declarations;
+use fogfun_disk::files::read_small_text;
+
+pub const FILE_NAME: &str = "declarations";
+
+/// Without the file, no function has a class, and an operator edits states directly.
+pub fn read(data: &Path) -> Declarations {
+    let text = read_small_text(&data.join(FILE_NAME)).unwrap_or_default();
+    serde_json::from_str(&text).unwrap_or_default()
+}
+
+/// Like [`read`], on another thread.
+pub(crate) async fn read_aside(data: PathBuf) -> Declarations {
+    smol::unblock(move || read(&data)).await
+}

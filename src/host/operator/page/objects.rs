@@ -1,0 +1,145 @@
+//! The page's changes to one object. The object of a class makes them itself. If it does not answer, its
+//! message is withdrawn, and its states are edited directly.
+
+use fogfun_advice::table::default_of;
+use fogfun_advice::value::{shown, text_of};
+use fogfun_core::admin::objects::{Declarations, Field, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
+use fogfun_http::server::request::Refusal;
+use fogfun_web::asked::{StateChange, StatePlace};
+use hyper::StatusCode;
+use serde_json::{Value, json};
+
+use super::{Shared, unexpected};
+use crate::operator::declarations;
+
+type Answer = (StatusCode, Value);
+
+impl Shared {
+    pub(super) async fn declarations(&self) -> Declarations {
+        declarations::read_aside(self.data.clone()).await
+    }
+
+    /// Sets a state if it still has the value that the operator saw.
+    pub(super) async fn set_state(&self, place: &StatePlace, change: StateChange) -> Result<Answer, Refusal> {
+        let class = self.declarations().await.objects.remove(&place.function_type).unwrap_or_default();
+        let has_type = |field: &Field| change.typename.as_ref().is_none_or(|given| *given == field.typename);
+        let field = class.fields.iter().find(|field| field.state == place.name && has_type(field));
+        let stored = self.stored(place).await?;
+        let held = stored.clone().or_else(|| field.and_then(default_of));
+        if change.was.is_some() && change.was != held.as_ref().and_then(text_of) {
+            return Ok(conflict(held.as_ref()));
+        }
+        let Some(field) = field else { return self.set_directly(place, change, stored).await };
+
+        // The value may change between the two requests.
+        let expected = held.filter(|_| change.was.is_some()).map(|value| value.bytes);
+        let request =
+            ObjectRequest::Correct { state: place.name.clone(), text: change.text.clone(), expected };
+        let answer = self.ask_object(&place.function_type, &place.id, request).await?;
+        if let Some(why) = answer.unanswered {
+            field.check_text(&change.text).map_err(bad)?;
+            let change = StateChange { typename: Some(field.typename.clone()), ..change };
+            let (status, mut body) = self.set_directly(place, change, stored).await?;
+            body["warning"] = field.unchecked(&place.id, &why).into();
+            return Ok((status, body));
+        }
+        let now = self.stored(place).await?.or_else(|| default_of(field));
+        match answer.error {
+            Some(_) if answer.is_conflict => Ok(conflict(now.as_ref())),
+            Some(error) => Err(bad(error)),
+            None => Ok(changed(stored.as_ref(), now.as_ref())),
+        }
+    }
+
+    async fn set_directly(
+        &self,
+        place: &StatePlace,
+        change: StateChange,
+        stored: Option<AdminValue>,
+    ) -> Result<Answer, Refusal> {
+        let Some(typename) = change.typename.or_else(|| Some(stored.as_ref()?.typename.clone())) else {
+            return Err(bad(format!(
+                "there is no `{}` yet: give the `type` that its function reads",
+                place.name
+            )));
+        };
+        let value = AdminValue::read(&change.text, &typename).map_err(|error| bad(error.to_string()))?;
+        let question = AdminRequest::StateSet {
+            function_type: place.function_type.clone(),
+            id: place.id.clone(),
+            name: place.name.clone(),
+            value: value.clone(),
+            expected: if change.was.is_some() { stored.clone() } else { None },
+        };
+        match self.ask(question).await? {
+            AdminReply::State { entries, .. } => {
+                Ok(changed(entries.first().map(|it| &it.value), Some(&value)))
+            }
+            AdminReply::Error { text } => {
+                let now = self.stored(place).await?;
+                if change.was.is_some() && now != stored {
+                    Ok(conflict(now.as_ref()))
+                } else {
+                    Err(bad(text))
+                }
+            }
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) async fn remove(&self, function_type: String, id: String) -> Result<Value, Refusal> {
+        let mut warning = None;
+        if let Some(class) = self.declarations().await.objects.get(&function_type) {
+            let answer = self.ask_object(&function_type, &id, ObjectRequest::Remove {}).await?;
+            if let Some(error) = answer.error {
+                return Err(bad(error));
+            }
+            let Some(why) = answer.unanswered else { return Ok(json!({ "warning": null })) };
+            warning = class.uncleared(&why);
+        }
+        match self.ask(AdminRequest::ObjectDelete { function_type, id }).await? {
+            AdminReply::Error { text } => Err(bad(text)),
+            _ => Ok(json!({ "warning": warning })),
+        }
+    }
+
+    async fn ask_object(
+        &self,
+        function_type: &str,
+        id: &str,
+        request: ObjectRequest,
+    ) -> Result<ObjectAnswer, Refusal> {
+        let asks = vec![ObjectAsk { id: id.to_owned(), request }];
+        match self.ask(AdminRequest::Objects { function_type: function_type.to_owned(), asks }).await? {
+            AdminReply::Objects { mut answers } => answers.pop().ok_or_else(unexpected),
+            AdminReply::Error { text } => Err(bad(text)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn stored(&self, place: &StatePlace) -> Result<Option<AdminValue>, Refusal> {
+        Ok(entries(self.ask(place.get()).await?)?.into_iter().next().map(|entry| entry.value))
+    }
+}
+
+pub(super) fn entries(reply: AdminReply) -> Result<Vec<StateEntry>, Refusal> {
+    match reply {
+        AdminReply::State { entries, .. } => Ok(entries),
+        AdminReply::Error { text } => Err(bad(text)),
+        _ => Err(unexpected()),
+    }
+}
+
+fn changed(was: Option<&AdminValue>, now: Option<&AdminValue>) -> Answer {
+    (StatusCode::OK, json!({ "was": was.map(shown), "now": now.map(shown) }))
+}
+
+fn conflict(now: Option<&AdminValue>) -> Answer {
+    let text = "the value has changed since you loaded it: check the new value and try again";
+    (StatusCode::CONFLICT, json!({ "error": text, "now": now.map(shown) }))
+}
+
+fn bad(text: String) -> Refusal {
+    Refusal::new(StatusCode::BAD_REQUEST, text)
+}

@@ -1,0 +1,150 @@
+"""The built-in messages, by which an operator corrects, checks, refreshes and removes an object.
+
+docs/internals/protocols/objects.md is the protocol. Each message gets one answer. One that fails changes
+nothing, and none runs a method of the class.
+"""
+
+from __future__ import annotations
+
+import binascii
+from contextlib import suppress
+from typing import Any, Callable
+
+from statefun.request_reply_v3 import DelayedMessage
+
+from .._calls.context import FORGET, CallContext
+from .._calls.effects import encode_record, encode_timer
+from .._classes.fields import StoredField
+from .._classes.members import Members
+from .._codecs.codec import Mismatch, convert, parse_text
+from .._questions.answers import CLIENT
+from .._values.json import read_json
+from .._values.plain import message_json
+from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, LazyMessage, Value, ValueParts
+
+OPERATOR = "operator"
+"""The header of a built-in message, which only the node writes. Its value is the ticket."""
+
+_ANSWER = "fogfun.types/object-answer"
+_CLEAR_TOPIC = Value("fogfun.types/forget", False, b"")
+
+
+def exists(context: CallContext) -> bool:
+    stored = map(context.stored, context.state_names)
+    return any(state and state[HAS_VALUE] for state in stored)
+
+
+def forget(members: Members, context: CallContext) -> None:
+    """Removes the object, after all else that its call has done."""
+    context.written.update(dict.fromkeys(context.state_names))
+    for output in members.own_outputs(context.address.id):
+        context.sent.append((encode_record, LazyEgressMessage(output.id, _CLEAR_TOPIC)))
+    context.sent.append((encode_timer, DelayedMessage(True, 0, None, FORGET)))
+
+
+class BuiltInCall:
+    def __init__(self, members: Members, instance: Any, ticket: str) -> None:
+        self._members = members
+        self._instance = instance
+        self._context: CallContext = instance.context
+        self._answer: dict[str, Any] = {"ticket": int(ticket), "is_new": not exists(self._context)}
+
+    def run(self) -> None:
+        methods: dict[str, Callable[..., None]] = {
+            "fogfun.correct": self._correct,
+            "fogfun.import": self._import,
+            "fogfun.check": self._check,
+            "fogfun.refresh": self._refresh,
+            "fogfun.remove": self._remove,
+        }
+        call = read_json(self._context.argument[CONTENT])
+        undo = self._context.prepare_undo()
+        try:
+            methods[call["method"]](**call["kwargs"])
+        except Exception as error:
+            undo()
+            self._answer["error"] = str(error)
+        answer = Value(_ANSWER, True, message_json(self._answer))
+        self._context.send(LazyMessage(CLIENT, self._context.address.id, answer))
+
+    def _correct(self, state: str, text: str, expected: str | None = None) -> None:
+        field = self._field(state)
+        held = field.stored(self._instance) or field.default
+        if expected is not None and (held is None or held[CONTENT] != binascii.a2b_base64(expected)):
+            self._answer["is_conflict"] = True
+            raise ValueError(f"`{field.attribute}` has changed since it was read")
+        field.assign(self._instance, _value_of(field, text))
+        if field.output:
+            field.publish_change(self._instance, even_if_equal=True)
+
+    def _import(self, values: dict[str, str | None]) -> None:
+        self._answer["changed"] = []
+        for state, text in values.items():
+            field = self._field(state)
+            stored = field.stored(self._instance)
+            field.assign(self._instance, _value_of(field, text))
+            if _content(field.stored(self._instance)) != _content(stored or field.default):
+                self._answer["changed"].append(state)
+            elif not stored and not self._answer["is_new"]:
+                # An export has the defaults too, and the field should go on following the one in the code.
+                field.clear(self._instance)
+                continue
+            if field.output:
+                field.publish_change(self._instance)
+
+    def _check(self, rows: list[dict[str, str | None]]) -> None:
+        for row, values in enumerate(rows):
+            self._answer["row"] = row
+            for state, text in values.items():
+                field = self._field(state)
+                value = _value_of(field, text)
+                if value is not None:
+                    field.pack(value)
+
+    def _refresh(self, states: list[str]) -> None:
+        if not self._answer["is_new"]:
+            for state in states:
+                self._field(state).publish_again(self._instance)
+
+    def _remove(self) -> None:
+        self._context.written[FORGET] = None
+
+    def _field(self, state: str) -> StoredField:
+        """An error from here on is about this field."""
+        self._answer["state"] = state
+        for field in self._members.fields.values():
+            if field.spec.name == state:
+                return field
+        raise LookupError(f"{self._members.cls.__name__} has no field that is stored as `{state}`")
+
+
+def _content(value: ValueParts | None) -> bytes | None:
+    return value[CONTENT] if value else None
+
+
+def _value_of(field: StoredField, text: str | None) -> Any:
+    """Reads a text as `fogfun state export` writes it, or as the page shows a bool."""
+    codec = field.codec
+    if text is None:
+        return convert(codec.load, None, field.attribute)
+    if codec.plain is bool and text.lower() in ("yes", "no"):
+        return text.lower() == "yes"
+    if field.is_json:
+        # A text that the field takes needs no quotes.
+        with suppress(ValueError, Mismatch):
+            return codec.load(read_json(text.encode()))
+        with suppress(Mismatch):
+            return codec.load(text)
+        try:
+            plain = read_json(text.encode())
+        except ValueError:
+            raise ValueError(f"`{field.attribute}` must be {codec.description} in JSON, but is {text!r:.80}") from None
+    elif codec.is_optional and text in ("null", "None") and codec.shape[1] != ("str",):
+        plain = None
+    elif codec.plain is float:
+        plain = text
+        with suppress(ValueError):
+            plain = float(text)
+    else:
+        plain = parse_text([int, float] if codec.plain is int else [codec.plain], text)
+    return convert(codec.load, plain, field.attribute)

@@ -1,0 +1,116 @@
+//! Keeps the first rows of the page's table, while the node lists the ids in the order of their hashes.
+
+use std::cmp::Ordering;
+
+use fogfun_advice::table::{cell_of, compare, default_of};
+use fogfun_core::admin::objects::Class;
+use fogfun_core::admin::{IdEntry, StateFilter};
+
+/// The request for a sorted list of ids.
+pub struct SortedQuery {
+    pub ids: StateFilter,
+    pub after: Option<String>,
+    pub entries_max: u32,
+    /// The state by which the ids are sorted; `None` sorts by the id.
+    pub state: Option<String>,
+    pub is_descending: bool,
+}
+
+pub struct SortedIds<'a> {
+    query: &'a SortedQuery,
+    /// The text of the sorted field for an object that has not stored it.
+    default: Option<String>,
+    rows: Vec<Row>,
+}
+
+struct Row {
+    /// `None` if the id lacks the sorted state.
+    text: Option<String>,
+    entry: IdEntry,
+}
+
+impl<'a> SortedIds<'a> {
+    pub fn new(query: &'a SortedQuery, class: Option<&Class>) -> Self {
+        let field = query.state.as_ref().and_then(|state| class?.field(state));
+        let default = field.and_then(default_of).map(|value| cell_of(&value).text);
+        Self { query, default, rows: Vec::new() }
+    }
+
+    /// An id that is added twice has one row.
+    pub fn add(&mut self, entries: Vec<IdEntry>) {
+        let mut rows = std::mem::take(&mut self.rows);
+        rows.extend(entries.into_iter().map(|entry| Row { text: self.text_of(&entry), entry }));
+        rows.sort_by(|one, other| self.order(one, other));
+        rows.dedup_by(|one, other| one.entry.key == other.entry.key);
+        rows.truncate(self.query.entries_max as usize);
+        self.rows = rows;
+    }
+
+    pub fn into_entries(self) -> Vec<IdEntry> {
+        self.rows.into_iter().map(|row| row.entry).collect()
+    }
+
+    fn text_of(&self, entry: &IdEntry) -> Option<String> {
+        let Some(name) = &self.query.state else { return Some(entry.id.clone()) };
+        match entry.states.iter().find(|state| state.name == *name) {
+            Some(state) => {
+                Some(state.entries.map_or_else(|| cell_of(&state.value).text, |it| it.to_string()))
+            }
+            None => self.default.clone(),
+        }
+    }
+
+    /// An id that equals the searched text comes first, and ids without a value come last.
+    fn order(&self, one: &Row, other: &Row) -> Ordering {
+        let is_exact = |row: &Row| self.query.ids.text.as_ref() == Some(&row.entry.id);
+        let by_text = match (&one.text, &other.text) {
+            (Some(one), Some(other)) if self.query.is_descending => compare(other, one),
+            (Some(one), Some(other)) => compare(one, other),
+            (one, other) => one.is_none().cmp(&other.is_none()),
+        };
+        let by_id = || compare(&one.entry.id, &other.entry.id);
+        let by_key = || one.entry.key.cmp(&other.entry.key);
+        is_exact(other).cmp(&is_exact(one)).then(by_text).then_with(by_id).then_with(by_key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fogfun_core::admin::{AdminValue, IdState};
+    use fogfun_core::value::Value;
+
+    use super::*;
+
+    fn sorted(state: Option<&str>, is_descending: bool, text: Option<&str>) -> Vec<String> {
+        let ids = StateFilter { text: text.map(str::to_owned), ..StateFilter::default() };
+        let query =
+            SortedQuery { ids, after: None, entries_max: 3, state: state.map(str::to_owned), is_descending };
+        let state = |watts: i64| IdState {
+            name: "watts".into(),
+            value: AdminValue::new(i64::TYPENAME, &watts.encode()),
+            entries: None,
+        };
+        let mut sorted = SortedIds::new(&query, None);
+        for (id, watts) in
+            [("m10", Some(9)), ("m3", None), ("m2", Some(100)), ("m", Some(20)), ("m", Some(20))]
+        {
+            sorted.add(vec![IdEntry {
+                key: id.into(),
+                function_type: "a/f".into(),
+                id: id.into(),
+                last_at_ms: None,
+                trouble: None,
+                states: watts.map(state).into_iter().collect(),
+            }]);
+        }
+        sorted.into_entries().into_iter().map(|entry| entry.id).collect()
+    }
+
+    #[test]
+    fn the_first_rows_are_those_of_all_pages() {
+        assert_eq!(sorted(None, false, None), ["m", "m2", "m3"]);
+        assert_eq!(sorted(Some("watts"), false, None), ["m10", "m", "m2"]);
+        assert_eq!(sorted(Some("watts"), true, None), ["m2", "m", "m10"]);
+        assert_eq!(sorted(None, true, Some("m")), ["m", "m10", "m3"]);
+    }
+}

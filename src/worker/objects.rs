@@ -1,0 +1,205 @@
+//! Passes an operator's built-in messages to objects, and collects their answers.
+//!
+//! Invariants:
+//! - The reply to the operator waits for the commit of what the objects have done.
+//! - A message that is reported as unanswered is withdrawn in the epoch that the reply waits for. So the
+//!   operator can edit the states directly, and no late call undoes that.
+//! - A built-in message whose operator still waits becomes no dead letter.
+//!
+//! docs/internals/protocols/objects.md has the protocol and the schedules.
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::admin::AdminReply;
+use fogfun_core::admin::objects::{OPERATOR_HEADER, ObjectAnswer, ObjectAsk};
+use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::value::Envelope;
+use fogfun_core::support::Feature;
+use fogfun_core::value::message::Headers;
+use fogfun_core::value::{Address, TypeName, TypedValue};
+
+use super::connectors::OLDER_BOARD;
+use super::instances::{Instance, InstanceIndex};
+use super::io::ShellRequest;
+use super::{Notes, Worker};
+
+/// The admin requests that wait for objects. The admin socket and the page bound their number.
+#[derive(Default)]
+pub(super) struct OpenRequests(Vec<OpenRequest>);
+
+struct OpenRequest {
+    number: u64,
+    deadline: Instant,
+    /// The address and the arrival number of each message that has no answer yet.
+    messages: Vec<(Address, u64)>,
+    answers: Vec<ObjectAnswer>,
+}
+
+impl OpenRequests {
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.0.iter().map(|request| request.deadline).min()
+    }
+}
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Asks those of the objects that live on this worker.
+    pub(super) fn ask_objects(
+        &mut self,
+        now: Instant,
+        number: u64,
+        function_type: &TypeName,
+        asks: &[ObjectAsk],
+    ) {
+        let deadline = now + ANSWER_TIME_MAX;
+        let mut request = OpenRequest { number, deadline, messages: Vec::new(), answers: Vec::new() };
+        for ask in asks {
+            if self.config.placement.owner_of(&ask.id) != self.config.index {
+                continue;
+            }
+            let id = ask.id.clone();
+            if let Some(why) = self.why_not_asked(function_type) {
+                let unanswered = Some(why.to_owned());
+                request.answers.push(ObjectAnswer { id, unanswered, ..ObjectAnswer::default() });
+                continue;
+            }
+            match self.send_built_in(now, function_type, ask) {
+                Ok(message) => request.messages.push(message),
+                Err(error) => {
+                    request.answers.push(ObjectAnswer { id, error: Some(error), ..ObjectAnswer::default() })
+                }
+            }
+        }
+        self.reply_if_complete(now, request);
+    }
+
+    fn why_not_asked(&self, function_type: &TypeName) -> Option<&'static str> {
+        let application = &self.config.application;
+        if self.lifecycle.is_at_rest() {
+            Some("the node is stopped")
+        } else if !application.has_app() || !application.is_in_program(function_type) {
+            Some("no class serves this function type")
+        } else if !self.connectors.features().has(Feature::Objects) {
+            Some(OLDER_BOARD)
+        } else if self.intake_status().is_some() || self.lifecycle.is_stopping() {
+            Some("the node accepts no messages at the moment")
+        } else if self.instances.has_pause_or_detour() {
+            Some("states are being renamed or deleted")
+        } else {
+            None
+        }
+    }
+
+    fn send_built_in(
+        &mut self,
+        now: Instant,
+        function_type: &TypeName,
+        ask: &ObjectAsk,
+    ) -> Result<(Address, u64), String> {
+        let address = Address::new(function_type.clone(), &ask.id).map_err(|error| error.to_string())?;
+        let call = serde_json::to_vec(&ask.request).map_err(|error| error.to_string())?;
+        self.config
+            .limits
+            .sizes
+            .check_argument(call.len())
+            .map_err(|size| format!("the request has {size}"))?;
+        let group = address.key_group();
+        self.storage.base().check(group).map_err(|error| error.to_string())?;
+
+        let arrival = self.stored_arrival(group);
+        let mut marked = Headers::new();
+        marked.push(OPERATOR_HEADER, arrival.to_string().into_bytes());
+        let mut headers = Some(marked.into());
+        if let Some(time_ms) = self.notes.wall_ms() {
+            Headers::stamp(&mut headers, time_ms);
+        }
+        self.epochs.mark_dirty(now);
+        self.epochs.add_dirty(call.len());
+        let envelope = Envelope { caller: None, value: TypedValue::new(CALL_TYPENAME, call), headers };
+        let index = self.instances.find_or_insert(&address);
+        self.instances.enqueue(now, index, arrival, envelope);
+        Ok((address, arrival))
+    }
+
+    /// Takes what an object has sent. After a restart, no request waits for it any more.
+    #[cold]
+    pub(super) fn take_object_answer(&mut self, now: Instant, id: &str, json: &[u8]) {
+        if let Ok(answer) = serde_json::from_slice::<ObjectAnswer>(json) {
+            self.take_answer(now, ObjectAnswer { id: id.to_owned(), ..answer });
+        }
+    }
+
+    /// Reports a message that the node gives up to its operator. Returns whether there is one who waits.
+    pub(super) fn fail_built_in(&mut self, now: Instant, id: &str, arrival: u64, reason: &str) -> bool {
+        let error = Some(reason.to_owned());
+        self.take_answer(
+            now,
+            ObjectAnswer { id: id.to_owned(), ticket: arrival, error, ..ObjectAnswer::default() },
+        )
+    }
+
+    fn take_answer(&mut self, now: Instant, answer: ObjectAnswer) -> bool {
+        let is_it =
+            |(address, arrival): &(Address, u64)| *arrival == answer.ticket && address.id() == answer.id;
+        let Some(position) = self.open_requests.0.iter().position(|it| it.messages.iter().any(is_it)) else {
+            return false;
+        };
+        let mut request = self.open_requests.0.swap_remove(position);
+        request.messages.retain(|message| !is_it(message));
+        request.answers.push(answer);
+        self.epochs.mark_dirty(now);
+        self.reply_if_complete(now, request);
+        true
+    }
+
+    fn reply_if_complete(&mut self, now: Instant, request: OpenRequest) {
+        if !request.messages.is_empty() {
+            return self.open_requests.0.push(request);
+        }
+        let reply = AdminReply::Objects { answers: request.answers };
+        self.outputs
+            .promise(self.epochs.await_commit(now), ShellRequest::Admin { request: request.number, reply });
+    }
+
+    pub(super) fn withdraw_late_requests(&mut self, now: Instant) {
+        let late: Vec<_> = self.open_requests.0.extract_if(.., |request| request.deadline <= now).collect();
+        for mut request in late {
+            for (address, arrival) in std::mem::take(&mut request.messages) {
+                let withdrawn = self.instances.find(&address).map(|index| self.withdraw(now, index, arrival));
+                let mut answer = ObjectAnswer { id: address.id().to_owned(), ..ObjectAnswer::default() };
+                match withdrawn {
+                    Some(Ok(())) => answer.unanswered = Some(UNANSWERED.to_owned()),
+                    _ => answer.error = Some(NOT_WITHDRAWN.to_owned()),
+                }
+                request.answers.push(answer);
+            }
+            self.reply_if_complete(now, request);
+        }
+    }
+
+    /// Has the worker skip a message of a mailbox, as it skips a cancelled timer. A call that carries the
+    /// message is repeated without it.
+    pub(super) fn withdraw(
+        &mut self,
+        now: Instant,
+        index: InstanceIndex,
+        arrival: u64,
+    ) -> Result<(), BaseError> {
+        let called = self.remote.envelopes_in_call(index);
+        let Instance { address, mailbox, .. } = self.instances.at(index);
+        let is_in_call = mailbox.in_memory().take(called).any(|waiting| waiting.arrival == arrival);
+        let message = mailbox.read(address, arrival, self.storage.base())?;
+        mailbox.cancel_timer(message);
+        if is_in_call {
+            self.remote.drop_batch(index, &mut self.instances);
+        }
+        self.offload.discard_response(index);
+        self.instances.touch(index);
+        self.epochs.mark_dirty(now);
+        Ok(())
+    }
+}
+
+/// Chosen: a healthy object answers in milliseconds, and a person waits for this.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const UNANSWERED: &str = "the object has not answered within 5 s";
+const NOT_WITHDRAWN: &str = "the object has not answered, and its message was dropped or moved meanwhile";

@@ -1,0 +1,105 @@
+//! Removes all that an id has stored, and cancels single timers.
+//!
+//! A function removes itself by cancelling the token `fogfun.forget`. An operator can also remove an id
+//! directly. Either way its states and its own timers go in one epoch. Timers between two addresses stay,
+//! since the other may rely on them.
+
+use embassy_time::Instant;
+use fogfun_core::admin::questions::TOKEN_PREFIX;
+use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation};
+use fogfun_core::state::base::BaseRead;
+use fogfun_core::value::Address;
+
+use super::admin::Search;
+use super::delayed::{Delayed, TimerKey};
+use super::instances::{InstanceIndex, is_forget};
+use super::{Notes, Worker};
+
+pub(super) type FoundTimers = Vec<(TimerKey, Delayed)>;
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// If a call forgets its address, completes its effects, and returns the timers to cancel with them. The
+    /// effects behind the cancellation are those of later messages, which begin a new object.
+    #[inline]
+    pub(super) fn prepare_removal(
+        &mut self,
+        now: Instant,
+        index: InstanceIndex,
+        effects: &mut Effects,
+    ) -> Result<FoundTimers, String> {
+        match effects.delayed.iter().rposition(is_forget) {
+            Some(position) => self.complete_removal(now, index, effects, position),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    #[cold]
+    fn complete_removal(
+        &mut self,
+        now: Instant,
+        index: InstanceIndex,
+        effects: &mut Effects,
+        position: usize,
+    ) -> Result<FoundTimers, String> {
+        let address = self.instances.at(index).address.clone();
+        let is_own = |it: &mut DelayedEffect| matches!(it, DelayedEffect::Send { message, .. } if message.target == address);
+        effects.delayed.extract_if(..position, is_own).for_each(drop);
+        // The function does not know the states that an earlier version has left.
+        for name in Search::new(now, &self.storage, &self.instances).state_names(&address)? {
+            if effects.mutations.iter().all(|mutation| mutation.name != name) {
+                effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
+            }
+        }
+        self.own_timers(&address)
+    }
+
+    pub(super) fn cancel_found(&mut self, now: Instant, timers: &[(TimerKey, Delayed)]) {
+        for (key, timer) in timers {
+            self.timers.take_shown(key, timer, &mut self.epochs);
+            self.epochs.mark_dirty(now);
+        }
+    }
+
+    /// Removes an id without its function. Returns the number of states and timers.
+    pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, String> {
+        let timers = self.own_timers(address)?;
+        let names = Search::new(now, &self.storage, &self.instances).state_names(address)?;
+        for name in &names {
+            self.change_state(now, [address.function_type().as_str(), address.id(), name], Change::Clear)?;
+        }
+        self.cancel_found(now, &timers);
+        let mut count = names.len() + timers.len();
+        if let Some(index) = self.instances.find(address) {
+            let mailbox = &self.instances.at(index).mailbox;
+            let fired: Vec<u64> = mailbox.find_timers(&mailbox.timer_marks().collect()).collect();
+            count += fired.len();
+            for arrival in fired {
+                self.withdraw(now, index, arrival).map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(count as u64)
+    }
+
+    /// Cancels one timer of `sender`, whose key is in hexadecimal digits. Returns whether it was pending.
+    pub(super) fn cancel_timer(&mut self, now: Instant, sender: &Address, key: &str) -> Result<bool, String> {
+        let mut timers =
+            self.timers.sent_by(self.storage.base(), sender).map_err(|error| error.to_string())?;
+        timers.retain(|(found, _)| hex::encode(found.bytes()) == key);
+        if timers.iter().any(|(_, timer)| timer.token.as_ref().is_some_and(|it| it.starts_with(TOKEN_PREFIX)))
+        {
+            return Err(
+                "this timer ends an open question: wait for it, or remove the whole object".to_owned()
+            );
+        }
+        self.cancel_found(now, &timers);
+        self.journal.outdate_baselines();
+        Ok(!timers.is_empty())
+    }
+
+    fn own_timers(&self, address: &Address) -> Result<FoundTimers, String> {
+        let mut timers =
+            self.timers.sent_by(self.storage.base(), address).map_err(|error| error.to_string())?;
+        timers.retain(|(_, timer)| timer.target == *address);
+        Ok(timers)
+    }
+}

@@ -1,0 +1,153 @@
+//! Built-in messages and removals, with the schedules of docs/internals/protocols/objects.md.
+
+use std::time::Duration;
+
+use fogfun_core::admin::objects::{FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter, TimerEntry};
+use fogfun_core::function::{Context, FunctionError, PersistedValue};
+use fogfun_core::support::Features;
+
+use super::bench::*;
+
+const COUNT: PersistedValue<i64> = PersistedValue::new("count");
+const DELAY: Duration = Duration::from_secs(1);
+
+/// `set` stores a count, and sets one timer for the id itself and one for another id.
+fn bench(ear: &Ear) -> Bench {
+    let ear = ear.clone();
+    let act = move |context: &mut Context<'_>, text: &str| -> Result<(), FunctionError> {
+        match text {
+            "set" => {
+                COUNT.set(context, 1)?;
+                context.send_after(DELAY, context.self_address().clone(), "own")?;
+                context.send_after(DELAY, address("test/a", "y"), "other")
+            }
+            "forget" => context.cancel(FORGET_TOKEN),
+            _ => {
+                ear.hear(context, text);
+                Ok(())
+            }
+        }
+    };
+    let app = "---\nkind: fogfun.python.v1/app\nspec: {file: app.py}\n";
+    let mut bench = Bench::of(1, limits(), linked_with(module(act), app));
+    bench.send(&address("test/a", "x"), "set");
+    bench.live();
+    bench
+}
+
+fn states(bench: &mut Bench) -> usize {
+    match bench.ask_all(AdminRequest::StateList {
+        states: StateFilter::default(),
+        after: None,
+        entries_max: 9,
+    }) {
+        AdminReply::State { entries, .. } => entries.len(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn timers(bench: &mut Bench) -> Vec<TimerEntry> {
+    match bench.ask_all(AdminRequest::Timers { function_type: None, id: None, after: None, entries_max: 9 }) {
+        AdminReply::Timers { timers, .. } => timers,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn heard_when_due(bench: &mut Bench, ear: &Ear) -> Vec<String> {
+    bench.pass_time(2 * DELAY);
+    bench.live();
+    ear.take()
+}
+
+fn removal() -> AdminRequest {
+    let asks = vec![ObjectAsk { id: "x".to_owned(), request: ObjectRequest::Remove {} }];
+    AdminRequest::Objects { function_type: "program/a".to_owned(), asks }
+}
+
+fn answer_of(reply: Option<AdminReply>) -> ObjectAnswer {
+    match reply {
+        Some(AdminReply::Objects { mut answers }) if answers.len() == 1 => answers.remove(0),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_removal_takes_states_and_own_timers_together_or_not_at_all() {
+    for is_in_base in [false, true] {
+        let ear = Ear::default();
+        let mut bench = bench(&ear);
+        if is_in_base {
+            bench.fold();
+            bench.restart(1);
+        }
+        bench.send(&address("test/a", "x"), "forget");
+        bench.settle();
+        bench.restart(1);
+        assert_eq!((states(&mut bench), timers(&mut bench).len()), (1, 2));
+
+        bench.send(&address("test/a", "x"), "forget");
+        bench.live();
+        bench.restart(1);
+        assert_eq!(states(&mut bench), 0);
+        assert_eq!(heard_when_due(&mut bench, &ear), ["y other"]);
+    }
+}
+
+#[test]
+fn a_due_timer_behind_the_removal_is_cancelled() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear);
+    bench.send(&address("test/a", "x"), "forget");
+    assert_eq!(heard_when_due(&mut bench, &ear), ["y other"]);
+}
+
+#[test]
+fn an_operator_removes_an_id_without_its_function() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear);
+    let delete = AdminRequest::ObjectDelete { function_type: "test/a".to_owned(), id: "x".to_owned() };
+    assert_eq!(bench.ask_all(delete), AdminReply::Done { count: 2 });
+    bench.restart(1);
+    assert_eq!(states(&mut bench), 0);
+    assert_eq!(heard_when_due(&mut bench, &ear), ["y other"]);
+}
+
+#[test]
+fn an_operator_cancels_one_timer_once() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear);
+    let timer = timers(&mut bench).into_iter().find(|timer| timer.id == "y").unwrap();
+    let cancel = AdminRequest::timer_cancellation(&timer.caller, &timer.key).unwrap();
+    assert_eq!(bench.ask_all(cancel.clone()), AdminReply::Done { count: 1 });
+    assert_eq!(bench.ask_all(cancel), AdminReply::Done { count: 0 });
+    bench.restart(1);
+    assert_eq!(heard_when_due(&mut bench, &ear), ["x own"]);
+}
+
+#[test]
+fn a_message_that_is_reported_as_unanswered_is_never_delivered() {
+    let mut bench = bench(&Ear::default());
+    assert_eq!(bench.ask("x", removal()), None);
+    bench.live();
+    assert_eq!(bench.calls.len(), 1);
+    bench.pass_time(Duration::from_secs(6));
+    assert_eq!(bench.answer(), None, "the withdrawal is not committed");
+    bench.live();
+    assert!(answer_of(bench.answer()).unanswered.unwrap().contains("has not answered"));
+
+    bench.calls.clear();
+    bench.restart(1);
+    bench.live();
+    assert!(bench.calls.is_empty());
+    assert_eq!(bench.workers[0].instances.held().envelopes, 0);
+}
+
+#[test]
+fn no_message_is_stored_while_a_board_may_not_know_it() {
+    let mut bench = bench(&Ear::default());
+    bench.tell_features(0, Features::NONE);
+    let reply = bench.ask_all(removal());
+    assert!(answer_of(Some(reply)).unanswered.unwrap().contains("older FogFun"));
+    assert_eq!(bench.workers[0].instances.held().envelopes, 0);
+}

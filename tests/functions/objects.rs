@@ -1,0 +1,200 @@
+//! Promise: an operator corrects, removes, exports and imports objects, and the broker agrees with the
+//! fields.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+use std::thread;
+
+use fogfun_core::admin::Status;
+
+use super::classes::{Home, replace_by_app, wait_subscribed};
+use crate::support::mosquitto::free_port;
+use crate::support::node::{Node, PATIENCE};
+use crate::support::subscriber::Subscriber;
+use crate::support::wire::{Qos, Version};
+use crate::support::{boards, ingress, wait_until};
+
+const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
+const METER: &str = include_str!("classes/meter.py");
+
+/// Starts a node whose meter `007` has had one reading.
+fn with_meter() -> Option<(Home, Node)> {
+    let home = Home::new("#")?;
+    let mut node = Node::new(Path::new(FOGFUN), "", &[]);
+    home.prepare(&mut node);
+    replace_by_app(&node, METER);
+    start(&mut node);
+    ingress::send(home.broker.port, "in/007", "5", false);
+    wait_topic(&home.out, "out/007/litres", "5");
+    Some((home, node))
+}
+
+fn start(node: &mut Node) {
+    node.start();
+    wait_serving(node);
+}
+
+fn wait_serving(node: &Node) {
+    wait_subscribed(node);
+    wait_until("Python has started", PATIENCE, || node.log().contains("is serving"));
+}
+
+/// Returns the exit code, and both outputs in one text.
+fn run(node: &Node, command: &str) -> (Option<i32>, String) {
+    let output = node.command(&command.split(' ').collect::<Vec<_>>());
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[track_caller]
+fn expect(node: &Node, command: &str, code: i32, words: &str) {
+    let (exit, text) = run(node, command);
+    assert!(exit == Some(code) && text.contains(words), "{command}: {exit:?}\n{text}\n{}", node.log_tail());
+}
+
+fn export(node: &Node, options: &str) -> Vec<String> {
+    let (exit, text) = run(node, &format!("state export city/meter{options}"));
+    assert_eq!(exit, Some(0), "{text}");
+    let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+    lines.sort();
+    lines
+}
+
+fn import_of(node: &Node, table: &str) -> String {
+    format!("state import city/meter {}", node.write_file("table", table).display())
+}
+
+/// The last payload of each topic, unless that is empty.
+fn topics(subscriber: &Subscriber) -> BTreeMap<String, String> {
+    let records = subscriber.records();
+    let mut last: BTreeMap<_, _> =
+        records.iter().map(|it| (it.topic.clone(), it.text().to_owned())).collect();
+    last.retain(|topic, payload| !payload.is_empty() && !topic.starts_with("in/"));
+    last
+}
+
+fn wait_topic(subscriber: &Subscriber, topic: &str, payload: &str) {
+    let has_it = || topics(subscriber).get(topic).is_some_and(|last| last == payload);
+    wait_until(&format!("{topic} has {payload}"), PATIENCE, has_it);
+}
+
+#[test]
+fn a_correction_is_checked_published_and_shown() {
+    let Some((home, mut node)) = with_meter() else { return };
+    expect(&node, "state set city/meter/007 tariff 12,50", 2, "`tariff`");
+    expect(&node, "state set city/meter/007 litres 70", 0, "set to 70; it was 5");
+    wait_topic(&home.out, "out/007/litres", "70");
+    expect(&node, "why city/meter/007", 0, "set litres to 70");
+    expect(&node, "state set city/meter/007 mean -5", 0, "set to -5");
+    expect(&node, "state set city/meter/007 litre 5", 3, "has no field `litre`, but `litres`");
+    expect(&node, "timers city/metre", 0, "no function type `city/metre`; it has city/meter");
+    expect(&node, "timers cancel city/meter/007 reading", 0, "cancelled: reading(0)");
+    expect(&node, "timers cancel city/meter/007 reading", 3, "name one of these timers");
+
+    node.stop();
+    expect(&node, "state set city/meter 007 litres 80", 0, "neither checked nor published to out/007/litres");
+    node.start();
+    wait_topic(&home.out, "out/007/litres", "80");
+}
+
+#[test]
+fn a_removed_object_leaves_nothing_and_stays_away() {
+    let Some((home, mut node)) = with_meter() else { return };
+    wait_until("three values and two entities are there", PATIENCE, || topics(&home.out).len() == 5);
+    expect(&node, "state delete city/meter 007", 0, "--yes to remove it");
+    expect(&node, "state get city/meter 007 litres", 0, "5");
+    expect(&node, "state delete city/meter 007 --yes", 0, "removed");
+    expect(&node, "state delete city/meter 007 --yes", 3, "has no state and no timer");
+    node.kill();
+    start(&mut node);
+    wait_until("all topics are cleared", PATIENCE, || topics(&home.out).is_empty());
+    assert_eq!(export(&node, " --json"), [""; 0]);
+    assert_eq!(node.ask(&["timers"])["timers"], serde_json::json!([]));
+
+    ingress::send(home.broker.port, "in/007", "2", false);
+    wait_topic(&home.out, "out/007/litres", "2");
+    wait_until("the entities are back", PATIENCE, || topics(&home.out).len() == 5);
+}
+
+#[test]
+fn a_broker_that_has_lost_its_values_gets_the_fields_again_but_no_output() {
+    let Some((Home { out, mut broker, .. }, node)) = with_meter() else { return };
+    drop(out);
+    // A result that is still under way would be repeated.
+    wait_until("all results have left", PATIENCE, || {
+        Status::from(node.status().0).connectors().all(|connector| connector.outbox_entries == 0)
+    });
+    broker.kill();
+    broker.forget();
+    broker.start_again();
+    let out = Subscriber::start(broker.port, Version::Mqtt5, "new", "out/#", Qos::ExactlyOnce);
+    wait_topic(&out, "out/007/litres", "5");
+    wait_topic(&out, "out/007/open", "true");
+    assert_eq!(topics(&out).len(), 2);
+}
+
+#[test]
+fn a_table_is_checked_first_and_comes_back_as_it_was() {
+    let Some((home, node)) = with_meter() else { return };
+    let before = export(&node, "");
+    let wrong = import_of(&node, "id;tariff;litres\n1;0,5;\n2;;many\n");
+    expect(&node, &wrong, 1, "line 3, column `litres`");
+    assert_eq!(export(&node, ""), before);
+
+    let table = "\u{feff}Meters\nID;Tariff;Note;Checked;Mean;Places;litres\n\
+                 007;0,35;=1+1;31.12.2026;1,5;\"[{\"\"street\"\": \"\"a;b\"\"}]\";\n08;;null;;;;9\n";
+    expect(&node, &import_of(&node, table), 0, "new: 1 object (08)\nchanged: tariff of 1 object");
+    expect(&node, &import_of(&node, "id,note\n7,x\n"), 1, "`7` is new, but `007` exists");
+    expect(&node, &import_of(&node, "id,litres\n1,1\n,2\n"), 1, "line 3, column `id`: the id is empty");
+    wait_topic(&home.out, "out/08/litres", "9");
+    assert!(!topics(&home.out).contains_key("out/08/open"));
+    let exported = export(&node, "");
+    assert_eq!(
+        exported,
+        [
+            r#"007,5,true,0.35,'=1+1,2026-12-31,1.5,"[{""street"": ""a;b""}]""#,
+            "08,9,true,0.30,null,,,[]",
+            "id,litres,is_open,tariff,note,checked,mean,places",
+        ]
+    );
+    for options in ["", " --json"] {
+        let (_, table) = run(&node, &format!("state export city/meter{options}"));
+        expect(&node, "state delete city/meter 007 --yes", 0, "removed");
+        expect(&node, &import_of(&node, &table), 0, "imported: 2 rows\nnew: 1 object (007)\n");
+        assert_eq!(export(&node, ""), exported);
+    }
+}
+
+#[test]
+fn an_import_that_a_takeover_interrupts_can_be_repeated() {
+    const ROWS: usize = 1_000;
+    let Some(home) = Home::new("out/#") else { return };
+    let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    let mut boards = boards::of_binary(Path::new(FOGFUN), "", &places);
+    for board in &mut boards {
+        home.prepare(board);
+        replace_by_app(board, &METER.replace(", home_assistant={}", ""));
+        board.start_with(&[]);
+    }
+    boards.iter_mut().for_each(Node::wait_ready);
+    boards::wait_for_equal_copies(&boards);
+    let first = boards::serving(&boards, None);
+    wait_serving(&boards[first]);
+    let mut table = String::from("id,litres\n");
+    for id in 1..=ROWS {
+        writeln!(table, "{id},{id}").unwrap();
+    }
+    thread::scope(|scope| {
+        let node = &boards[first];
+        scope.spawn(|| run(node, &import_of(node, &table)));
+        wait_until("the first row is set", PATIENCE, || home.out.count() > 0);
+        node.kill_unreaped();
+    });
+    let node = &boards[boards::serving(&boards, Some(first))];
+    wait_serving(node);
+    expect(node, &import_of(node, &table), 0, "imported: 1,000 rows");
+    let is_whole = |row: &&String| row.split(',').next() == row.split(',').nth(1);
+    assert_eq!(export(node, "").iter().filter(is_whole).count(), ROWS);
+    wait_until("each value is published", PATIENCE, || topics(&home.out).len() == ROWS);
+    assert_eq!(home.out.count(), ROWS);
+}
