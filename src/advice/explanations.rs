@@ -231,6 +231,9 @@ explain! {
     "`fogfun sites` lists a hub's [sites](listener.md#sites). None of these alarms stops the hub." {
         SiteAlarm => "A site reports an alarm. `fogfun status` at the site names the remedy.";
         SiteAway => "A site has been away for longer than `awayMax`. Check its power and its link.";
+        SiteSkipping =>
+            "A site and its hub disagree about a JSON key, so [records are skipped](listener.md#the-health-of-sites). Let \
+             the method take that key.";
         SiteRunsTwice =>
             "Two boards log in as one site. Stop one. If both have had the session, [records may count \
              twice](listener.md#a-clone).";
@@ -537,6 +540,7 @@ explain! {
         Refused => "The broker or server has refused the result, or `dlq add` has set it aside.";
         Expired => "The result has waited for longer than its egress's `giveUpAfter`.";
         NotPublishable => "The value cannot be published as a record.";
+        Skipped => "Every method of a hub has skipped this record of [a site](listener.md#the-health-of-sites).";
         NoSession => "The module no longer has this egress.";
         Other => "An earlier version has stored the letter without a kind.";
     }

@@ -42,7 +42,7 @@ pub(super) use faults::{is_damaged, keeps_no_copy};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
-use fogfun_core::admin::{CertificateStatus, DeadLetterSummary, FullGroup, Platform, Status};
+use fogfun_core::admin::{CertificateStatus, DeadLetterKind, DeadLetterSummary, FullGroup, Platform, Status};
 use fogfun_core::value::percent::percent_encoded;
 use functions::{of_endpoints, of_failing, of_too_large, of_unbound};
 use intake::of_intake;
@@ -336,7 +336,8 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Nee
 fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Need> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
-    for group in status.dead_letters() {
+    // A site may send records that no method wants. It has a need of its own if it sends only those.
+    for group in status.dead_letters().filter(|group| group.kind != DeadLetterKind::Skipped.as_str()) {
         let sum = groups.entry((&group.of, &group.kind)).or_default();
         sum.letters += group.letters;
         sum.dropped += group.dropped;

@@ -19,6 +19,7 @@ pub enum Cause {
     Removed,
     OtherId,
     RunsTwice,
+    Skipping,
     Unrouted,
     Unwritable,
     LoginRefused,
@@ -105,6 +106,7 @@ impl Cause {
             Self::RunsTwice => AlarmKind::SiteRunsTwice,
             Self::Unrouted => AlarmKind::RecordUnrouted,
             Self::LoginRefused => AlarmKind::LoginRefused,
+            Self::Skipping => AlarmKind::SiteSkipping,
             Self::Away => AlarmKind::SiteAway,
             Self::Alarm => AlarmKind::SiteAlarm,
         }
@@ -141,6 +143,9 @@ impl Cause {
             }
             Self::Away => {
                 "Its records wait. Check the site's power and link. If it may be away for so long, raise `awayMax`. If the user is no site, name it under `except`."
+            }
+            Self::Skipping => {
+                "Let the method take the key that the sender uses. A hub keeps the skipped records of its sites, so then run `fogfun dlq retry --reason skipped --yes` there. What a site has skipped is lost."
             }
             Self::Alarm => "Run `fogfun status` at the site, which names the remedy.",
         }

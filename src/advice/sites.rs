@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::wording::{count, duration, grouped};
-use fogfun_core::admin::{ClientStatus, DeclaredStatus, SiteReport, Status};
+use fogfun_core::admin::{ClientStatus, DeclaredStatus, MethodStatus, SiteReport, Status};
 use serde_json::{Value, json};
 
 use crate::methods;
@@ -28,6 +28,8 @@ pub struct Site<'s> {
     pub has_invalid_report: bool,
     /// Says which method, at the site or at the hub, has skipped all its recent records.
     pub skipping: Option<String>,
+    /// Whether other methods of the hub take the skipped records, as on a topic with several kinds of them.
+    pub is_filtered: bool,
     /// When the queue ends, because `usersFile` lacks the site's user.
     pub expires_in_ms: Option<u64>,
 }
@@ -59,11 +61,13 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
         let undeclared: Vec<_> =
             listener.undeclared.iter().filter(|it| it.user.as_deref() == Some(name)).collect();
         let mut site = Site::of(name, &sessions, &undeclared, status.node.runtime_ms, hub.away_max_ms);
-        for method in &methods {
-            if let Some(skipped) = method.skipped_ids.iter().find(|skipped| skipped.id == name) {
-                let title = methods::title(method);
-                site.skipping = Some(format!("sends records that {title} skips, as on {}", skipped.reason));
-            }
+        let of_site = |method| Some((method, MethodStatus::skipped_id(method, name)?));
+        if let Some((method, skipped)) = methods.iter().filter_map(of_site).max_by_key(|(_, it)| it.is_kept)
+            && (skipped.is_kept || site.skipping.is_none())
+        {
+            let title = methods::title(method);
+            site.skipping = Some(format!("sends records that {title} skips, as on {}", skipped.reason));
+            site.is_filtered = !skipped.is_kept;
         }
         // The listener lists these by name.
         if let Ok(at) = hub.left_out.binary_search_by(|it| it.user.as_str().cmp(name)) {
@@ -168,6 +172,7 @@ impl<'s> Site<'s> {
             report: report.map(|(report, at_ms)| (report, now_ms.saturating_sub(at_ms))),
             has_invalid_report: sessions.iter().any(|session| session.has_invalid_report),
             skipping: skipping.map(|method| format!("skips the records for {method}")),
+            is_filtered: false,
             expires_in_ms: expires_ms.map(|ms| ms.saturating_sub(now_ms)),
         };
         for problem in sessions.iter().flat_map(|session| Problem::of_session(session, now_ms)) {

@@ -10,6 +10,7 @@ use fogfun_advice::methods::describe_skips;
 use fogfun_advice::probes::{Observation, readiness};
 use fogfun_advice::processes::{of_processes, of_replicas};
 use fogfun_advice::sites;
+use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
 use fogfun_core::admin::{AdminRequest, FlinkStatus, LISTENER_NAME, Status};
 use fogfun_host::ram;
@@ -235,12 +236,14 @@ fn waiting(status: &Status) -> String {
     // The lag of held results also counts the answers to marks and hellos, and Kafka's transaction markers.
     let reading =
         status.connectors().filter(|it| !it.flink.as_ref().is_some_and(|flink| flink.has_restarted));
+    let skipped = status.dead_letters().filter(|group| group.kind == DeadLetterKind::Skipped.as_str());
     let kinds = [
         (reading.filter_map(|connector| connector.lag).fold(0, u64::saturating_add), "record", " in Kafka"),
         (status.listener().map_or(0, |listener| listener.unacknowledged), "record", " to acknowledge"),
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
         (results, "result", " to send"),
         (status.sum(|worker| worker.messages_delayed), "timer", ""),
+        (skipped.map(|group| group.letters).sum(), "skipped record", " for `fogfun dlq retry`"),
     ];
     let kinds = kinds.iter().filter(|(number, ..)| *number > 0);
     let words: Vec<_> = kinds.map(|&(number, what, tail)| count(number, what) + tail).collect();

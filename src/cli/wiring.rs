@@ -48,7 +48,7 @@ pub(crate) struct Review {
     pub(crate) unserved: Vec<String>,
     /// What the edits since the kept declarations will do to the stored data.
     pub(crate) changes: Vec<String>,
-    /// The outputs whose values go nowhere. An earlier version has accepted them, so they only warn.
+    /// Unused values and durations without a unit. An earlier version has accepted them, so they only warn.
     pub(crate) unused_values: Vec<String>,
     /// The topics that keywords fill, each after the id of its egress. The wiring lacks them.
     pub(crate) topics: Vec<(String, String)>,

@@ -2,8 +2,10 @@
 //! worker does what it asks for.
 
 use embassy_time::Instant;
+use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::compute::message::Outcome;
 use fogfun_core::compute::response::steps;
+use fogfun_core::connector::Reason;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::call::{CallNumber, CallOutcome};
@@ -36,6 +38,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 Ok(None) => return,
                 Err(error) => Err(Unapplied::Failed(error)),
             };
+            if applied.is_ok() {
+                self.keep_skipped_records(now, index);
+            }
             let (context, remote, _) = &mut self.context(now, index);
             remote.finish_reply(context, applied, body.len())
         } else {
@@ -48,6 +53,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.proceed(now, index, next);
         self.park(index);
+    }
+
+    fn keep_skipped_records(&mut self, now: Instant, index: InstanceIndex) {
+        for (record, reason) in self.remote.take_kept_records(index) {
+            let address = self.instances.at(index).address.clone();
+            // The reason begins with the topic, which a dead letter shows by itself.
+            let cause = record.topic().and_then(|topic| reason.strip_prefix(topic)?.strip_prefix(": "));
+            let reason = Reason::new(DeadLetterKind::Skipped, cause.unwrap_or(&reason));
+            self.dead_letter(now, &address, record, reason, 1);
+        }
     }
 
     pub(super) fn handle_called(&mut self, now: Instant, number: CallNumber, outcome: &CallOutcome) {

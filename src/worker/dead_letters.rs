@@ -2,7 +2,8 @@
 //! rest.
 //!
 //! A group holds the failures of one ingress or egress with one kind of reason, or those of one function
-//! type. So a faulty device displaces dead letters only in the groups that it fills.
+//! type. So a faulty device displaces dead letters only in the groups that it fills. The records of sites
+//! that a function has skipped are a further group, which always drops when it is full.
 //!
 //! ```text
 //! the first 10, which show how it began │ dropped, and counted durably │ the newest
@@ -52,7 +53,7 @@ pub(crate) struct DeadLetters {
 pub(crate) struct GroupName {
     /// A connector's name or a function type.
     of: String,
-    /// The kind of reason, for a connector. Empty for a function type, which has a single group.
+    /// The kind of reason, for a connector. Empty for the failures of a function type.
     kind: String,
 }
 
@@ -102,15 +103,12 @@ impl DeadLetters {
 
     /// Whether the module forbids drops, and a group may lack room for another dead letter.
     pub(crate) fn closes_intake(&self) -> bool {
-        self.when_full == WhenFull::Wait && self.groups.values().any(|group| self.is_full(group))
+        self.when_full == WhenFull::Wait
+            && self.groups.iter().any(|(name, it)| !self.drops(name) && self.is_full(it))
     }
 
     /// Summarises each group that has or has dropped dead letters, with its newest one.
     pub(crate) fn status(&self, storage: &Storage<impl BaseRead>) -> Vec<DeadLetterSummary> {
-        let when_full = match self.when_full {
-            WhenFull::Drop => FullGroup::Drops,
-            WhenFull::Wait => FullGroup::Waits,
-        };
         let groups =
             self.groups.iter().filter(|(_, group)| !group.letters.is_empty() || !group.dropped.is_empty());
         let status = |(name, group): (&GroupName, &Group)| DeadLetterSummary {
@@ -118,7 +116,9 @@ impl DeadLetters {
             kind: name.kind.clone(),
             letters: group.letters.len() as u64,
             dropped: group.dropped.values().sum(),
-            full: self.is_full(group).then(|| when_full.clone()),
+            full: self
+                .is_full(group)
+                .then(|| if self.drops(name) { FullGroup::Drops } else { FullGroup::Waits }),
             first_at_ms: group.letters.keys().next().map(|(at_ms, _)| *at_ms),
             newest: group.letters.keys().next_back().and_then(|(_, key)| newest(storage, key)),
         };
@@ -139,6 +139,10 @@ impl DeadLetters {
     pub(crate) fn would_drop(&self, target: &Address, kind: DeadLetterKind) -> bool {
         let name = GroupName::of(target.function_type().as_str(), target.id(), kind.as_str());
         self.when_full == WhenFull::Drop && self.groups.get(&name).is_some_and(|group| self.is_full(group))
+    }
+
+    fn drops(&self, name: &GroupName) -> bool {
+        self.when_full == WhenFull::Drop || name.kind == DeadLetterKind::Skipped.as_str()
     }
 
     fn is_full(&self, group: &Group) -> bool {
@@ -195,7 +199,7 @@ impl DeadLetters {
         let topic = dead.letter.topic().map(|topic| format!("{topic}: ")).unwrap_or_default();
         let reason = format!("{topic}{}", dead.reason);
         outputs.event(AlarmKind::DeadLetter, EventText::at(&name.of, target, &reason));
-        while self.when_full == WhenFull::Drop
+        while self.drops(&name)
             && let Some((at_ms, key)) = self.surplus(&name)
         {
             self.unindex(&name, at_ms, &key);
@@ -241,8 +245,9 @@ impl DeadLetters {
         storage: &mut Storage<impl BaseRead>,
         epochs: &mut Epochs,
     ) -> Result<Option<usize>, BaseError> {
-        let group = self.groups.get(&GroupName::of(from.as_str(), "", ""));
-        let Some((_, old_key)) = group.and_then(|group| group.letters.keys().next().cloned()) else {
+        let first_of = |kind| self.groups.get(&GroupName::of(from.as_str(), "", kind))?.letters.keys().next();
+        let Some((_, old_key)) = first_of("").or_else(|| first_of(DeadLetterKind::Skipped.as_str())).cloned()
+        else {
             return Ok(None);
         };
         let value = storage.read(&old_key)?.unwrap_or_default();
@@ -254,7 +259,7 @@ impl DeadLetters {
         let key = Key::DeadLetter { id, function_type: to.as_str(), number }.to_vec();
         let bytes = key.len() + value.len();
         self.remove(now, old_key, &dead, storage, epochs);
-        self.index(GroupName::of(to.as_str(), "", ""), dead.at_ms, &key, bytes);
+        self.index(GroupName::of(to.as_str(), "", &dead.kind), dead.at_ms, &key, bytes);
         epochs.add_dirty(bytes);
         storage.write(key, Some(value));
         Ok(Some(bytes))
@@ -293,6 +298,8 @@ impl GroupName {
     fn of(function_type: &str, id: &str, kind: &str) -> Self {
         if function_type == SESSION_TYPE.as_str() {
             Self { of: id.to_owned(), kind: kind.to_owned() }
+        } else if kind == DeadLetterKind::Skipped.as_str() {
+            Self { of: function_type.to_owned(), kind: kind.to_owned() }
         } else {
             Self { of: function_type.to_owned(), kind: String::new() }
         }

@@ -25,3 +25,4 @@ mod rollout;
 mod schedules;
 mod sdks;
 mod stage;
+mod water;

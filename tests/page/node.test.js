@@ -135,6 +135,21 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
     await sees("Sent.");
     await page.waitForFunction(() => /last3.5/.test(document.querySelector(".one")?.textContent));
     await picture("test-message");
+    await page.locator(".recent", { hasText: "3.5" }).waitFor();
+
+    for (const id of ["shed-10", "shed-9"]) publish(`fridge/${id}/temperature`, "4");
+    await page.getByRole("link", { name: "All ids" }).click();
+    await page.getByRole("searchbox").fill("");
+    const hasRows = (ids) => until(`the table lacks ${ids}`, async () => `${await page.locator(".objects strong").allTextContents()}` === ids);
+    await hasRows("kitchen,shed-9,shed-10");
+    await page.getByRole("button", { name: "Id", exact: true }).click();
+    await hasRows("shed-10,shed-9,kitchen");
+    await picture("table");
+    await page.getByRole("link", { name: "shed-9 fridge" }).click();
+    await page.getByRole("button", { name: "Remove…" }).click();
+    await page.getByRole("button", { name: "Remove", exact: true }).click();
+    await sees("Removed.");
+    await until("the state stays", async () => await page.getByRole("button", { name: "Edit statistics" }).count() === 0);
 
     publish("fridge/kitchen/temperature", "<b>warm</b>");
     await page.getByRole("link", { name: /^Dead letters/ }).click();

@@ -9,7 +9,15 @@ use crate::sites;
 
 pub(super) fn of_sites(status: &Status) -> Vec<Need> {
     let sites = sites::of(status).unwrap_or_default();
-    let problems = sites.into_iter().map(|site| (site.name, site.problems)).collect();
+    let mut problems = Vec::new();
+    for mut site in sites {
+        if let Some(text) = site.skipping
+            && !site.is_filtered
+        {
+            site.problems.push(Problem { cause: Cause::Skipping, text });
+        }
+        problems.push((site.name, site.problems));
+    }
     let with_table =
         |need: Need| Need { link: Some("sites".to_owned()), ..need.with_command("fogfun sites") };
     by_cause("The site", problems).into_iter().map(with_table).collect()

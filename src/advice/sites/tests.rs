@@ -117,7 +117,7 @@ fn a_site_with_another_client_id_is_connected_and_has_one_need_that_names_both_i
 }
 
 #[test]
-fn a_site_whose_records_the_hub_skips_is_not_well_but_no_need() {
+fn a_site_whose_records_the_hub_skips_needs_the_owner_unless_another_method_takes_them() {
     let mut status = hub(&[session("north", &json!({})), session("south", &json!({}))], &[]);
     let ids = json!([{ "id": "north", "reason": "t: why" }]);
     let method = json!({ "function_type": "a/f", "name": "m", "has_taken_record": true, "skipped_ids": ids });
@@ -127,6 +127,9 @@ fn a_site_whose_records_the_hub_skips_is_not_well_but_no_need() {
     assert_eq!(sites[0].detail(), "sends records that `m` of a/f skips, as on t: why");
     let headline = judge(&status, 0).headline;
     assert_eq!(headline, "Running, and waiting for a record of the site `north` that is not skipped");
+    status.workers[0].endpoints[0].methods[0].skipped_ids[0].is_kept = true;
+    let needs = judge(&status, 0).needs;
+    assert_eq!(needs[0].text, "The site `north` sends records that `m` of a/f skips, as on t: why");
 }
 
 #[test]

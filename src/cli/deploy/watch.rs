@@ -190,8 +190,10 @@ fn causes(status: &Status, function_type: &str) -> Vec<String> {
         causes.extend(failing.map(|failing| failing.error.clone()));
     }
     let start_ms = status.node.runtime_ms.saturating_sub(status.node.uptime_ms);
-    let newest =
-        status.dead_letters().filter(|it| it.of == function_type).filter_map(|it| it.newest.as_ref());
+    let newest = status
+        .dead_letters()
+        .filter(|it| it.of == function_type && it.kind.is_empty())
+        .filter_map(|it| it.newest.as_ref());
     let recent = newest.filter(|letter| letter.at_ms >= start_ms);
     causes.extend(recent.map(|letter| FailedCall::from(letter.reason.clone()).cause));
     causes

@@ -55,6 +55,7 @@ catalogue! {
         SiteRemoved = "site-removed",
         SiteAway = "site-away",
         SiteAlarm = "site-alarm",
+        SiteSkipping = "site-skipping",
         SiteRunsTwice = "site-runs-twice",
         RecordUnrouted = "record-unrouted",
         ClientQueueFull = "client-queue-full",

@@ -6,6 +6,7 @@ catalogue! {
     /// Why a message or record became a dead letter.
     pub enum DeadLetterKind {
         Failed = "failed",
+        Skipped = "skipped",
         NotUtf8 = "not-utf8",
         NotJson = "not-json",
         NotNumber = "not-number",

@@ -30,6 +30,10 @@ pub struct MethodStatus {
 impl MethodStatus {
     /// Chosen: more reports than a button sends between two presses.
     pub const RECENT_RECORDS: usize = 100;
+
+    pub fn skipped_id(&self, id: &str) -> Option<&SkippedId> {
+        self.skipped_ids.iter().find(|skipped| skipped.id == id)
+    }
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -40,6 +44,8 @@ pub struct SkippedId {
     pub reason: String,
     /// How many of its records were skipped in a row.
     pub records: usize,
+    /// Whether its latest record was a site's that no other method has taken, so that the node has kept it.
+    pub is_kept: bool,
 }
 
 impl SkippedId {

@@ -1,6 +1,6 @@
 //! Finds the ids in a record: that of its target, and the message id by which a repeat is recognised.
 //!
-//! A JSON number is an id only if it is a 64-bit integer: two other numbers could yield the same text.
+//! A JSON number is an id only if it is whole and exact: two other numbers could yield the same text.
 
 use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr};
 
@@ -126,10 +126,16 @@ impl<'a, F: Fields> IdReader<'a, F> {
             Some(serde_json::Value::Number(number)) if number.is_i64() || number.is_u64() => {
                 Ok(number.to_smolstr())
             }
-            Some(_) => Err(DecodeError::PointerNotId { pointer: pointer.to_owned() }),
+            Some(other) => match other.as_f64() {
+                Some(number) if number.fract() == 0.0 && number.abs() < EXACT_MAX => Ok(number.to_smolstr()),
+                _ => Err(DecodeError::PointerNotId { pointer: pointer.to_owned() }),
+            },
         }
     }
 }
+
+/// A float holds every whole number below this exactly.
+const EXACT_MAX: f64 = 1e15;
 
 fn bounded<T: AsRef<str>>(what: &'static str, text: T, bytes_max: usize) -> Result<T, DecodeError> {
     let bytes = text.as_ref().len();

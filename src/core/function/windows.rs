@@ -88,6 +88,7 @@ pub struct Windows<A = Summary> {
     name: &'static str,
     calendar: Calendar,
     lateness_ms: i64,
+    silence_ms: i64,
     is_weighted: bool,
     holds: PhantomData<fn() -> A>,
 }
@@ -153,7 +154,7 @@ impl<A> Windows<A> {
         // A constant function cannot drop the checked name, which owns no memory.
         std::mem::forget(state_name(name));
         let calendar = Calendar::new(milliseconds(size), milliseconds(step));
-        Self { name, calendar, lateness_ms: 0, is_weighted: false, holds: PhantomData }
+        Self { name, calendar, lateness_ms: 0, silence_ms: GRACE_MS, is_weighted: false, holds: PhantomData }
             .with_lateness(Duration::ZERO)
     }
 
@@ -170,6 +171,16 @@ impl<A> Windows<A> {
             "size and lateness together may span at most 300 steps; take a longer step"
         );
         Self { lateness_ms, ..self }
+    }
+
+    /// Lets a device that sends its times pause for `silence`, before a timer goes on to close its windows.
+    /// The default is two minutes. A later reading still closes a window at once.
+    ///
+    /// # Panics
+    /// If the silence is over 366 days. In a `const` this fails at compile time.
+    #[must_use]
+    pub const fn with_silence(self, silence: Duration) -> Self {
+        Self { silence_ms: milliseconds(silence), ..self }
     }
 
     /// Lets the windows begin `offset` later by the local clock. With 6 hours, windows of 8 hours begin at
@@ -292,9 +303,16 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         self.check_time(time_ms, now_ms, zone)?;
         let spans = self.calendar.spans_at(time_ms, zone);
         if let Some(closed) = spans.iter().find(|span| span.end <= state.closed_until_ms()) {
+            let remedy = if time.is_some() && state.has_run_on(self.calendar.step_ms()) {
+                "a timer has closed it, so set `with_silence` above the longest pause or outage, and skip \
+                 repeated readings"
+            } else {
+                "if uploads overlap, skip the readings that you have seen; else raise the lateness or handle \
+                 `WindowError::Late`"
+            };
             return Err(WindowError::Late(format!(
                 "the reading of {} is late, and no retry can count it: `{}` has closed the window \
-                 that ends at {}; for future readings, raise the lateness or handle `WindowError::Late`",
+                 that ends at {}; {remedy}",
                 text(time_ms, zone),
                 self.name,
                 text(closed.end, zone)
@@ -305,7 +323,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         let waiting = state.timer();
         let clock_ms = state.believed_time_ms(time_ms.min(now_ms), self.calendar.step_ms(), now_ms);
         // A backlog without times counts in later windows, so waiting for it would gain nothing.
-        let grace_ms = if time.is_some() { GRACE_MS } else { 0 };
+        let grace_ms = if time.is_some() { self.silence_ms } else { 0 };
         let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
         Ok(self.apply(context, state, closed, waiting)?)
     }
@@ -339,7 +357,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         }
         let mut state = self.state().get_or_default(context)?;
         if let Some(timer) = state.timer().filter(|timer| Some(timer.due_ms) == message.due_ms) {
-            let closed = state.on_timer(timer, self.lateness_ms, now.timestamp().as_millisecond());
+            let closed =
+                state.on_timer(timer, self.lateness_ms, self.silence_ms, now.timestamp().as_millisecond());
             self.apply(context, state, closed, None)?;
         }
         Ok(None)
@@ -392,6 +411,7 @@ impl<A> fmt::Debug for Windows<A> {
             .field("name", &self.name)
             .field("calendar", &self.calendar)
             .field("lateness_ms", &self.lateness_ms)
+            .field("silence_ms", &self.silence_ms)
             .field("is_weighted", &self.is_weighted)
             .finish()
     }

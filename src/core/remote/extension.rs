@@ -7,7 +7,7 @@
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: Unread, …
 //! Stop                     1 handled · 2 error · 3 is_rejection
-//! Skip                     1 position, … · 2 method · 3 reason
+//! Skip                     1 position, … · 2 method · 3 reason · 4 is_kept
 //! UnusedAttribute          1 state · 2 attribute
 //! Unread                   1 position · 2 asked · 3 reason
 //! ```
@@ -159,6 +159,8 @@ pub fn skipped(body: &[u8], handled: u32) -> u32 {
 pub struct Skip {
     pub method: SmolStr,
     pub reason: SmolStr,
+    /// Whether the record is a site's, and every method has skipped it. The node then keeps it.
+    pub is_kept: bool,
 }
 
 /// Reads for each of the `handled` messages whether and why it was skipped. The list is empty if the reply
@@ -166,7 +168,9 @@ pub struct Skip {
 pub fn skips(body: &[u8], handled: u32) -> Vec<Option<Skip>> {
     let mut skips = Vec::new();
     for encoded in repeats(body, SKIP) {
-        let skip = Skip { method: text(encoded, METHOD).into(), reason: text(encoded, REASON).into() };
+        let is_kept = Reader::new(encoded).map_while(Result::ok).any(|field| field.number == IS_KEPT);
+        let skip =
+            Skip { method: text(encoded, METHOD).into(), reason: text(encoded, REASON).into(), is_kept };
         skips.resize(handled as usize, None);
         for field in Reader::new(encoded).map_while(Result::ok).filter(|field| field.number == POSITION) {
             let position = field.varint().ok().and_then(|position| usize::try_from(position).ok());
@@ -239,6 +243,7 @@ const POSITION: u32 = 1;
 const METHOD: u32 = 2;
 const ASKED: u32 = 2;
 const REASON: u32 = 3;
+const IS_KEPT: u32 = 4;
 // Fields of UnusedAttribute.
 const STATE: u32 = 1;
 const ATTRIBUTE: u32 = 2;
@@ -276,7 +281,7 @@ mod tests {
     #[test]
     fn a_skip_belongs_to_the_handled_messages_that_it_names() {
         let body = b"\xc8\x3e\x02\xda\x3e\x0e\x08\x00\x08\x02\x08\x09\x12\x01m\x1a\x03a\nb";
-        let skip = Some(Skip { method: "m".into(), reason: "a b".into() });
+        let skip = Some(Skip { method: "m".into(), reason: "a b".into(), is_kept: false });
         assert_eq!(skips(body, 3), [skip.clone(), None, skip]);
         assert_eq!((skipped(&body[..3], 3), skips(&body[..3], 3)), (2, Vec::new()));
     }

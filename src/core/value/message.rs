@@ -132,6 +132,9 @@ const TIME: &str = "time";
 pub const QUEUED: &str = "queued";
 #[doc(hidden)]
 pub const METHOD: &str = "method";
+/// Marks a record that a hub has got from one of its sites.
+#[doc(hidden)]
+pub const OF_SITE: &str = "site";
 
 /// The size of an empty header in memory.
 #[doc(hidden)]

@@ -9,7 +9,7 @@ use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind};
 use fogfun_core::connector::{Decoded, Reason, RefusedTopic, UNDECODED_TYPENAME, Undecodable, WorkerApi};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
-use fogfun_core::value::message::Headers;
+use fogfun_core::value::message::{Headers, OF_SITE};
 use fogfun_core::value::payload::Payload;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -83,7 +83,11 @@ pub(super) fn accept_posted(
         is_allowed
     };
     if parts.packet_bytes() <= (config.packet_bytes_max as usize) {
-        decode_each(config, &publish, &mut |decoded, route| {
+        decode_each(config, &publish, &mut |mut decoded, route| {
+            if let (Some(true), Ok(Decoded { headers: Some(headers), .. })) = (parts.is_of_site, &mut decoded)
+            {
+                Arc::make_mut(headers).push(OF_SITE, b"true".as_slice());
+            }
             if !matches!(decoded, Err(Undecodable::Invalid(_))) || may_keep(worker) {
                 accept_decoded(decoded, &publish, route, worker);
             }

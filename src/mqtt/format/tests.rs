@@ -158,9 +158,10 @@ fn an_id_comes_from_where_the_topic_says() {
     let pointer = |pointer: &str| IdSource::JsonPointer(pointer.into());
     assert_eq!(id(pointer("/a/0"), r#"{"a":["x"]}"#), Ok(Some("x".into())));
     assert_eq!(id(pointer("/a"), r#"{"a":18446744073709551615}"#), Ok(Some("18446744073709551615".into())));
+    assert_eq!(id(pointer("/a"), r#"{"a":4711.0}"#), Ok(Some("4711".into())));
     assert_eq!(id(pointer("/a"), r#"{"a":true}"#), Ok(Some("true".into())));
     assert_eq!(id(pointer("/b"), r#"{"a":true}"#).unwrap_err(), "there is nothing at the JSON pointer `/b`");
-    for odd in ["1.5", "null", "{}", "18446744073709551616"] {
+    for odd in ["1.5", "1e15", "null", "{}", "18446744073709551616"] {
         assert_eq!(
             id(pointer("/a"), &format!(r#"{{"a":{odd}}}"#)).unwrap_err(),
             "the value at the JSON pointer `/a` is not a string, bool or 64-bit integer"

@@ -45,7 +45,7 @@ pub(super) struct Connection {
     is_encrypted: bool,
     /// The CONNACK, until its epoch is committed. All packets wait for it.
     connack: Option<(Epoch, Vec<u8>)>,
-    reader: Reader,
+    pub(super) reader: Reader,
     waiting: WaitingPublishes,
     progress: Progress,
     reading: Reading,

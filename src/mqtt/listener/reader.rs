@@ -23,6 +23,7 @@ pub(super) struct Reader {
     version: Version,
     /// The hash of the client id.
     origin: u64,
+    pub(super) is_of_site: bool,
     packet_bytes_max: usize,
     bytes: Vec<u8>,
     /// How many of `bytes` are consumed.
@@ -86,6 +87,7 @@ impl Reader {
         Self {
             version,
             origin,
+            is_of_site: false,
             packet_bytes_max,
             bytes,
             consumed: 0,
@@ -197,6 +199,7 @@ impl Reader {
             _ => properties.extend_from_slice(one.encoded),
         })?;
         let origin = Some(self.origin);
+        let is_of_site = self.is_of_site.then_some(true);
         let topic = alias.map_or(Ok(topic), |alias| self.resolve(alias, topic))?;
         if has_identifier {
             return refuse(code::PROTOCOL_ERROR, "a PUBLISH with a subscription identifier");
@@ -216,6 +219,7 @@ impl Reader {
             skipped_bytes,
             is_queued: None,
             subscription_id: None,
+            is_of_site,
         };
         let topic = TopicHash::of(topic);
         let hash = if qos == Qos::AtMostOnce { 0 } else { xxh3_64_with_seed(payload, topic.0) };

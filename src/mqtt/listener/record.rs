@@ -48,6 +48,9 @@ pub(crate) struct Parts<'a> {
     /// Identifies the overlapping filter of an ingress that gets this retained value because it is new.
     #[n(9)]
     pub(super) subscription_id: Option<u32>,
+    /// `Some(true)` if the publisher is a site of this hub.
+    #[n(10)]
+    pub(crate) is_of_site: Option<bool>,
 }
 
 /// Why a record is sent to another connector.
@@ -235,7 +238,7 @@ pub(super) fn expiry_ms(now: Instant, seconds: u32) -> u64 {
 }
 
 fn encoded_bytes_max(parts: &Parts<'_>) -> usize {
-    40 + parts.topic.len() + parts.payload.len() + parts.properties.len()
+    44 + parts.topic.len() + parts.payload.len() + parts.properties.len()
 }
 
 /// The type names of records between connectors.

@@ -154,7 +154,8 @@ impl Session {
             notes.on_connected(context.now, arrival.peer.ip());
         }
         let config = &context.common.config;
-        let welcome = Welcome { is_present, client_id: &self.id, expiry_s, is_site: self.is_site(), config };
+        let is_site = self.is_site();
+        let welcome = Welcome { is_present, client_id: &self.id, expiry_s, is_site, config };
         let connack = (awaited.unwrap_or_default(), welcome.connack(&arrival.connect));
         self.is_expected = false;
         self.has_connected = true;
@@ -167,6 +168,7 @@ impl Session {
         }
         if let Some(connection) = &mut self.connection {
             connection.is_resumed = is_present;
+            connection.reader.is_of_site = is_site;
         }
         self.forget_at = (self.unreleased.count() > 0).then(|| context.now + UNMENTIONED_MAX);
         let is_changed = std::mem::replace(&mut self.expiry_s, expiry_s) != expiry_s;

@@ -17,6 +17,7 @@ from ._application.app import App
 from ._calls.errors import explain
 from ._checks.idle_code import refuse_idle_code
 from ._classes.declarations import DeclarationError
+from ._serving import logs
 from ._serving.server import serve
 
 
@@ -25,6 +26,7 @@ def main(arguments: list[str]) -> None:
         if len(arguments) == 2 and arguments[0] == "--wiring":
             _print_wiring(arguments[1])
         elif len(arguments) == 1 and "FOGFUN_SOCKET" in os.environ:
+            logs.before_loading()
             serve(_load(arguments[0]))
         elif arguments:
             _become_replica(arguments)

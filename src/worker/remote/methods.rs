@@ -49,14 +49,16 @@ struct Streak {
     method: SmolStr,
     id: SmolStr,
     records: usize,
-    reason: SmolStr,
+    latest: Skip,
 }
 
 /// A skipped record, which is counted once its reply is applied.
 #[derive(Debug)]
 pub(super) struct SkippedRecord {
     method: SmolStr,
-    reason: SmolStr,
+    pub(super) reason: SmolStr,
+    /// The record itself, if the node keeps it.
+    pub(super) kept: Option<Envelope>,
 }
 
 impl Methods {
@@ -75,8 +77,9 @@ impl Methods {
             match skips.get(position) {
                 Some(Some(skip)) => {
                     self.update(name, |method| method.on_skipped(now));
-                    self.extend_streak(name, id, &skip.reason);
-                    skipped.push(SkippedRecord { method: name.into(), reason: skip.reason.clone() });
+                    self.extend_streak(name, id, skip);
+                    let kept = skip.is_kept.then(|| message.clone());
+                    skipped.push(SkippedRecord { method: name.into(), reason: skip.reason.clone(), kept });
                 }
                 _ => {
                     self.update(name, |method| method.on_taken(now));
@@ -111,10 +114,10 @@ impl Methods {
     }
 
     /// At the bound, a new streak replaces the shortest, so that single skips displace no long one.
-    fn extend_streak(&mut self, method: &str, id: &str, reason: &SmolStr) {
+    fn extend_streak(&mut self, method: &str, id: &str, skip: &Skip) {
         if let Some(streak) = self.streaks.iter_mut().find(|it| it.id == id && it.method == method) {
             streak.records = streak.records.saturating_add(1);
-            streak.reason = reason.clone();
+            streak.latest = skip.clone();
             return;
         }
         if self.streaks.len() == STREAKS_MAX
@@ -122,19 +125,15 @@ impl Methods {
         {
             self.streaks.remove(shortest);
         }
-        self.streaks.push(Streak {
-            method: method.into(),
-            id: id.into(),
-            records: 1,
-            reason: reason.clone(),
-        });
+        self.streaks.push(Streak { method: method.into(), id: id.into(), records: 1, latest: skip.clone() });
     }
 
     fn skipped_ids(&self, method: &str) -> Vec<SkippedId> {
         let is_long = |it: &&Streak| it.records >= SkippedId::RECORDS_MIN && it.method == method;
         let skipped = |it: &Streak| SkippedId {
             id: it.id.to_string(),
-            reason: it.reason.to_string(),
+            reason: it.latest.reason.to_string(),
+            is_kept: it.latest.is_kept,
             records: it.records,
         };
         self.streaks.iter().rev().filter(is_long).map(skipped).collect()

@@ -9,7 +9,9 @@ use fogfun_core::remote::reply::{Reply, ReplyError, apply_reply, read_result, re
 use fogfun_core::remote::size::TimedSize;
 use fogfun_core::remote::specs::Specs;
 use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::value::Envelope;
 use fogfun_core::value::question::ANSWER_TYPENAME;
+use smol_str::SmolStr;
 
 use super::failures::Failure;
 use super::{Batch, Remote, RemoteType, SLOW};
@@ -106,6 +108,12 @@ impl Remote {
         if batch.took >= SLOW && batch.began >= function.serving_since && !batch.is_suspect {
             function.methods.note_duration(messages(), batch.took);
         }
+    }
+
+    /// Returns the skipped records of the applied reply that the node keeps, each with its reason.
+    pub(crate) fn take_kept_records(&mut self, index: InstanceIndex) -> Vec<(Envelope, SmolStr)> {
+        let skipped = self.calls.batch(index).skipped_records.iter_mut();
+        skipped.filter_map(|record| Some((record.kept.take()?, record.reason.clone()))).collect()
     }
 
     /// Continues after the worker has tried to apply a reply of `reply_bytes`.

@@ -19,7 +19,7 @@ fn bench(ear: &Ear) -> Bench {
         match text {
             "set" => {
                 COUNT.set(context, 1)?;
-                context.send_after(DELAY, context.self_address().clone(), "own")?;
+                context.send_after_with_token(DELAY, context.self_address().clone(), "own", "t")?;
                 context.send_after(DELAY, address("test/a", "y"), "other")
             }
             "forget" => context.cancel(FORGET_TOKEN),

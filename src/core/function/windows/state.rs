@@ -73,6 +73,11 @@ impl<A> State<A> {
         self.timer
     }
 
+    /// Whether the timer has moved the clock last. A reading would have opened a window at its time.
+    pub(super) fn has_run_on(&self, step_ms: i64) -> bool {
+        self.open.iter().all(|window| window.start_ms <= self.clock_ms - step_ms)
+    }
+
     /// The time of a reading that has none of its own.
     pub(super) fn call_time_ms(&self, now_ms: i64) -> i64 {
         if self.clock_ms - now_ms <= SET_BACK_MS_MAX { self.clock_ms.max(now_ms) } else { now_ms }
@@ -129,9 +134,15 @@ impl<A> State<A> {
     }
 
     /// Returns the windows that the state's timer closes. An overdue timer first waits for a backlog.
-    pub(super) fn on_timer(&mut self, timer: Timer, lateness_ms: i64, now_ms: i64) -> Vec<Open<A>> {
+    pub(super) fn on_timer(
+        &mut self,
+        timer: Timer,
+        lateness_ms: i64,
+        silence_ms: i64,
+        now_ms: i64,
+    ) -> Vec<Open<A>> {
         if now_ms - timer.due_ms > OVERDUE_MS {
-            self.timer = Some(Timer { due_ms: now_ms + lateness_ms.max(GRACE_MS), ..timer });
+            self.timer = Some(Timer { due_ms: now_ms + lateness_ms.max(silence_ms).max(GRACE_MS), ..timer });
             return Vec::new();
         }
         self.timer = None;

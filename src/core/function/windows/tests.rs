@@ -171,6 +171,28 @@ impl Room {
 }
 
 #[test]
+fn a_logger_that_uploads_in_batches_needs_a_silence_and_no_lateness() {
+    let upload = |room: &mut Room| {
+        let first = room.now - 6 * HOUR + 15 * MINUTE;
+        (0..24).try_for_each(|quarter| room.try_add(1.0, Some(first + quarter * 15 * MINUTE)))
+    };
+    let mut hasty = Room::new(HOURS);
+    upload(&mut hasty).unwrap();
+    hasty.wait(6 * HOUR);
+    assert!(upload(&mut hasty).unwrap_err().to_string().contains("`with_silence`"));
+
+    let mut room = Room::new(HOURS.with_silence(seconds(7 * HOUR)));
+    upload(&mut room).unwrap();
+    room.wait(6 * HOUR);
+    upload(&mut room).unwrap();
+    room.wait(0);
+    assert_eq!(room.counts()[1..], Vec::from_iter((-5..6).map(|hour| (60 * hour, 4))));
+    assert!(upload(&mut room).unwrap_err().to_string().contains("if uploads overlap"));
+    room.wait(8 * HOUR);
+    assert_eq!(room.counts().last(), Some(&(360, 1)));
+}
+
+#[test]
 fn a_silent_device_has_its_window_closed_once_after_the_lateness() {
     let mut room = Room::new(HOURS.with_lateness(seconds(MINUTE)));
     room.add(None);

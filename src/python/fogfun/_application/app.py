@@ -8,7 +8,7 @@ from typing import Any, Literal, Mapping, NamedTuple
 from statefun import StatefulFunctions
 from statefun.storage import make_address_storage_spec
 
-from .._classes.declarations import Place
+from .._classes.declarations import Place, timedelta_as_text
 from .._classes.members import Members
 from .._serving.batch import BoundClass, bound_functions
 from .built_in import forget
@@ -40,6 +40,7 @@ class App(StatefulFunctions):
         self.name = name
         ingress = ingress if ingress and "/" in ingress else f"{name}/{ingress or 'mqtt'}"
         position = {"latitude": latitude, "longitude": longitude}
+        retry = retry and {key: timedelta_as_text(value) for key, value in retry.items()}
         self._settings = Settings(Place(), zone, position, port, retry, processes, ingress)
         self._classes: dict[str, Members] = {}
 

@@ -138,7 +138,9 @@ def _value_of(field: StoredField, text: str | None) -> Any:
         try:
             plain = read_json(text.encode())
         except ValueError:
-            raise ValueError(f"`{field.attribute}` must be {codec.description} in JSON, but is {text!r:.80}") from None
+            raise ValueError(
+                f"`{field.attribute}` must be {codec.description} in JSON, but is {text!r:.80}"
+            ) from None
     elif codec.is_optional and text in ("null", "None") and codec.shape[1] != ("str",):
         plain = None
     elif codec.plain is float:

@@ -19,7 +19,7 @@ import inspect
 from functools import partial
 from typing import Any, Awaitable, Callable
 
-from .._calls.context import RUNNING, CallContext
+from .._calls.context import RUNNING, SERVED, CallContext
 from .._calls.errors import Reject, Skipped
 from .._calls.headers import encode_headers, find_header, is_from_function
 from .._calls.records import tick
@@ -208,6 +208,8 @@ def _pass_record(method: Method, instance: Any, context: Any, captures: dict[str
         return method.function(instance, payload)
     arguments = reader.read(context, captures)
     if isinstance(arguments, Skipped):
+        if find_header(context.headers, "site") and context.argument[CONTENT]:
+            arguments.is_kept = not _has_other_taker(method, context)
         return arguments
     result = method.function(instance, **arguments)
     if not method.is_request:
@@ -216,6 +218,27 @@ def _pass_record(method: Method, instance: Any, context: Any, captures: dict[str
     if caller and not is_from_function(context):
         return reply_with(method, context, {"to": [caller.typename, caller.id]}, result)
     return result if inspect.isawaitable(result) else None
+
+
+def _has_other_taker(skipping: Method, context: CallContext) -> bool:
+    """Whether another method gets this record too, and does not skip it."""
+    topic = find_header(context.headers, "topic") or ""
+    methods = {method for members in SERVED.values() for method in members.methods.values()}
+    for method in methods - {skipping}:
+        for mark in method.marked("topic"):
+            captures = match_topic(mark.keys["topic"], topic)
+            if captures is None or mark.keys["broker"]:
+                continue
+            # A method with another format needs no key.
+            if method.reader.format != "json":
+                return True
+            try:
+                if not isinstance(method.reader.read(context, captures), Skipped):
+                    return True
+            except Reject:
+                # That method's dead letter has the record.
+                return True
+    return False
 
 
 async def _pass_to_all(matching: list[tuple[Method, dict[str, str]]], instance: Any) -> None:

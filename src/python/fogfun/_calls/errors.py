@@ -37,6 +37,8 @@ class Skipped:
     def __init__(self, reason: str, method: str = "") -> None:
         self.reason = reason
         self.method = method
+        self.is_kept = False
+        """Whether the node should keep the record, because a site has sent it and no method takes it."""
 
 
 def show_skipped(reason: str) -> None:
@@ -106,7 +108,7 @@ def _without_machinery(frames: Iterable[traceback.FrameSummary]) -> list[traceba
 
 def _place(frames: list[traceback.FrameSummary]) -> str:
     """Names the innermost line of the user's own code."""
-    own = [frame for frame in frames if _is_of_user(frame.filename)]
+    own = [frame for frame in frames if is_of_user(frame.filename)]
     if not own:
         # The program is itself an installed package, or has no file. Its outermost frame is the function.
         outside = [frame for frame in frames if not _is_of_python(frame.filename)] or frames
@@ -117,7 +119,7 @@ def _place(frames: list[traceback.FrameSummary]) -> str:
     return f" ({os.path.basename(frame.filename)}, line {frame.lineno}, in {frame.name}: {frame.line})"
 
 
-def _is_of_user(path: str) -> bool:
+def is_of_user(path: str) -> bool:
     """Compiled libraries and generated code name files that do not exist."""
     return os.path.isfile(path) and not _is_installed(path) and not _is_of_python(path)
 

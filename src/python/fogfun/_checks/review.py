@@ -10,7 +10,8 @@ import json
 import warnings
 from typing import Any
 
-from .._application.app import App, classes_of
+from .._application.app import App, classes_of, settings_of
+from .._classes.declarations import lacking_unit
 from .lost_inputs import lost_inputs
 from .mistakes import mistakes
 from .schema import changes, declarations
@@ -25,7 +26,9 @@ def review(app: App, question: str) -> str:
         findings["unserved"] = unserved(app)
         outputs = [output for members in classes_of(app).values() for output in members.outputs]
         findings["topics"] = [(output.id, output.to) for output in outputs if output.has_keywords_in_topic()]
-        findings["unused_values"] = list(dict.fromkeys(filter(None, (it.unused_value() for it in outputs))))
+        # The node shows each text under this key as a warning.
+        unused = filter(None, (it.unused_value() for it in outputs))
+        findings["unused_values"] = [*dict.fromkeys(unused), *lacking_units(app)]
         findings["declarations"] = json.dumps(declarations(app)) + "\n"
         if before := _read(asked["before"]):
             findings["changes"] = changes(before, app, asked["renames"])
@@ -41,9 +44,17 @@ def unserved(app: App) -> list[str]:
     return [*lost_inputs(app), *mistakes(app)]
 
 
+def lacking_units(app: App) -> list[str]:
+    settings = settings_of(app)
+    retry = settings.retry or {}
+    found = [lacking_unit(settings.place, key, retry.get(key)) for key in ("backoff", "backoffMax")]
+    found += [output.lacking_unit() for members in classes_of(app).values() for output in members.outputs]
+    return list(dict.fromkeys(filter(None, found)))
+
+
 def warn_of_unserved(app: App) -> None:
     """For the harness, whose process may have other applications. Their methods are not lost."""
-    for mistake in [*lost_inputs(app, among_others=True), *mistakes(app)]:
+    for mistake in [*lost_inputs(app, among_others=True), *mistakes(app), *lacking_units(app)]:
         warnings.warn(mistake, stacklevel=4)
 
 

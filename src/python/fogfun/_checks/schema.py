@@ -60,12 +60,13 @@ def _for_operator(members: Members) -> Declared:
 
 def _field_for_operator(field: StoredField) -> Declared:
     shape = field.codec.shape
+    default = field.default and binascii.b2a_base64(field.default[CONTENT], newline=False).decode()
     return {
         "name": field.attribute,
         "state": field.spec.name,
         "typename": field.spec.type.typename,
         "kind": shape[1][0] if shape[0] == "optional" else shape[0],
-        "default": binascii.b2a_base64(field.default[CONTENT], newline=False).decode() if field.default else None,
+        "default": default,
         "topic": field.output.to if field.output else None,
         "has_broker": bool(field.output and field.output.broker),
     }

@@ -57,3 +57,19 @@ def duration_text(duration: timedelta | float | None) -> str | None:
         return None
     milliseconds = round(to_timedelta(duration).total_seconds() * 1000)
     return f"{milliseconds} ms" if milliseconds % 1000 else f"{milliseconds // 1000} s"
+
+
+def timedelta_as_text(value: object) -> object:
+    """Other values stay, so that the node reads them as it reads module.yaml."""
+    return duration_text(value) if isinstance(value, timedelta) else value
+
+
+def lacking_unit(place: Place, argument: str, value: object) -> str | None:
+    """Returns the warning for a bare number, which module.yaml reads as milliseconds."""
+    if not str(value).strip().isdecimal():
+        return None
+    number = int(str(value))
+    return (
+        f"{place}: `{argument}` is {number} without a unit, which means milliseconds, so {number / 1000:g} s."
+        f' Write a `timedelta`, or a text such as "{number} s" or "{number} ms"'
+    )

@@ -90,6 +90,7 @@ def on_window(
     step: timedelta | float | None = None,
     offset: timedelta | float = 0,
     lateness: timedelta | float = 0,
+    silence: timedelta | float | None = None,
     weighted: bool = False,
     reduce: Callable[[Any, Any], Any] | None = None,
     initial: Any = None,
@@ -100,7 +101,7 @@ def on_window(
     The arguments are those of `Windows`.
     """
     options = dict(size=size, step=step, lateness=lateness, weighted=weighted, reduce=reduce, initial=initial)
-    mark = Mark("window", {**options, "offset": offset}, Place())
+    mark = Mark("window", {**options, "offset": offset, "silence": silence}, Place())
     return lambda method: WindowMethod(method, name, mark)
 
 

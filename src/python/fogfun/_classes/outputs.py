@@ -18,7 +18,7 @@ from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import FORMATS, Packer, payload_format, unpack
 from .._values.plain import message_json, message_tree_json, without_nan
 from .._values.typed import LazyEgressMessage, Value
-from .declarations import Place, duration_text
+from .declarations import Place, duration_text, lacking_unit, timedelta_as_text
 from .entities import control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
@@ -74,7 +74,7 @@ class Output(Generic[T, A]):
         headers: Mapping[str, str] | None = None,
         delivered: Sequence[int | str] | Mapping[str, Any] | None = None,
         refused: Sequence[int | str] | None = None,
-        give_up_after: str | None = None,
+        give_up_after: timedelta | str | None = None,
         rate: str | None = None,
         timeout: timedelta | float | str | None = None,
         requests_max: int | None = None,
@@ -83,7 +83,7 @@ class Output(Generic[T, A]):
     ) -> None:
         keys: dict[str, Any] = {"retain": retain, "qos": qos, "format": format, "method": method}
         keys.update(headers=headers, delivered=delivered, refused=refused)
-        keys.update(giveUpAfter=give_up_after, rate=rate, broker=broker)
+        keys.update(giveUpAfter=timedelta_as_text(give_up_after), rate=rate, broker=broker)
         keys.update(answers=None if answer is None else True, requestsMax=requests_max)
         keys.update(timeout=timeout if isinstance(timeout, str) else duration_text(timeout))
         self._egress = Egress(to, type, answer, name, home_assistant, keys)
@@ -258,6 +258,9 @@ class Egress:
 
     def has_keywords_in_topic(self) -> bool:
         return bool(self._levels)
+
+    def lacking_unit(self) -> str | None:
+        return lacking_unit(self.place, "give_up_after", self._keys["giveUpAfter"])
 
     def unused_value(self) -> str | None:
         """Returns the warning for a GET whose value goes nowhere."""

@@ -74,13 +74,13 @@ class Codecs(ABC):
         if kind in UNIONS:
             hints = [option for option in arguments if option is not type(None)]
             either = self.of(hints[0], bound) if len(hints) == 1 else self._of_union(hints, bound)
-            return optional(either) if len(hints) < len(arguments) else either
+            return self._of_optional(either) if len(hints) < len(arguments) else either
         if kind is Literal:
             return self._of_choice({value: value for value in arguments})
         if kind is tuple and arguments and arguments[-1] is not ...:
             return fixed_tuple([self.of(argument, bound) for argument in arguments])
         if kind in _COLLECTIONS:
-            return collection(_COLLECTIONS[kind], self.of(arguments[0] if arguments else Any, bound))
+            return self._of_collection(_COLLECTIONS[kind], self.of(arguments[0] if arguments else Any, bound))
         if kind in (dict, abc.Mapping):
             parts = [self.of(argument, bound) for argument in arguments]
             return mapping(*parts) if parts else mapping(self._of_any_key(), self._of_any())
@@ -157,6 +157,12 @@ class Codecs(ABC):
 
     def _of_choice(self, values: dict[Any, Any]) -> Codec:
         return choice(values)
+
+    def _of_optional(self, codec: Codec) -> Codec:
+        return optional(codec)
+
+    def _of_collection(self, kind: type, item: Codec) -> Codec:
+        return collection(kind, item)
 
     def _of_any_key(self) -> Codec:
         """Returns the codec of the keys in a bare `dict`."""

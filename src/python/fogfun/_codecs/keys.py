@@ -1,7 +1,7 @@
 """Reads the keys of a record's JSON object, for the parameters of a method or the attributes of a dataclass.
 
-A key has no value if it is absent, if it is `null` and its type lacks `None`, or if it is an empty text that
-its type cannot read. It then has its default. Without a default, the record is skipped.
+A key has no value if it is absent, if it is `null` and its type lacks `None`, or if it is an empty text or a
+quoted `NaN` that its type cannot read. It then has its default. Without a default, the record is skipped.
 """
 
 from __future__ import annotations
@@ -16,6 +16,9 @@ from typing import Any
 from .._calls.context import RUNNING, SERVED
 from .annotations import Attributes
 from .codec import Mismatch, Missing, convert
+
+NOT_NUMBERS = ("NaN", "Infinity", "-Infinity")
+"""What OPC UA and protobuf write in JSON for a number that is not finite. Each means `null`."""
 
 # How many keys of records a reader compares with its own. Devices may use their serial numbers as keys.
 _KEYS_COMPARED_MAX = 1000
@@ -62,7 +65,7 @@ class KeyReader:
             try:
                 values[name] = convert(codec.load, plain[key], f".{key}")
             except Mismatch:
-                if plain[key] != "":
+                if plain[key] != "" and plain[key] not in NOT_NUMBERS:
                     raise
                 if is_required:
                     raise Missing(codec.description, plain, key) from None

@@ -10,7 +10,8 @@ import dataclasses
 import enum
 import json
 import math
-from datetime import date, datetime, time, timedelta
+from datetime import date, datetime, time, timedelta, timezone
+from functools import cached_property
 from typing import Any, Callable
 
 from .._values.plain import to_plain
@@ -33,7 +34,7 @@ from .codec import (
     unchanged,
     union,
 )
-from .keys import KeyReader
+from .keys import NOT_NUMBERS, KeyReader
 from .stored import Constructor, StoredCodecs
 
 _PLAIN = {str, float, int, bool, type(None)}
@@ -41,9 +42,12 @@ _UNIX_SECONDS_MAX = 253_402_300_799
 
 
 class OutsideCodecs(Codecs):
-    def __init__(self, names: dict[str, Any], localise: Convert = unchanged) -> None:
-        """`localise` gets each datetime that is loaded."""
+    def __init__(
+        self, names: dict[str, Any], localise: Convert = unchanged, *, respells: bool = True
+    ) -> None:
+        """`localise` gets each datetime that is loaded. With `respells`, rare spellings are read too."""
         super().__init__(names)
+        self._respells = respells
         self._localise = localise
         self._strict = StoredCodecs(names)
         self._writers: dict[type, list[tuple[str, str, Convert]]] = {}
@@ -62,21 +66,71 @@ class OutsideCodecs(Codecs):
 
     def _of_scalar(self, cls: Any) -> Codec | None:
         if cls is datetime:
-            return spelled(cls, str, lambda plain: self._localise(_read_moment(plain)), datetime.isoformat)
+            codec = spelled(cls, str, lambda plain: self._localise(_read_moment(plain)), datetime.isoformat)
+            return self._respelled(codec, _from_finer_time)
         if is_decimal(cls):
             return spelled(cls, str, lambda plain: _read_decimal(cls, plain), str)
-        codec = SCALARS.get(cls)
-        return _lenient(codec) if codec and cls is not bytes else codec
+        if cls is bool:
+            return self._respelled(_lenient(SCALARS[bool]), _without_fraction)
+        scalar = SCALARS.get(cls)
+        return _lenient(scalar) if scalar and cls is not bytes else scalar
+
+    def _of_optional(self, codec: Codec) -> Codec:
+        return self._respelled(super()._of_optional(codec), lambda it: None if it in NOT_NUMBERS else it)
+
+    def _of_collection(self, kind: type, item: Codec) -> Codec:
+        """A record whose list fits in part is meant for the method, so it is not skipped."""
+        codec = super()._of_collection(kind, item)
+
+        def load(plain: Any) -> Any:
+            try:
+                return codec.load(plain)
+            except Mismatch as mismatch:
+                is_missing = isinstance(mismatch, Missing)
+                lacks_value = is_missing or mismatch.value is None or mismatch.value in NOT_NUMBERS
+                if not lacks_value or not isinstance(plain, list) or not any(_fits(item, it) for it in plain):
+                    raise
+                found = mismatch.value.get(mismatch.key) if isinstance(mismatch, Missing) else mismatch.value
+                default = ", with the default `None`" if is_missing else ""
+                partial = Mismatch(mismatch.expected, found, f"add `| None` to its type{default}")
+                partial.path = mismatch.path
+                raise partial from None
+
+        return codec._replace(load=load)
+
+    def _respelled(self, codec: Codec, respell: Convert) -> Codec:
+        """Gives a value that does not fit a second try in another spelling."""
+
+        def load(plain: Any) -> Any:
+            try:
+                return codec.load(plain)
+            except Mismatch as mismatch:
+                if (other := respell(plain)) is plain:
+                    raise
+                try:
+                    return codec.load(other)
+                except Mismatch:
+                    raise mismatch from None
+
+        return codec._replace(load=load) if self._respells else codec
+
+    @cached_property
+    def _without_respelling(self) -> OutsideCodecs:
+        return OutsideCodecs(self._names, self._localise, respells=False) if self._respells else self
 
     def _of_choice(self, values: dict[Any, Any]) -> Codec:
         return _lenient(super()._of_choice(values))
 
     def _of_union(self, hints: list[Any], bound: Bound) -> Codec:
-        """An option that fits as it is comes before one that needs leniency: `"7"` is no `float | str`."""
+        """An option that fits as it is comes before one that needs leniency: `"7"` is no `float | str`.
+
+        A rare spelling comes last: `1.0` is a text for `bool | str`.
+        """
         options = [self.of(hint, bound) for hint in hints]
         strict = [self._strict.of(hint, bound) for hint in hints]
         description = either(options)
-        load = _first_fitting(description, [it.load for it in strict], [it.load for it in options])
+        usual = [self._without_respelling.of(hint, bound) for hint in hints]
+        load = _first_fitting(description, [it.load for it in strict], [it.load for it in usual + options])
         dump = _first_fitting(description, [it.dump for it in strict], [it.dump for it in options])
         return union(options, load, dump)
 
@@ -150,6 +204,28 @@ def _read_moment(plain: Any) -> datetime:
     number = parse_text([float], plain) if isinstance(plain, str) else plain
     is_milliseconds = type(number) in (int, float) and number > _UNIX_SECONDS_MAX
     return read_datetime(number / 1000 if is_milliseconds else plain)
+
+
+def _from_finer_time(plain: Any) -> Any:
+    """A number that as milliseconds would lie beyond the year 9999 counts microseconds, or nanoseconds."""
+    number = parse_text([int, float], plain) if isinstance(plain, str) else plain
+    if type(number) not in (int, float) or not 1000 * _UNIX_SECONDS_MAX < number < 2**64:
+        return plain
+    microseconds = number if number <= 1_000_000 * _UNIX_SECONDS_MAX else number // 1000
+    return (datetime.fromtimestamp(0, timezone.utc) + timedelta(microseconds=microseconds)).isoformat()
+
+
+def _without_fraction(plain: Any) -> Any:
+    number = parse_text([float], plain) if isinstance(plain, str) else plain
+    return int(number) if type(number) is float and number.is_integer() else plain
+
+
+def _fits(codec: Codec, plain: Any) -> bool:
+    try:
+        codec.load(plain)
+    except Mismatch:
+        return False
+    return True
 
 
 def _read_decimal(cls: Any, plain: Any) -> Any:

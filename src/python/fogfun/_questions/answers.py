@@ -93,8 +93,8 @@ class Answers:
         questions = OpenQuestions(context)
         question = questions.take(ticket)
         if question is None or question["answers"][int(number)] is not None:
-            answer = f"the answer of {_name(context.caller)} to {quote}"
-            return Skipped(f"{answer} has come after its timeout, or after its object was removed")
+            which = f"the answer of {_name(context.caller)} to {quote}"
+            return Skipped(f"{which} has come after its timeout, or after its object was removed")
         if context.caller.typename == EGRESS:
             answer["egress"] = context.caller.id
         question["answers"][int(number)] = answer

@@ -8,7 +8,7 @@
                          1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection
                          1001 how many of the handled messages were skipped
                          1002 in a frame, how much later than the first each further message began
-                         1003 skipped messages: 1 position (repeats), 2 method, 3 reason
+                         1003 skipped messages: 1 position (repeats), 2 method, 3 reason, 4 to be kept
                          1004 an attribute that a stored dataclass has lost: 1 state, 2 attribute
                          1005 an answer that was not read: 1 position, 2 who was asked, 3 reason
     target, caller       1 namespace, 2 type, 3 id
@@ -242,11 +242,12 @@ def _notes(typename: str, skipped: list[tuple[int, Skipped]], handled: int) -> b
     """Encodes the skipped messages and the unused attributes. An older node reads only the count."""
     skipped = [skip for skip in skipped if skip[0] < handled]
     parts = [b"\xc8\x3e" + varint(len(skipped))] if skipped else []
-    positions: dict[tuple[str, str], list[bytes]] = {}
+    positions: dict[tuple[str, str, bool], list[bytes]] = {}
     for position, skip in skipped:
-        positions.setdefault((skip.method, skip.reason), []).append(b"\x08" + varint(position))
-    for (method, reason), encoded in positions.items():
-        parts.append(field(b"\xda\x3e", b"".join(encoded) + _text(b"\x12", method) + _text(b"\x1a", reason)))
+        positions.setdefault((skip.method, skip.reason, skip.is_kept), []).append(b"\x08" + varint(position))
+    for (method, reason, is_kept), encoded in positions.items():
+        texts = _text(b"\x12", method) + _text(b"\x1a", reason)
+        parts.append(field(b"\xda\x3e", b"".join(encoded) + texts + (b"\x20\x01" if is_kept else b"")))
     for state, attribute in sorted(UNUSED.pop(typename, ())):
         parts.append(field(b"\xe2\x3e", _text(b"\x0a", state) + _text(b"\x12", attribute)))
     return b"".join(parts)

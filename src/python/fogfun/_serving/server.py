@@ -8,7 +8,7 @@ from typing import Any, Callable, Optional
 
 from statefun import StatefulFunctions
 
-from . import forks
+from . import forks, logs
 from .batch import Handler
 from .frames import Link, offered_path
 from .http import READ_BYTES, Requests, response_to
@@ -30,6 +30,7 @@ def serve(functions: StatefulFunctions, path: Optional[str] = None) -> None:
             f"`module.yaml` names it with `program: python3 {program}`."
         )
     forks.watch()
+    logs.before_serving()
     start_serving = _serving(functions)
     # The node looks for this socket as soon as the other one accepts.
     if path == os.environ.get(SOCKET_VARIABLE) and (frames_path := offered_path(path)):

@@ -64,6 +64,13 @@ _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
 _SET_BACK_MAX = 60 * SECOND
 
+_AFTER_SILENCE = (
+    "A timer has closed it. Set `silence` above the longest pause or outage, and skip repeated readings"
+)
+_AFTER_READING = (
+    "If uploads overlap, skip the readings that you have seen. Else raise `lateness` or catch `fogfun.Late`"
+)
+
 
 class Late(Reject):
     """A reading came after its window had closed. Unless the function catches this, it is a dead letter."""
@@ -134,7 +141,8 @@ class Windows(ValueSpec):
 
     `name` is the name of a state. Durations are timedeltas or seconds. A new window begins every `step`, by
     default when the last one ends. A window stays open for `lateness` after its end. With an `offset` of 6
-    hours, windows of 8 hours begin at 06:00, 14:00 and 22:00.
+    hours, windows of 8 hours begin at 06:00, 14:00 and 22:00. A device that sends its times may pause for
+    `silence` before a timer goes on to close its windows.
 
     `on_close` gets a `Window`. With `reduce` it gets a `ReducedWindow`, whose value begins as `initial`, and
     becomes `reduce(value, reading)` with each reading. With `weighted=True` it gets a `WeightedWindow`, which
@@ -150,6 +158,7 @@ class Windows(ValueSpec):
         step: timedelta | float | None = None,
         offset: timedelta | float = 0,
         lateness: timedelta | float = 0,
+        silence: timedelta | float | None = None,
         reduce: Callable[[Any, Any], Any] | None = None,
         initial: Any = None,
         weighted: bool = False,
@@ -159,6 +168,7 @@ class Windows(ValueSpec):
         self._step = self._size if step is None else self._milliseconds("step", step)
         self._offset = self._milliseconds("offset", offset)
         self._lateness = self._milliseconds("lateness", lateness)
+        self._silence = _GRACE if silence is None else self._milliseconds("silence", silence)
         self._on_close = on_close
         self._reduce = reduce
         self._initial = initial
@@ -187,14 +197,18 @@ class Windows(ValueSpec):
             raise Late(
                 f"the reading of {_text(at, zone)} is late, and no retry can count it: "
                 f"`{self.name}` has closed the window that ends at {_text(windows[0][1], zone)}. "
-                "For future readings, raise `lateness` or catch `fogfun.Late`"
+                + (_AFTER_SILENCE if time is not None and self._has_run_on(state) else _AFTER_READING)
             )
         self._count(state, windows, reading, at)
         if self._is_weighted:
             insert_reading(state.recent, state.open, at, reading)
         clock = self._believed_time(state, min(at, now), now)
         # A backlog without times counts in later windows, so waiting for it would gain nothing.
-        self._advance(context, state, clock, grace=0 if time is None else _GRACE)
+        self._advance(context, state, clock, grace=0 if time is None else self._silence)
+
+    def _has_run_on(self, state: _State) -> bool:
+        """Whether the timer has moved the clock last. A reading would have opened a window at its time."""
+        return all(window["start"] <= state.clock - self._step for window in state.open)
 
     def _milliseconds(self, argument: str, duration: timedelta | float) -> int:
         seconds = duration.total_seconds() if isinstance(duration, timedelta) else _finite(duration)
@@ -217,6 +231,8 @@ class Windows(ValueSpec):
             return "`offset` must be whole seconds between 0 and 366 days. It counts from local midnight"
         if not 0 <= self._lateness <= _SIZE_MAX:
             return "`lateness` must be between 0 and 366 days"
+        if not 0 <= self._silence <= _SIZE_MAX:
+            return "`silence` must be between 0 and 366 days"
         if self._size + self._lateness > _STEPS_MAX * self._step:
             return f"`size` and `lateness` together may span at most {_STEPS_MAX} steps: take a longer step"
         if not _takes_two_arguments(self._on_close):
@@ -276,7 +292,7 @@ class Windows(ValueSpec):
             return None
         clock = state.timer["clock"]
         if _now(context) - said["due"] > _OVERDUE:
-            state.timer = {"clock": clock, "due": _now(context) + max(self._lateness, _GRACE)}
+            state.timer = {"clock": clock, "due": _now(context) + max(self._lateness, self._silence, _GRACE)}
             self._store(context, state)
             self._send_timer(context, state.timer)
         else:

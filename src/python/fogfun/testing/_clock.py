@@ -20,6 +20,9 @@ class Timer:
     message: Message
     number: int = field(default_factory=itertools.count().__next__)
 
+    def is_own_timer_of(self, address: Address) -> bool:
+        return self.sender == address == (self.message.target_typename, self.message.target_id)
+
 
 class Clock:
     def __init__(self) -> None:
@@ -67,7 +70,7 @@ class Clock:
     def _with(self, timers: List[Timer], sender: Address, sent: Any) -> List[Timer]:
         token = sent.cancellation_token
         if sent.is_cancellation_request and token == FORGET:
-            return [it for it in timers if not sender == it.sender == (it.message.target_typename, it.message.target_id)]
+            return [timer for timer in timers if not timer.is_own_timer_of(sender)]
         held = next((it for it in timers if token and (it.token, it.sender[1]) == (token, sender[1])), None)
         others = [timer for timer in timers if timer is not held]
         if sent.is_cancellation_request:

@@ -13,7 +13,7 @@ from fogfun import Reject
 from fogfun._application.wiring import wiring
 from fogfun.testing import Harness
 
-from tests.support import DOOR, ROOT, SOURCES, load, python
+from tests.support import DOOR, ROOT, SOURCES, load, python, quick_or_thorough
 
 DOOR_OF_SDK = """import fogfun, statefun
 app = statefun.StatefulFunctions()
@@ -168,6 +168,11 @@ class Applications(unittest.TestCase):
     def test_the_billing_example_passes_its_tests(self) -> None:
         result = python(ROOT / "examples/billing", "-m", "unittest")
         self.assertRegex(result.stderr, r"Ran 4 tests.*\s+OK")
+
+    def test_the_water_example_passes_its_tests(self) -> None:
+        with mock.patch.dict(os.environ, METERS=str(quick_or_thorough(15, 200))):
+            result = python(ROOT / "examples/water", "-m", "unittest")
+        self.assertRegex(result.stderr, r"Ran 2 tests.*\s+OK")
 
     def test_the_shops_example_passes_its_tests(self) -> None:
         with mock.patch.dict(os.environ, SHOP="north"):

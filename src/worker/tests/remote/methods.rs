@@ -57,6 +57,25 @@ fn a_skipped_record_counts_for_its_own_method_until_the_code_is_reloaded() {
 }
 
 #[test]
+fn kept_records_of_sites_have_a_bounded_group_that_closes_no_intake() {
+    const KEEPS_FIRST: &[u8] = b"\xc8\x3e\x01\xda\x3e\x09\x08\x00\x1a\x03why\x20\x01";
+    let (mut bench, _) = started();
+    bench.wait_when_full();
+    let letters_max = bench.limits.dead_letters_max as u64;
+    for reply in [vec![SKIPS_FIRST], vec![KEEPS_FIRST; bench.limits.dead_letters_max + 2]].concat() {
+        send_record(&mut bench, "x", "plug");
+        reply_with(&mut bench, reply);
+        bench.live();
+    }
+    bench.restart(1);
+    let status = bench.status(0);
+    let groups: Vec<_> =
+        status.dead_letter_piles.iter().map(|it| (&*it.kind, it.letters, it.dropped)).collect();
+    assert_eq!(groups, [("skipped", letters_max, 2)]);
+    assert_eq!(status.intake_closed, None);
+}
+
+#[test]
 fn the_recent_skips_are_bounded_and_end_with_a_record_that_the_method_takes() {
     let (mut bench, _) = started();
     let mut recent_after = |reply: &[u8], times: usize| {
