@@ -133,7 +133,7 @@ mod cli;
 mod loading;
 mod node;
 
-pub use cli::run;
+pub use cli::{run, run_stock};
 #[doc(inline)]
 pub use fogfun_core::{function, json_value, value};
 #[cfg(feature = "flink")]

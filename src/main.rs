@@ -1,5 +1,5 @@
 //! The stock binary: a complete node without embedded functions.
 
 fn main() -> std::process::ExitCode {
-    fogfun::run(fogfun::Module::new())
+    fogfun::run_stock()
 }

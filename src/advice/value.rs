@@ -6,6 +6,7 @@ use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::epoch::utc;
 use fogfun_core::value::addressed;
+use fogfun_core::value::json::is_plain;
 use fogfun_core::value::{Builtin, Value as _};
 use serde_json::{Value, json};
 
@@ -33,10 +34,18 @@ pub fn shown(value: &AdminValue) -> Value {
     if let Some(words) = addressed::text(&value.typename, &bytes) {
         shown["call"] = words.into();
     }
+    if let Some(name) = name_of_unit(value) {
+        shown["call"] = name.into();
+    }
     if value.is_cut {
         shown["is_cut"] = true.into();
     }
     shown
+}
+
+/// Returns the type's name if the value is the `null` of a type of its own, as a unit struct in Rust is.
+pub fn name_of_unit(value: &AdminValue) -> Option<&str> {
+    (value.bytes == BASE64_STANDARD.encode("null") && !is_plain(&value.typename)).then_some(&value.typename)
 }
 
 /// Returns the value as the page displays it; `None` if it is binary.

@@ -1,6 +1,7 @@
 //! Displays values: StateFun's built-in types, JSON and text as text, anything else by size and first bytes.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_advice::value::name_of_unit;
 use fogfun_core::admin::{AdminValue, questions, windows};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
@@ -13,6 +14,11 @@ use super::span;
 pub(super) fn tell(value: &AdminValue) -> String {
     let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
     windows::text(&value.typename, &bytes, &span::time).unwrap_or_else(|| show(value))
+}
+
+/// Like [`show`], but a message without content, such as a unit struct, is told by its type.
+pub(super) fn show_message(value: &AdminValue) -> String {
+    name_of_unit(value).map_or_else(|| show(value), str::to_owned)
 }
 
 pub(super) fn show(value: &AdminValue) -> String {
@@ -73,6 +79,12 @@ mod tests {
 
     fn read(text: &str, typename: &str) -> Result<AdminValue, fogfun_core::admin::InvalidValue> {
         AdminValue::read(text, typename)
+    }
+
+    #[test]
+    fn a_unit_struct_is_shown_by_its_type() {
+        assert_eq!(show_message(&AdminValue::new("home/still-open", b"null")), "home/still-open");
+        assert_eq!(show_message(&AdminValue::new("fogfun.types/json", b"null")), "null");
     }
 
     #[test]

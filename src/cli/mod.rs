@@ -12,6 +12,7 @@ mod addresses;
 mod arguments;
 mod ask;
 mod board;
+mod cargo;
 mod cluster;
 mod data;
 mod declarations;
@@ -116,15 +117,32 @@ impl<E: Into<Box<dyn Error>>> From<E> for Failure {
 /// `docs/reference/commands.md` lists the commands.
 #[must_use]
 pub fn run(module: Module) -> ExitCode {
+    run_as(Binary::OfUser, module)
+}
+
+/// The `main` of the stock binary.
+#[doc(hidden)]
+#[must_use]
+pub fn run_stock() -> ExitCode {
+    run_as(Binary::Stock, Module::new())
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Binary {
+    Stock,
+    OfUser,
+}
+
+fn run_as(binary: Binary, module: Module) -> ExitCode {
     fogfun_process::logger::install();
     fogfun_process::open_files::raise_limit();
     let module = fogfun_host::panics::locate(module);
     let arguments: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
-    ExitCode::from(main(module, &arguments) as u8)
+    ExitCode::from(main(binary, module, &arguments) as u8)
 }
 
-fn main(module: Module, arguments: &[String]) -> Exit {
+fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let (program, rest) = arguments.split_first().map_or(("fogfun", &[][..]), |(first, rest)| (*first, rest));
     #[cfg(feature = "tools")]
@@ -163,6 +181,9 @@ fn main(module: Module, arguments: &[String]) -> Exit {
             return Exit::Usage;
         }
     };
+    if binary == Binary::Stock {
+        cargo::pass_on(&top.command, rest);
+    }
     if !rest.contains(&"--data") {
         match data::choose(&mut top.command, data::OF_SERVICE.as_ref()) {
             Ok(Some(note)) => print_error(&note),

@@ -190,7 +190,7 @@ impl Preview {
         }
         Ok(Self {
             states,
-            timers: own.iter().map(|timer| decode::show(&timer.value)).collect(),
+            timers: own.iter().map(|timer| decode::show_message(&timer.value)).collect(),
             topics: class.map(|class| filled(&class.own_topics)).unwrap_or_default(),
             staying,
         })

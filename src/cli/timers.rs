@@ -84,8 +84,9 @@ fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> R
                 format!("not found: no timer is pending for {function_type}/{id}"),
             ));
         }
-        let row =
-            |timer: &TimerEntry| vec![name_of(timer), due(timer.due_ms, now_ms), decode::show(&timer.value)];
+        let row = |timer: &TimerEntry| {
+            vec![name_of(timer), due(timer.due_ms, now_ms), decode::show_message(&timer.value)]
+        };
         print(&ask::table(&["TIMER", "DUE", "MESSAGE"], &timers.iter().map(row).collect::<Vec<_>>()));
         let exit = if named.is_empty() { Exit::NotFound } else { Exit::Usage };
         return Err(Failure(exit, "name one of these timers behind the id".to_owned()));
@@ -97,7 +98,11 @@ fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> R
             "not found: the timer has fired or was replaced meanwhile".to_owned(),
         ));
     }
-    print(&format!("cancelled: {}, which was due {}", decode::show(&timer.value), due(timer.due_ms, now_ms)));
+    print(&format!(
+        "cancelled: {}, which was due {}",
+        decode::show_message(&timer.value),
+        due(timer.due_ms, now_ms)
+    ));
     Ok(Exit::Done)
 }
 
@@ -164,7 +169,7 @@ fn row(timer: &TimerEntry, now_ms: u64) -> Vec<String> {
         due(timer.due_ms, now_ms),
         timer.function_type.clone(),
         timer.id.clone(),
-        decode::show(&timer.value),
+        decode::show_message(&timer.value),
         timer.token.clone().filter(|token| !token.starts_with(questions::TOKEN_PREFIX)).unwrap_or_default(),
         if is_own { "itself".to_owned() } else { timer.caller.clone() },
     ]

@@ -9,18 +9,19 @@
 //! |---|---|
 //! | 0 | magic and version |
 //! | 8 | not 0: the process re-executed itself deliberately, and no message is to blame |
-//! | 64 + 64 × w | worker w: sequence (odd during an invocation), address hash, message hash |
+//! | 64 + 64 × w | worker w: sequence (odd in an invocation), address hash, message hash, function number |
 //! | 64 + 64 × 64 + 24 × n | suspect n: crashes (0: free slot), address hash, message hash |
 //!
 //! The byte order is the host's, since the file never leaves the board. A message's count is cleared once the
 //! epoch that handles it, or makes it a dead letter, is durable. If it were cleared earlier, a restart would
 //! retry the message with a count of zero.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use fogfun_core::limits::WORKERS_MAX;
 use fogfun_disk::files::{allocate, private};
@@ -41,6 +42,8 @@ const WORDS: usize = SUSPECTS_AT + SUSPECT_WORDS * SUSPECTS_MAX;
 #[derive(Debug)]
 pub struct NotesFile {
     words: &'static [AtomicU64; WORDS],
+    /// The names of function types, by worker and by that worker's number for them. They are not in the file.
+    names: Mutex<BTreeMap<(usize, usize), String>>,
 }
 
 impl NotesFile {
@@ -49,7 +52,7 @@ impl NotesFile {
     pub fn open(directory: &Path) -> io::Result<Arc<Self>> {
         let file = private().create(true).truncate(false).open(directory.join("notes"))?;
         allocate(&file, WORDS * size_of::<u64>())?;
-        let notes = Self { words: map(&file)? };
+        let notes = Self::of_words(map(&file)?);
         if notes.word(0).swap(MAGIC, Ordering::Relaxed) != MAGIC {
             notes.words.iter().skip(1).for_each(|word| word.store(0, Ordering::Relaxed));
         }
@@ -65,7 +68,11 @@ impl NotesFile {
 
     /// Empty notes without a file, for a stopped node, which invokes nothing.
     pub fn at_rest() -> Arc<Self> {
-        Arc::new(Self { words: Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS])) })
+        Arc::new(Self::of_words(Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS]))))
+    }
+
+    fn of_words(words: &'static [AtomicU64; WORDS]) -> Self {
+        Self { words, names: Mutex::default() }
     }
 
     /// Records that the process is about to re-execute itself, so running invocations do not become suspects.
@@ -90,6 +97,7 @@ impl NotesFile {
             clock: None,
             file: Arc::clone(self),
             worker: worker.0,
+            is_named: Vec::new(),
             consumed: Vec::new(),
             cut: Vec::new(),
         }
@@ -100,6 +108,16 @@ impl NotesFile {
         let [sequence, address, _] = self.slot(worker);
         let sequence = sequence.load(Ordering::Acquire);
         (sequence % 2 == 1).then(|| (sequence, address.load(Ordering::Relaxed)))
+    }
+
+    /// The function type that a worker has invoked last.
+    pub fn function_of(&self, worker: usize) -> Option<String> {
+        let number = usize::try_from(self.function_word(worker).load(Ordering::Relaxed)).ok()?;
+        self.names.lock().ok()?.get(&(worker, number)).cloned()
+    }
+
+    fn function_word(&self, worker: usize) -> &AtomicU64 {
+        self.word(SLOT_WORDS * (1 + worker) + 3)
     }
 
     fn suspect(&self, address: u64, message: u64) {
@@ -145,12 +163,14 @@ impl NotesFile {
     }
 }
 
-/// One worker's access to the notes. Noting an invocation takes three stores and no system call.
+/// One worker's access to the notes. Noting an invocation takes four stores and no system call.
 #[derive(Debug)]
 pub struct WorkerNotes {
     clock: Option<Clock>,
     file: Arc<NotesFile>,
     worker: usize,
+    /// For each function number, whether the file has its name.
+    is_named: Vec<bool>,
     /// Suspects that the working epoch has consumed; nearly always none.
     consumed: Vec<(u64, u64)>,
     /// Suspects that the epoch in flight has consumed.
@@ -170,6 +190,17 @@ impl Notes for WorkerNotes {
         message.store(message_hash, Ordering::Relaxed);
         let number = sequence.load(Ordering::Relaxed);
         sequence.store(number | 1, Ordering::Release);
+    }
+
+    fn name_function(&mut self, number: usize, function_type: &str) {
+        self.file.function_word(self.worker).store(number as u64, Ordering::Relaxed);
+        if self.is_named.get(number) != Some(&true)
+            && let Ok(mut names) = self.file.names.lock()
+        {
+            names.insert((self.worker, number), function_type.to_owned());
+            self.is_named.resize(self.is_named.len().max(number + 1), false);
+            self.is_named[number] = true;
+        }
     }
 
     fn end(&mut self) {

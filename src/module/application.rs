@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::router::Router;
-use fogfun_core::function::{AsyncOperation, Context, Directory, StatefulFunction, WithKinds};
+use fogfun_core::function::{AsyncOperation, Context, Directory, Handlers, StatefulFunction, WithKinds};
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::Served;
 use fogfun_core::state::key::Direction;
@@ -26,6 +26,7 @@ mod bind;
 mod dry_run;
 #[cfg(feature = "flink")]
 mod flink;
+mod handlers;
 mod obstacles;
 mod wiring;
 
@@ -37,6 +38,8 @@ mod wiring;
 #[derive(Default)]
 pub struct Module {
     functions: Vec<(SmolStr, FunctionProvider)>,
+    /// Those of the functions that consist of handlers.
+    handlers: Vec<(TypeName, Handlers)>,
     namespaces: Vec<(SmolStr, FunctionProvider)>,
     routers: Vec<(SmolStr, RouterProvider)>,
     operations: Vec<(SmolStr, Arc<dyn AsyncOperation>)>,
@@ -180,6 +183,8 @@ impl Application {
         application.check_ingresses(&mut report);
         application.check_targets(&mut report);
         application.check_renames(&mut report);
+        application.check_handlers(&module.handlers, &mut report);
+        application.specification.warnings.extend(report.take_warnings());
         application.egresses = application.connectors_of(Direction::Out);
         #[cfg(feature = "flink")]
         application.outline_for_gateway();

@@ -151,6 +151,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let caller = caller.as_ref();
         let headers = headers.as_deref();
         let begun_us = if is_timed { notes.clock_us() } else { None };
+        notes.name_function(function_index.0, address.function_type().as_str());
         notes.begin(hash, message_hash);
         let unix_us = Cell::new(journal.replayed_unix_us());
         let unix_ms = || {

@@ -173,6 +173,8 @@ pub struct WorkerStart {
 /// Records which message is being invoked, so that a restart can identify a message that killed the process.
 pub trait Notes {
     fn begin(&mut self, address_hash: u64, message_hash: u64);
+    /// Names the function of the next invocation. `number` is the same for all invocations of its type.
+    fn name_function(&mut self, _number: usize, _function_type: &str) {}
     /// The invocation returned or panicked, and the process survived. This does not clear a suspect: a
     /// message that only fails on its first attempt may kill the process on its second.
     fn end(&mut self);

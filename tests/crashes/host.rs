@@ -128,7 +128,7 @@ fn an_endless_loop_is_a_dead_letter_after_three_deaths() {
     rig.wait_records("b", &["1 1"]);
     let letter = rig.wait_dead_letter("a");
     assert!(letter.reason.contains("ended the process too often"), "{}", letter.reason);
-    assert!(rig.node.log().contains("took longer than 500ms"), "{}", rig.node.log_tail());
+    assert!(rig.node.log().contains("`trouble/count` took longer than 500ms"), "{}", rig.node.log_tail());
 }
 
 #[test]

@@ -466,6 +466,7 @@ fn a_rust_application_is_rebuilt_and_a_failed_build_keeps_the_node() {
     user.create("--rust");
     user.edit("module.yaml", "app/room", "example/fridge");
     user.edit("module.yaml", "app/reports", "example/statistics");
+    assert!(user.run("fogfun check").unwrap().contains("example/fridge"), "the project's program checks");
     user.start();
     user.expect(PROMPT);
     for (count, old, new, sign) in

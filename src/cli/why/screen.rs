@@ -1,6 +1,7 @@
 //! The answer of `why`, as lines of text.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_advice::value::name_of_unit;
 use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, questions, windows,
@@ -175,6 +176,9 @@ impl Screen {
     }
 
     fn shown(&self, value: &AdminValue) -> String {
+        if let Some(name) = name_of_unit(value) {
+            return name.to_owned();
+        }
         let text = if self.is_full { decode::show(value) } else { decode::tell(value) };
         format!("{text}{}", if value.is_cut { "…" } else { "" })
     }

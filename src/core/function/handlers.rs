@@ -70,6 +70,8 @@ pub struct Handlers {
     /// By the name of the egress.
     answers: BTreeMap<String, Arc<Call>>,
     fallback: Option<Arc<Call>>,
+    /// Why some messages fail whatever they hold, for `check`.
+    mistakes: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -100,7 +102,8 @@ impl Handlers {
         handler: impl Fn(&mut Context<'_>, T) -> Result<(), FunctionError> + Send + Sync + 'static,
     ) -> Self {
         if let Some(earlier) = self.typed.iter_mut().find(|earlier| earlier.typename == T::TYPENAME) {
-            earlier.call = failing(format!("the function has two handlers for the type `{}`", T::TYPENAME));
+            let mistake = format!("the function has two handlers for the type `{}`", T::TYPENAME);
+            earlier.call = failing(&mut self.mistakes, mistake);
             return self;
         }
         self.typed.push(Handler {
@@ -123,7 +126,10 @@ impl Handlers {
         handler: impl Fn(&mut Context<'_>, Tick) -> Result<(), FunctionError> + Send + Sync + 'static,
     ) -> Self {
         self.tick = Some(match self.tick {
-            Some(_) => failing("the function calls `on_tick` twice; match on `tick.schedule`".to_owned()),
+            Some(_) => failing(
+                &mut self.mistakes,
+                "the function calls `on_tick` twice; match on `tick.schedule`".to_owned(),
+            ),
             None => Arc::new(move |context, message| handler(context, Tick::read(message)?)),
         });
         self
@@ -140,7 +146,7 @@ impl Handlers {
         let name = windows.name();
         let windows = windows.clone();
         let call: Arc<Call> = if self.windows.contains_key(name) {
-            failing(format!("the function has two handlers for the windows `{name}`"))
+            failing(&mut self.mistakes, format!("the function has two handlers for the windows `{name}`"))
         } else {
             Arc::new(move |context, message| match windows.handle(context, message)? {
                 Some(window) => handler(context, window),
@@ -160,7 +166,10 @@ impl Handlers {
         handler: impl Fn(&mut Context<'_>, Answer<T>) -> Result<(), FunctionError> + Send + Sync + 'static,
     ) -> Self {
         let call: Arc<Call> = if self.answers.contains_key(egress.as_str()) {
-            failing(format!("the function has two handlers for the answers of `{egress}`"))
+            failing(
+                &mut self.mistakes,
+                format!("the function has two handlers for the answers of `{egress}`"),
+            )
         } else {
             Arc::new(move |context, message| {
                 let answer = Answer::read(message, |reason| context.unread = Some(reason.to_owned()));
@@ -179,6 +188,20 @@ impl Handlers {
     ) -> Self {
         self.fallback = Some(Arc::new(handler));
         self
+    }
+
+    #[doc(hidden)]
+    pub fn mistakes(&self) -> &[String] {
+        &self.mistakes
+    }
+
+    /// Says why every record of this type would become a dead letter, if it would.
+    #[doc(hidden)]
+    pub fn why_not_taken(&self, typename: &str) -> Option<String> {
+        let is_taken = self.fallback.is_some()
+            || self.typed.iter().any(|handler| (handler.has_typename)(typename))
+            || is_plain(typename) && self.json_handlers().next().is_some();
+        (!is_taken).then(|| self.not_taken(typename).to_string())
     }
 
     /// Chooses the handler for a message that has no handler under its own type name, or is plain JSON.
@@ -215,7 +238,7 @@ impl Handlers {
                 _ => self.choose_by_shape(message),
             };
         }
-        self.fallback.as_deref().ok_or_else(|| self.not_taken(message))
+        self.fallback.as_deref().ok_or_else(|| self.not_taken(&message.typename))
     }
 
     /// Chooses the handler for the JSON type that a message fits best.
@@ -257,14 +280,13 @@ impl Handlers {
         self.typed.iter().filter(|handler| handler.is_json)
     }
 
-    fn not_taken(&self, message: &TypedValue) -> FunctionError {
+    fn not_taken(&self, typename: &str) -> FunctionError {
         let taken = match (self.typed.is_empty(), self.tick.is_some()) {
             (true, true) => "only ticks".to_owned(),
             (true, false) => "nothing".to_owned(),
             (false, true) => format!("{} and ticks", names(&self.typed)),
             (false, false) => names(&self.typed),
         };
-        let typename = &message.typename;
         FunctionError::terminal(format!("no handler takes the type `{typename}`; the function takes {taken}"))
     }
 }
@@ -361,7 +383,8 @@ fn unreadable(error: ValueError) -> FunctionError {
     FunctionError::from(error).into_terminal()
 }
 
-fn failing(text: String) -> Arc<Call> {
+fn failing(mistakes: &mut Vec<String>, text: String) -> Arc<Call> {
+    mistakes.push(text.clone());
     Arc::new(move |_, _| Err(FunctionError::new(text.clone())))
 }
 

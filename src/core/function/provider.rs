@@ -30,6 +30,12 @@ pub trait IntoFunction<Form>: Send + Sync + 'static {
 
     /// Makes the function object for one worker.
     fn make(&self) -> Self::Function;
+
+    /// The handlers, if the function consists of them. `check` compares them with the module.
+    #[doc(hidden)]
+    fn handlers(&self) -> Option<Handlers> {
+        None
+    }
 }
 
 pub struct Typed<T>(PhantomData<fn() -> T>);
@@ -47,10 +53,18 @@ where
     fn make(&self) -> Handlers {
         Handlers::new().on(self.clone())
     }
+
+    fn handlers(&self) -> Option<Handlers> {
+        Some(IntoFunction::<Typed<T>>::make(self))
+    }
 }
 
 impl IntoFunction<Several> for Handlers {
     type Function = Self;
+
+    fn handlers(&self) -> Option<Handlers> {
+        Some(self.clone())
+    }
 
     fn make(&self) -> Self {
         self.clone()

@@ -117,7 +117,22 @@ impl<T: Value> PersistedValue<T> {
 
 /// A state's value as a `T`.
 pub(crate) fn decode<T: Value>(value: &StateValue) -> Result<T, ValueError> {
-    T::decode_named(&value.typename, &value.value)
+    T::decode_named(&value.typename, &value.value).or_else(|error| widened(value).ok_or(error))
+}
+
+/// Reads a stored number as a wider one. A message is not read so, since handlers tell messages by their
+/// type.
+#[cold]
+fn widened<T: Value>(value: &StateValue) -> Option<T> {
+    let bytes = &value.value;
+    let wider = match (value.typename.as_str(), T::TYPENAME) {
+        (i32::TYPENAME, i64::TYPENAME) => i64::from(i32::decode(bytes).ok()?).encode(),
+        (i32::TYPENAME, u64::TYPENAME) => u64::try_from(i32::decode(bytes).ok()?).ok()?.encode(),
+        (i32::TYPENAME, f64::TYPENAME) => f64::from(i32::decode(bytes).ok()?).encode(),
+        (f32::TYPENAME, f64::TYPENAME) => f64::from(f32::decode(bytes).ok()?).encode(),
+        _ => return None,
+    };
+    T::decode(&wider).ok()
 }
 
 /// Decodes a value of the state `name` for a function.
@@ -163,3 +178,29 @@ pub(crate) const fn state_name(name: &'static str) -> SmolStr {
 }
 
 const _: () = assert!(STATE_NAME_BYTES_MAX == 64, "said in the documentation above");
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value::UnknownFields;
+
+    fn read<Stored: Value, T: Value>(number: &Stored) -> Option<T> {
+        decode(&StateValue {
+            typename: Stored::TYPENAME.into(),
+            value: number.encode(),
+            expires_at_ms: None,
+            unknown_fields: UnknownFields::default(),
+        })
+        .ok()
+    }
+
+    #[test]
+    fn a_wider_number_reads_a_narrower_one_and_not_the_reverse() {
+        assert_eq!(read(&-7_i32), Some(-7_i64));
+        assert_eq!(read(&7_i32), Some(7_u64));
+        assert_eq!(read(&7_i32), Some(7_f64));
+        assert_eq!(read(&0.5_f32), Some(0.5_f64));
+        assert_eq!(read(&-7_i32), None::<u64>);
+        assert_eq!(read(&7_i64), None::<i32>);
+    }
+}

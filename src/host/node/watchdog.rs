@@ -98,7 +98,7 @@ impl Watchdog {
         while !self.is_ending.load(Ordering::SeqCst) {
             let now = watched.check(monotonic_micros());
             for worker in 0..self.turns.len() {
-                let Some((sequence, address)) = notes.running(worker) else {
+                let Some((sequence, _)) = notes.running(worker) else {
                     since.remove(&worker);
                     continue;
                 };
@@ -107,9 +107,9 @@ impl Watchdog {
                     *seen = (sequence, now);
                 }
                 if now - seen.1 >= bound {
+                    let function = notes.function_of(worker).unwrap_or_default();
                     log::error!(
-                        "worker {worker}: an invocation of the address with hash {address:016x} took longer than {invocation_max:?}: \
-                         ending the process"
+                        "an invocation of `{function}` took longer than {invocation_max:?}: ending the process"
                     );
                     std::process::abort();
                 }

@@ -29,6 +29,7 @@ impl Module {
     /// ```
     #[must_use]
     pub fn bind<Form>(mut self, function_type: TypeName, function: impl IntoFunction<Form>) -> Self {
+        self.handlers.extend(function.handlers().map(|handlers| (function_type.clone(), handlers)));
         let provider: FunctionProvider = Box::new(move |_| Box::new(WithKinds::new(function.make())));
         self.functions.push((function_type.as_str().into(), provider));
         self

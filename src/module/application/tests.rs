@@ -233,3 +233,22 @@ fn a_misspelt_target_gets_help_if_only_namespaces_are_bound() {
         assert!(errors.ends_with(&format!("help: {help}")), "{errors}");
     }
 }
+
+#[test]
+fn a_topic_that_no_handler_takes_and_a_doubled_handler_are_warned_of() {
+    let warnings = |handlers: Handlers, format: &str| -> Vec<String> {
+        let module = Module::new().bind(TypeName::from_static("example/fridge"), handlers);
+        let yaml = YAML.replace("format: number,", &format!("format: {format},"));
+        let application = Application::link(module.router("example/in", || Nowhere), specification(&yaml));
+        application.unwrap().warnings.iter().map(ToString::to_string).collect()
+    };
+    let of_long = || Handlers::new().on(|_, _: i64| Ok(()));
+    assert_eq!(warnings(of_long(), "number, valueType: io.statefun.types/long"), [""; 0]);
+    assert_eq!(warnings(of_long().fallback(|_, _| Ok(())), "number"), [""; 0]);
+    assert_eq!(warnings(Handlers::new().on(|_, _: serde_json::Value| Ok(())), "json"), [""; 0]);
+    assert!(
+        warnings(of_long(), "number")[0].contains("no handler takes the type `io.statefun.types/double`")
+    );
+    let doubled = warnings(of_long().on(|_, _: i64| Ok(())), "number, valueType: io.statefun.types/long");
+    assert!(doubled[0].contains("two handlers for the type `io.statefun.types/long`"), "{doubled:?}");
+}

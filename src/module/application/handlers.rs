@@ -1,0 +1,45 @@
+//! Warns of records that a function's handlers would all refuse. Such programs have always started, so these
+//! are no errors.
+
+use fogfun_core::connector::format::Format;
+use fogfun_core::function::Handlers;
+use fogfun_core::value::{TypeName, Value};
+use fogfun_mqtt::config::{Role, Subscription};
+
+use super::Application;
+use crate::error::{Report, Span};
+
+impl Application {
+    pub(super) fn check_handlers(&self, functions: &[(TypeName, Handlers)], report: &mut Report) {
+        for (function_type, handlers) in functions {
+            for mistake in handlers.mistakes() {
+                let message = format!("messages to `{function_type}` will fail: {mistake}");
+                report.warn(Span::NOWHERE, message, None);
+            }
+            self.check_topics(function_type, handlers, report);
+        }
+    }
+
+    fn check_topics(&self, function_type: &TypeName, handlers: &Handlers, report: &mut Report) {
+        for session in self.mqtt() {
+            let Role::Ingress { subscriptions } = &session.role else { continue };
+            for (subscription, topic) in subscriptions.iter().zip(session.spec.items_of("topics")) {
+                if subscription.targets.contains(function_type)
+                    && let Some(why) = handlers.why_not_taken(typename_of(subscription))
+                {
+                    let message = format!("these records will be dead letters of `{function_type}`: {why}");
+                    let help = "change `format` or `valueType`, or the type of the handler's parameter";
+                    report.warn(topic.find("topic").unwrap_or(topic).place, message, help.to_owned());
+                }
+            }
+        }
+    }
+}
+
+fn typename_of(subscription: &Subscription) -> &str {
+    subscription.value_type.as_deref().unwrap_or(match subscription.format {
+        Format::Number => f64::TYPENAME,
+        Format::Text => String::TYPENAME,
+        Format::Json | Format::Raw => "",
+    })
+}
