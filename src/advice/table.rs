@@ -148,7 +148,7 @@ fn parts_of(text: &str) -> impl Iterator<Item = (usize, Vec<u8>)> {
 }
 
 const BYTES_TYPENAME: &str = "fogfun.types/bytes";
-/// Chosen: a page then delays a record by about a millisecond on a PC.
+/// Chosen: a record waits for one page at most. benches/README.md says how long that is.
 const PAGE_ENTRIES: u32 = 1_000;
 
 #[cfg(test)]
