@@ -48,8 +48,9 @@ class Meter(Function, app=app):
         self.hours.add(1, self.now)
         self.after(HOUR).tick()
         self.ask(self.bank, "one", timeout=HOUR).then(self.answered)
-        self.ask_all([self.bank], "all", timeout=HOUR).then(self.answered)
-    def answered(self, answer: str | list | Failed): ...
+        self.ask_all([self.bank], "all", timeout=HOUR).then(self.all_answered)
+    def answered(self, answer: str | Failed): ...
+    def all_answered(self, answers: list[str | Failed]): ...
 """
 NOON = datetime(2026, 6, 1, 12, tzinfo=timezone.utc)
 
@@ -125,7 +126,7 @@ class Durations(unittest.TestCase):
         with harness.downtime(timedelta(hours=1)):
             pass
         harness.advance(timedelta(days=1))
-        for written in ('giveUpAfter: "3600 s"', '"backoffMax": "3600 s"'):
+        for written in ('giveUpAfter: "3600 s"', 'backoffMax: "3600 s"'):
             self.assertIn(written, wiring(app, "app.py"))
         for function in (fogfun.Field, fogfun.Output, fogfun.on_schedule, fogfun.on_window):
             for name, parameter in inspect.signature(function).parameters.items():
