@@ -461,6 +461,39 @@ with open("/var/lib/dpkg/lock-frontend", "w") as lock:
     );
 }
 
+#[test]
+fn a_program_in_rust_is_built_unless_the_user_has_a_current_one() {
+    // The stand-in for cargo takes FogFun's own binary as the result of the build.
+    on_board(
+        r#"mkdir src && touch src/main.rs
+        printf '%s\n' '[package]' 'name = "home"' >Cargo.toml
+        triple=$(uname -m)-unknown-linux-gnu
+        program cargo <<<'exit 1'
+        program rustc <<<'echo /missing'
+        deploy 1 attic
+        said "rustup target add $triple"
+
+        program rustc <<<'echo /run'
+        deploy 1 attic
+        said '`cargo build` has failed' && said 'Nothing was changed' || exit 1
+
+        program cargo <<<'echo "$*" >>/run/builds; install -D "$FOGFUN" "$8/$6/release/$4"'
+        deploy 0 attic
+        counts '1 none'
+        test -d /opt/fogfun/*/app/src && test ! -e /opt/fogfun/*/app/target || exit 1
+        grep -x "build --release --bin home --target $triple --target-dir target/deploy/cargo" /run/builds
+
+        rm /run/builds
+        install -D "$FOGFUN" "target/$triple/release/home"
+        deploy 0
+        said already
+        test ! -e /run/builds
+        touch -d '1 hour ago' "target/$triple/release/home"
+        deploy 0
+        test -e /run/builds"#,
+    );
+}
+
 /// Runs a script in the folder of an application. All its processes end with it, or after ten minutes.
 fn on_board(script: &str) {
     let python = python_sdk().unwrap();
@@ -474,6 +507,7 @@ fn on_board(script: &str) {
         &format!("exec 2>&1\n{}{script}", include_str!("board.sh")),
     ]);
     command.current_dir(home.path());
+    command.env_remove("CARGO_TARGET_DIR");
     command.env("FOGFUN", env!("CARGO_BIN_EXE_fogfun"));
     command.env("LAPTOP_PYTHON", python.parent().unwrap());
     command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python"));

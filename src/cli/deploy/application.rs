@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 use fogfun_core::remote::config::Served;
+use fogfun_core::value::TypeName;
 use fogfun_disk::files::read_small;
 use fogfun_module::Specification;
 use fogfun_module::users::Users;
@@ -71,7 +72,7 @@ pub(super) struct Application {
     pub(super) names: Vec<String>,
     /// The namespaces whose functions an endpoint serves.
     pub(super) namespaces: Vec<String>,
-    /// What the edit will do to the stored data.
+    /// What the edit will do to the stored data, and what the module may lack.
     pub(super) warnings: Vec<String>,
 }
 
@@ -118,6 +119,9 @@ impl Application {
         application.snapshots = settings.place_of_snapshots(&application.name).or(kept.snapshots.clone());
         application.note_addresses(&module);
         application.note_names(&module);
+        if application.package.is_none() {
+            application.warnings.extend(warning_of_missing_code(&module));
+        }
         if application.has_replicas && !module.endpoints.iter().any(|endpoint| endpoint.is_program()) {
             return Err(NO_PROGRAM.into());
         }
@@ -322,6 +326,21 @@ fn read_users(path: &Path) -> Result<Option<UserList>, String> {
     Ok(Some(UserList::parse(&bytes)))
 }
 
+/// Without a Cargo package the boards run FogFun's own binary, which has only the functions of endpoints.
+pub(super) fn warning_of_missing_code(module: &Specification) -> Option<String> {
+    let is_served = |function: &TypeName| {
+        module.endpoints.iter().any(|endpoint| match &endpoint.functions {
+            Served::Function(served) => served == function,
+            Served::Namespace(namespace) => namespace == function.namespace(),
+        })
+    };
+    let function = module.target_functions().into_iter().find(|function| !is_served(function))?;
+    Some(format!(
+        "warning: no endpoint serves `{function}`, and this folder has no Cargo.toml, so the boards get no code \
+         for it. If it is in Rust, deploy the folder of its Cargo package. `fogfun new --rust` writes one."
+    ))
+}
+
 fn lacks_login(module: &Specification) -> bool {
     module.at_brokers.iter().any(|session| session.broker.host == OF_STACK && session.user.is_none())
 }
@@ -347,7 +366,8 @@ fn name_of(module: &Specification) -> String {
     name.filter(|name| !name.is_empty()).unwrap_or_else(|| "application".to_owned())
 }
 
-fn package() -> Option<String> {
+/// Returns the name of the folder's Cargo package.
+pub(super) fn package() -> Option<String> {
     let manifest = fs::read_to_string("Cargo.toml").ok()?;
     let name = manifest.split_once("[package]")?.1.lines().find(|line| line.starts_with("name"))?;
     name.split(['"', '\'']).nth(1).map(str::to_owned)

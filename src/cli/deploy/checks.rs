@@ -262,9 +262,8 @@ impl Checks<'_> {
                 missing.push(architecture.debian);
             }
             if is_rust && boards().any(|board| files.program_for(board).is_none()) {
-                let text = "The application's binary is missing, or older than its sources:";
-                self.problems
-                    .push(format!("{text}\n    cross build --release --target {}", architecture.triples[0]));
+                let text = "answered too late for the build. Run the command again.";
+                self.problems.push(format!("A board with {} has {text}", architecture.debian));
             }
         }
         if missing.is_empty() {

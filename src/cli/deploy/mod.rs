@@ -1,9 +1,9 @@
 //! The command `deploy`: brings the application of this folder to one board, a cluster or a Swarm.
 //!
 //! ```text
-//! settings ─► survey ─► source ─► checks ─► bundle ─► plan ─► rollout ─► observation ─► report
-//!               ▲                                                │
-//!           survey.sh ◄──────────── ssh, calls ──► service.sh, swarm.sh
+//! settings ─► survey ─► build ─► source ─► checks ─► bundle ─► plan ─► rollout ─► observation ─► report
+//!               ▲                                                         │
+//!           survey.sh ◄───────────────────── ssh, calls ──► service.sh, swarm.sh
 //! ```
 //! `update` leads through these parts, of which `checks` and `plan` are pure. The command remembers no
 //! progress: each run surveys the boards, and plans what is left. So the same command finishes a run that was
@@ -12,6 +12,7 @@
 mod address;
 mod application;
 mod back;
+mod build;
 mod bundle;
 mod calls;
 mod checks;

@@ -99,5 +99,5 @@ fn deploy_again(
     let mut source = Source::of_boards(Packed::running(ssh, &survey.boards)?, &settings, survey)?;
     source.application.user_lists.insert(name, list);
     settings.name.clone_from(&source.application.name);
-    Ok(Update::prepare(ssh, &settings, survey, &source)?.roll_out()?)
+    Ok(Update::prepare(ssh, &settings, survey, &source, Vec::new())?.roll_out()?)
 }

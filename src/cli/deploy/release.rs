@@ -1,8 +1,7 @@
-//! Finds the files that were built for the boards: FogFun's packages or image, and a program in Rust.
+//! Finds the files that were built for the boards: FogFun's packages or image.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::SystemTime;
 
 use serde_json::Value;
 
@@ -14,8 +13,10 @@ use super::tree::entries;
 pub(super) struct Architecture {
     pub(super) debian: &'static str,
     docker: &'static str,
-    /// Rust's targets, the usual one first.
+    /// Rust's targets. `deploy` builds for the first.
     pub(super) triples: [&'static str; 2],
+    /// The C compiler for that target.
+    pub(super) compiler: &'static str,
 }
 
 pub(super) const ARCHITECTURES: [Architecture; 3] = [
@@ -23,23 +24,26 @@ pub(super) const ARCHITECTURES: [Architecture; 3] = [
         debian: "arm64",
         docker: "arm64",
         triples: ["aarch64-unknown-linux-gnu", "aarch64-unknown-linux-musl"],
+        compiler: "aarch64-linux-gnu-gcc",
     },
     Architecture {
         debian: "armhf",
         docker: "arm",
         triples: ["armv7-unknown-linux-gnueabihf", "armv7-unknown-linux-musleabihf"],
+        compiler: "arm-linux-gnueabihf-gcc",
     },
     Architecture {
         debian: "amd64",
         docker: "amd64",
-        triples: ["x86_64-unknown-linux-musl", "x86_64-unknown-linux-gnu"],
+        triples: ["x86_64-unknown-linux-gnu", "x86_64-unknown-linux-musl"],
+        compiler: "x86_64-linux-gnu-gcc",
     },
 ];
 
 #[derive(Default)]
 pub(super) struct Files {
     pub(super) fogfun: Vec<Built>,
-    /// The application's binaries that are newer than its sources.
+    /// The binaries of an application in Rust.
     pub(super) programs: Vec<Built>,
     /// The clone of FogFun in which this command is installed.
     pub(super) clone: Option<PathBuf>,
@@ -66,7 +70,7 @@ impl Files {
     }
 }
 
-pub(super) fn find(settings: &Settings, application: &Application) -> Files {
+pub(super) fn find(settings: &Settings, application: &Application, programs: Vec<Built>) -> Files {
     let own = std::env::current_exe().unwrap_or_default();
     let clone = own.ancestors().find(|folder| folder.join("cross/release").exists()).map(Path::to_owned);
     let folders = match (settings.release(), &clone) {
@@ -74,7 +78,7 @@ pub(super) fn find(settings: &Settings, application: &Application) -> Files {
         (None, Some(clone)) => vec![clone.join("target/dist"), clone.join("target/debian")],
         (None, None) => Vec::new(),
     };
-    let mut files = Files { clone, ..Files::default() };
+    let mut files = Files { fogfun: Vec::new(), programs, clone };
     for architecture in &ARCHITECTURES {
         let built = |path, build| Built { path, architecture: architecture.debian, build };
         for path in folders.iter().flat_map(|folder| entries(folder)) {
@@ -86,8 +90,6 @@ pub(super) fn find(settings: &Settings, application: &Application) -> Files {
             };
             files.fogfun.extend(build.map(|build| built(path, Some(build))));
         }
-        let program = application.package.as_ref().and_then(|name| program(name, architecture));
-        files.programs.extend(program.map(|path| built(path, None)));
     }
     files
 }
@@ -112,26 +114,4 @@ fn build_of_image(path: &Path, architecture: &Architecture) -> Option<String> {
     Some(
         image["config"]["Labels"]["org.opencontainers.image.version"].as_str()?.split_once('+')?.1.to_owned(),
     )
-}
-
-fn program(name: &str, architecture: &Architecture) -> Option<PathBuf> {
-    let target = PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
-    let mut binaries = Vec::new();
-    for triple in architecture.triples {
-        for folder in [target.join(triple), target.join("cross").join(triple)] {
-            binaries.extend(entries(&folder).iter().map(|profile| profile.join(name)));
-        }
-    }
-    let newest = binaries.into_iter().max_by_key(|binary| changed(binary))?;
-    (newest.is_file() && changed(&newest) >= changed(Path::new("src"))).then_some(newest)
-}
-
-/// Returns when a file, or any file in a directory, was last changed.
-fn changed(path: &Path) -> Option<SystemTime> {
-    let found = path.symlink_metadata().ok()?;
-    if found.is_dir() {
-        entries(path).iter().filter_map(|entry| changed(entry)).max()
-    } else {
-        found.modified().ok()
-    }
 }

@@ -1,6 +1,7 @@
 //! One run for the boards of one application: checks them, plans the steps, takes them, and reports.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use fogfun_core::admin::wording::quoted;
 
@@ -11,7 +12,7 @@ use super::calls::Call;
 use super::console::Console;
 use super::password::Passwords;
 use super::plan::{self, Goal, Step};
-use super::release::{self, Files};
+use super::release::{self, Built, Files};
 use super::restore::{self, Snapshot};
 use super::rollout::{Halt, Rollout};
 use super::settings::{Mode, Settings};
@@ -20,9 +21,12 @@ use super::source::Source;
 use super::ssh::{self, Ssh};
 use super::survey::Survey;
 use super::watch::Baseline;
-use super::{checks, observation, report};
+use super::{build, checks, observation, report};
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure};
+
+/// Chosen: after a longer build, the boards may have other roles than the survey has found.
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// How a run has ended, unless it has failed. The [`Exit`] is that of the boards' `status`.
 pub(super) enum Outcome {
@@ -48,9 +52,18 @@ pub(super) fn run(
         return Ok(Outcome::Unchanged(Exit::Done));
     }
     let mut survey = Survey::take(&ssh, &settings)?;
+    let surveyed = Instant::now();
+    let programs = if arguments.back {
+        Vec::new()
+    } else {
+        build::programs(&ssh.console, &survey.boards).map_err(|problem| refusal(&[problem]))?
+    };
+    if surveyed.elapsed() > SURVEY_AGE_MAX {
+        survey = Survey::take(&ssh, &settings)?;
+    }
     survey.problems.extend(advice_for_dead_boards(&settings, &survey));
     survey.problems.extend(advice_for_misspelt_site(site, arguments, &survey));
-    match run_after(&survey, arguments, &ssh, settings, written) {
+    match run_after(&survey, programs, arguments, &ssh, settings, written) {
         Err(Failure(_, why)) if !survey.dead.is_empty() => Ok(Outcome::NoAnswer(why)),
         outcome => outcome,
     }
@@ -72,6 +85,7 @@ pub(super) fn is_well(
 /// `written` are the settings of the last run.
 fn run_after(
     survey: &Survey,
+    programs: Vec<Built>,
     arguments: &Deploy,
     ssh: &Ssh,
     mut settings: Settings,
@@ -79,7 +93,7 @@ fn run_after(
 ) -> Result<Outcome, Failure> {
     let source = load(arguments, ssh, &settings, survey)?;
     settings.name.clone_from(&source.application.name);
-    let update = Update::prepare(ssh, &settings, survey, &source)?;
+    let update = Update::prepare(ssh, &settings, survey, &source, programs)?;
     update.announce(&written);
     // After an update that has not started, `--back` only cleans up.
     let has_steps =
@@ -165,11 +179,13 @@ impl<'u> Update<'u> {
         settings: &'u Settings,
         survey: &'u Survey,
         source: &'u Source,
+        programs: Vec<Built>,
     ) -> Result<Self, Failure> {
         let application = &source.application;
         let boards = &survey.boards;
         let is_of_folder = application.origin == Origin::Folder;
-        let files = if is_of_folder { release::find(settings, application) } else { Files::default() };
+        let files =
+            if is_of_folder { release::find(settings, application, programs) } else { Files::default() };
         let mut problems = survey.problems.clone();
         problems.extend(checks::problems(settings, application, &files, boards));
         problems.extend(checks::of_logins(settings, &survey.running, &application.outline));

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use fogfun_document::yaml::{self, Yaml};
+use fogfun_module::Specification;
 
-use super::application::{Application, with_login};
+use super::application::{Application, warning_of_missing_code, with_login};
 use super::facts::{Facts, Node, Role};
 use super::mounts::PAGE_USERS_TARGET;
 use super::plan::{self, Action, Goal, Step};
@@ -319,4 +320,17 @@ fn a_board_returns_only_to_the_binary_that_it_runs() {
         };
         assert_eq!(["old", "new"].map(revert), ["returns", ""]);
     }
+}
+
+#[test]
+fn a_function_that_no_endpoint_serves_needs_a_cargo_package() {
+    let fridge = include_str!("../../../../examples/fridge/listener.yaml");
+    let warning = |functions: &str| {
+        let spec = format!("{{functions: {functions}, urlPathTemplate: 'http://functions:8000/'}}");
+        let text = format!("{fridge}---\nkind: io.statefun.endpoints.v2/http\nspec: {spec}\n");
+        warning_of_missing_code(&Specification::parse("module.yaml", &text, &|_| None).unwrap())
+    };
+    assert!(warning("example/oven").unwrap().contains("no endpoint serves `example/fridge`"));
+    assert_eq!(warning("example/fridge"), None);
+    assert_eq!(warning("example/*"), None);
 }
