@@ -176,9 +176,12 @@ fn results_that_waited_for_a_broker_reach_the_listener() {
     }
     let client = rig.connect(persistent("s"));
     let home = rig.subscriber(clean("ha"), "homeassistant/#", 0);
-    assert_eq!([rig.drain(client).join(" "), rig.drain(home).len().to_string()], ["1 2", "1"]);
+    assert_eq!(rig.drain(client), ["1", "2"]);
+    let announcements = rig.drain(home);
+    let [moved, of_review] = &announcements[..] else { panic!("{announcements:?}") };
+    assert_eq!(moved, of_review, "the start announces the entity to its new server");
     rig.publish("in/a", "3", 0);
-    assert_eq!(rig.drain(home).len(), 1, "the topic's next record announces it again");
+    assert_eq!(rig.drain(home).len(), 0, "the topic's next record need not announce it");
     rig.bench.fold();
     assert_eq!(rig.bench.stored(|key| matches!(key, Key::Outbox { .. })), 0);
 }
